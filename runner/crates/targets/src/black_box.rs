@@ -16,6 +16,7 @@ use whitewater_checker::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::Launch;
 
 use crate::bundled::Bundled;
+use crate::capabilities::Capabilities;
 use crate::{
     AdminClient, Answer, Answered, BoxFuture, Client, ClientError, Committed, FaultPolicy,
     LeaderHint, Level, NodeSetup, NodeStatus, Probe, Profile, Request, ServerBuild, Target,
@@ -50,6 +51,11 @@ impl Target for BlackBox {
 
     fn profile(&self) -> Profile {
         Profile { traces: false, panics: vec!["panicked at ".into()], ..self.server.profile() }
+    }
+
+    /// The server could do more, but a target file could not declare it.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities { has_client: true, ..Capabilities::default() }
     }
 
     fn consistency(&self) -> Option<Level> {

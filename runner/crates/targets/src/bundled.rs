@@ -16,6 +16,7 @@ use super::{
     FaultPolicy, Guarantees, LeaderHint, Level, Lifecycle, Next, NodeSetup, NodeStatus,
     OperationKind, Probe, Profile, Request, ServerBuild, StatusFields, Target, Transaction,
 };
+use crate::capabilities::Capabilities;
 use crate::grpc::lazy_channel;
 use whitewater_processes::{Launch, OWN_PROGRAM, server_arguments};
 
@@ -76,6 +77,19 @@ impl Target for Bundled {
             manner: Lifecycle { stop_within: STOP_WITHIN, ..Lifecycle::default() },
             traces: true,
             panics: Vec::new(),
+        }
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities {
+            has_client: true,
+            uses_proxy_addresses: true,
+            takes_server_settings: true,
+            has_known_timing: true,
+            liveness_bounds: Some(promises),
+            is_implied_by_plans: true,
+            writes_journals: true,
+            ..Capabilities::default()
         }
     }
 

@@ -10,11 +10,14 @@ mod black_box;
 mod build;
 #[cfg(feature = "bundled")]
 mod bundled;
+mod capabilities;
 mod catalogue;
 pub mod description;
 mod faults;
 #[cfg(feature = "etcd")]
 mod grpc;
+#[doc(hidden)]
+pub mod internal;
 mod node;
 mod profile;
 mod readiness;
@@ -48,6 +51,7 @@ use black_box::BlackBox;
 pub use build::run_build;
 #[cfg(feature = "bundled")]
 use bundled::Bundled;
+use capabilities::Capabilities;
 pub use catalogue::{build_in_folder, kinds, template_for};
 pub use description::EtcdReads;
 pub use faults::{CustomFault, CustomFaultNodes, FaultPolicy, Rejoin};
@@ -161,14 +165,20 @@ pub trait Target: Send + Sync {
     /// Its capabilities and guarantees.
     fn profile(&self) -> Profile;
 
+    /// What the engine has to know about it beyond its [`Profile`].
+    #[doc(hidden)]
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
     /// The isolation level that its transactions guarantee. Returns `None` if its clients do not
     /// support [`Client::transact`].
     fn consistency(&self) -> Option<Level> {
         None
     }
 
-    /// The location of a key in the target file, such as `store.toml, line 3`. Returns `None` if
-    /// the key is not set or the target has no file.
+    /// The location of a key in the target file, such as `store.toml, line 3`, for an error
+    /// message. Returns `None` if the key is not set or the target has no file.
     fn place_of(&self, _key: &str) -> Option<String> {
         None
     }

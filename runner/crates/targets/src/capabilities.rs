@@ -1,0 +1,104 @@
+//! The properties of a target that the engine adapts to, beyond its [`Profile`](crate::Profile).
+
+use whitewater_checker::LivenessBounds;
+
+/// What a target supports or needs. The engine reads this instead of testing the target's name or
+/// the keys of its file. The default describes a server about which nothing is known.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Capabilities {
+    /// It has a client of its own. Otherwise a test has to bring one.
+    pub has_client: bool,
+    /// Its client is a program that has to be restarted after a timeout, so very short deadlines
+    /// would cost more than they reveal.
+    pub restarts_client_on_timeout: bool,
+    /// The target file spells out the write request, so advice about failed writes can point to it.
+    pub has_write_template: bool,
+    /// The member list comes from a request of its own, which a smoke test has to try.
+    pub has_members_request: bool,
+    /// The state hash comes from a request of its own, which every node must answer at the end.
+    pub has_state_request: bool,
+    /// Every node must be ready before the run goes on, even if a leader is already reported. This
+    /// holds for a target with its own readiness check, or with commands that form the cluster.
+    pub needs_all_nodes_ready: bool,
+    /// Its nodes reach each other at [`NodeSetup::peers`](crate::NodeSetup::peers), and a run relies
+    /// on that: they can be partitioned without intercepting their connections.
+    pub uses_proxy_addresses: bool,
+    /// Its nodes take the server settings of a plan, which vary with the seed.
+    pub takes_server_settings: bool,
+    /// Its election and restart times are the plan's default timing, so they need not be estimated
+    /// or measured. Server arguments may change them.
+    pub has_known_timing: bool,
+    /// Computes the liveness bounds that it guarantees with its default settings, for a number of
+    /// nodes. `None` if they have to be derived from its timing.
+    pub liveness_bounds: Option<fn(u32) -> LivenessBounds>,
+    /// A plan that names no target is meant for this one, so its plans store no target outline.
+    pub is_implied_by_plans: bool,
+    /// Its nodes can write journals to [`NodeSetup::journal`](crate::NodeSetup::journal).
+    pub writes_journals: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ServerBuild, TargetSource, load};
+
+    /// The names of the properties that hold.
+    fn enabled(capabilities: &Capabilities) -> Vec<&'static str> {
+        let all = [
+            ("client", capabilities.has_client),
+            ("restarts", capabilities.restarts_client_on_timeout),
+            ("write", capabilities.has_write_template),
+            ("members", capabilities.has_members_request),
+            ("state", capabilities.has_state_request),
+            ("ready", capabilities.needs_all_nodes_ready),
+            ("proxies", capabilities.uses_proxy_addresses),
+            ("settings", capabilities.takes_server_settings),
+            ("timing", capabilities.has_known_timing),
+            ("bounds", capabilities.liveness_bounds.is_some()),
+            ("implied", capabilities.is_implied_by_plans),
+            ("journals", capabilities.writes_journals),
+        ];
+        all.into_iter().filter(|(_, holds)| *holds).map(|(name, _)| name).collect()
+    }
+
+    #[cfg(feature = "bundled")]
+    #[test]
+    fn the_black_box_has_none_of_the_advantages_of_the_bundled_server() {
+        let of = |name| crate::by_name(name, &ServerBuild::default()).unwrap().capabilities();
+        let bundled = of(crate::BUNDLED);
+        let expected = ["client", "proxies", "settings", "timing", "bounds", "implied", "journals"];
+        assert_eq!(enabled(&bundled), expected);
+        assert_eq!(bundled.liveness_bounds.map(|it| it(5)), crate::promises(crate::BUNDLED, 5));
+        assert_eq!(enabled(&of(crate::BLACK_BOX)), ["client"]);
+    }
+
+    #[test]
+    fn a_third_party_target_has_what_its_file_declares() {
+        let http =
+            "client.http = { read = { get = '/{key}' }, write = { get = '/{key}/{value}' } }";
+        let status = "status.http = { get = '/', leads = '/leads' }";
+        let members = format!("{status}\nadmin.members = {{ voters = '/v', committed = true }}");
+        let state = format!("{status}\nstate.http = {{ get = '/', hash = '/hash' }}");
+        for (settings, expected) in [
+            ("", &[][..]),
+            (http, &["client", "write"]),
+            ("client.shim.command = 'x'", &["client", "restarts"]),
+            (&members, &["members"]),
+            (&state, &["state"]),
+            ("ready = 'tcp'", &["ready"]),
+            ("setup = 'x'", &["ready"]),
+            ("join_after = 'x'", &["ready"]),
+            ("setup_last = 'x'", &["ready"]),
+            ("after_start = 'x'", &[]),
+        ] {
+            let text = format!("ports = ['a']\ncommand = 'x'\n{settings}");
+            let source = TargetSource::Text { name: "kv", text: &text };
+            let target = load(source, &ServerBuild::default(), true).unwrap();
+            assert_eq!(enabled(&target.capabilities()), expected, "{settings}");
+        }
+        let source = TargetSource::Text { name: "kv", text: "kind = 'maelstrom'\ncommand = 'x'" };
+        let target = load(source, &ServerBuild::default(), false).unwrap();
+        assert_eq!(enabled(&target.capabilities()), ["client"]);
+    }
+}
