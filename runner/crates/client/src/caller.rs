@@ -156,12 +156,6 @@ impl ClusterClient {
         .await
     }
 
-    /// The former name of [`Self::send_admin`].
-    #[deprecated(note = "renamed to `send_admin`")]
-    pub async fn wish(&mut self, wish: AdminRequest, address: &str) -> Result<(), CallError> {
-        self.send_admin(wish, address).await
-    }
-
     /// Returns the status of each known node, or the error that prevented reading it.
     pub async fn statuses(&mut self) -> Vec<(String, Result<NodeStatus, String>)> {
         let mut found = Vec::new();

@@ -11,12 +11,11 @@ impl ClientError {
     pub fn held_back(reason: &str) -> Self {
         Self { is_indefinite: false, next: Next::Later, reason: format!("{HELD_BACK}: {reason}") }
     }
+}
 
-    /// Whether this error came from [`Self::held_back`], and so says nothing about the node.
-    #[deprecated(note = "use `whitewater_target::Client::was_held_back`")]
-    pub fn is_held_back(&self) -> bool {
-        self.reason.starts_with(HELD_BACK)
-    }
+/// Whether a message is that of [`ClientError::held_back`].
+pub(crate) fn is_held_back(reason: &str) -> bool {
+    reason.starts_with(HELD_BACK)
 }
 
 /// Whether the bundled server may accept an admin request later that it has refused with this

@@ -7,6 +7,7 @@
 
 #[cfg(feature = "grpc")]
 mod caller;
+mod compat;
 mod legacy;
 #[cfg(feature = "grpc")]
 mod member;
@@ -18,6 +19,8 @@ mod transaction;
 
 #[cfg(feature = "grpc")]
 pub use caller::{CallError, ClusterClient, Connect, Written};
+#[doc(hidden)]
+pub use compat::*;
 #[cfg(feature = "grpc")]
 pub use member::EtcdMember;
 #[cfg(feature = "grpc")]
@@ -27,16 +30,3 @@ pub use request::{
 };
 pub use status::{GroupStatus, Members, NodeStatus, Peer};
 pub use transaction::{Committed, ListValue, Transaction, TransactionStep};
-
-/// The former name of [`ClientError`].
-#[deprecated(note = "renamed to `ClientError`")]
-pub type Setback = ClientError;
-
-/// The former name of [`AdminRequest`].
-#[deprecated(note = "renamed to `AdminRequest`")]
-pub use self::AdminRequest as Wish;
-
-/// The former name of [`ClusterClient`].
-#[cfg(feature = "grpc")]
-#[deprecated(note = "renamed to `ClusterClient`")]
-pub type Caller = ClusterClient;

@@ -190,17 +190,6 @@ impl<T: Transport> Node<T> {
         done(within(time, true, self.admin.change_membership(request)).await?)
     }
 
-    /// The former name of [`Self::send_admin`].
-    #[deprecated(note = "renamed to `send_admin`")]
-    pub async fn wish(
-        &mut self,
-        wish: AdminRequest,
-        address: &str,
-        time: Option<Duration>,
-    ) -> Result<(), ClientError> {
-        self.send_admin(wish, address, time).await
-    }
-
     /// Returns the node's local status.
     ///
     /// # Errors

@@ -19,6 +19,7 @@
 #![cfg_attr(not(feature = "fuse"), allow(dead_code))]
 
 mod attributes;
+mod compat;
 mod folder;
 mod journal;
 mod loss;
@@ -38,6 +39,8 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::MutexGuard;
 
+#[doc(hidden)]
+pub use compat::*;
 pub use folder::{Folder, SECTOR_BYTES};
 pub use journal::MetadataRules;
 pub use loss::{Loss, LossKind};
@@ -103,12 +106,6 @@ impl Disks {
     pub fn folder(&self, node: u32) -> MutexGuard<'_, Folder> {
         self.folders[&node].folder()
     }
-
-    /// The former name of [`Self::folder`].
-    #[deprecated(note = "renamed to `folder`")]
-    pub fn of(&self, node: u32) -> MutexGuard<'_, Folder> {
-        self.folder(node)
-    }
 }
 
 impl Drop for Disks {
@@ -116,23 +113,3 @@ impl Drop for Disks {
         self.folders.values().for_each(|served| drop(served.folder().tree.remove_trash()));
     }
 }
-
-/// The former name of [`LossKind`].
-#[deprecated(note = "renamed to `LossKind`")]
-pub use self::LossKind as Left;
-
-/// The former name of [`MetadataRules`].
-#[deprecated(note = "renamed to `MetadataRules`")]
-pub use self::MetadataRules as Names;
-
-/// The former name of [`EntryLog`].
-#[deprecated(note = "renamed to `EntryLog`")]
-pub type Renames<N, F> = EntryLog<N, F>;
-
-/// The former name of [`EntryGroup`].
-#[deprecated(note = "renamed to `EntryGroup`")]
-pub type Renamed<N, F> = EntryGroup<N, F>;
-
-/// The former name of [`EntryChange`].
-#[deprecated(note = "renamed to `EntryChange`")]
-pub type Changed<N, F> = EntryChange<N, F>;

@@ -95,12 +95,6 @@ impl Clocks {
     pub fn affected_by(self, warp: ClockChange) -> Skew {
         if let ClockChange::Leap(_) = warp { self.monotonic } else { self.wall }
     }
-
-    /// The former name of [`Self::affected_by`].
-    #[deprecated(note = "renamed to `affected_by`")]
-    pub fn of(self, warp: ClockChange) -> Skew {
-        self.affected_by(warp)
-    }
 }
 
 #[cfg(test)]

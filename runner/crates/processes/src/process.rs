@@ -426,12 +426,6 @@ impl Child {
         Ok(reading)
     }
 
-    /// The former name of [`Self::change_clocks`].
-    #[deprecated(note = "renamed to `change_clocks`")]
-    pub fn warp(&self, warp: ClockChange) -> Result<Option<ClockReading>, String> {
-        self.change_clocks(warp)
-    }
-
     /// Waits for the exit. Returns `None` if the deadline passes first.
     pub async fn wait_exit(&self, deadline: Duration) -> Option<String> {
         let mut exit = self.shared.exit.subscribe();

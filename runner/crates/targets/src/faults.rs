@@ -27,6 +27,7 @@ impl FaultPolicy {
     }
 
     /// Whether a removed node may be wiped and then added again under its old name.
+    #[doc(hidden)]
     pub fn allows_replacement(&self) -> bool {
         self.claims(REPLACEMENT)
     }
@@ -76,7 +77,7 @@ pub enum CustomFaultNodes {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Rejoin {
     /// It can keep running, and be added again with its data. It is wiped only if the target
-    /// [allows that](FaultPolicy::allows_replacement).
+    /// claims to survive `replacement`.
     #[default]
     WithData,
     /// It must be wiped and started, and is then added.

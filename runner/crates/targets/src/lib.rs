@@ -12,6 +12,7 @@ mod build;
 mod bundled;
 mod capabilities;
 mod catalogue;
+mod compat;
 pub mod description;
 mod faults;
 #[cfg(feature = "etcd")]
@@ -53,6 +54,8 @@ pub use build::run_build;
 use bundled::Bundled;
 use capabilities::Capabilities;
 pub use catalogue::{build_in_folder, kinds, template_for};
+#[doc(hidden)]
+pub use compat::root::*;
 pub use description::EtcdReads;
 pub use faults::{CustomFault, CustomFaultNodes, FaultPolicy, Rejoin};
 pub use node::{NodeAddress, NodeSetup, Preparation, SetupStep};
@@ -350,12 +353,6 @@ impl LeaderHint {
     pub fn set(&self, node: u32) {
         self.0.store(node, Ordering::Relaxed);
     }
-
-    /// The former name of [`Self::set`].
-    #[deprecated(note = "renamed to `set`")]
-    pub fn note(&self, node: u32) {
-        self.set(node)
-    }
 }
 
 /// A client's connections to the cluster.
@@ -538,71 +535,3 @@ pub trait AdminClient: Send + Sync {
         Box::pin(std::future::ready(Err(format!("the target has no fault `{name}`"))))
     }
 }
-
-/// The former name of [`run_build`].
-#[deprecated(note = "renamed to `run_build`")]
-pub use self::run_build as built_by;
-
-/// The former name of [`template_for`].
-#[deprecated(note = "renamed to `template_for`")]
-pub use self::template_for as beginning;
-
-/// The former name of [`build_in_folder`].
-#[deprecated(note = "renamed to `build_in_folder`")]
-pub use self::build_in_folder as built_in;
-
-/// The former name of [`BoxFuture`].
-#[deprecated(note = "renamed to `BoxFuture`")]
-pub type Pending<'a, T> = BoxFuture<'a, T>;
-
-/// The former name of [`LeaderHint`].
-#[deprecated(note = "renamed to `LeaderHint`")]
-pub use self::LeaderHint as LeaderSeen;
-
-/// The former name of [`StateHash`].
-#[deprecated(note = "renamed to `StateHash`")]
-pub type StateSeen = StateHash;
-
-/// The former name of [`NoResponse`].
-#[deprecated(note = "renamed to `NoResponse`")]
-pub type Unanswered = NoResponse;
-
-/// The former name of [`AdminClient`].
-#[deprecated(note = "renamed to `AdminClient`")]
-pub use self::AdminClient as Operator;
-
-/// The former name of [`MessageObserver`].
-#[deprecated(note = "renamed to `MessageObserver`")]
-pub use self::MessageObserver as Listener;
-
-/// The former name of [`MessageChannel`].
-#[deprecated(note = "renamed to `MessageChannel`")]
-pub use self::MessageChannel as Wire;
-
-/// The former name of [`ServerBuild`].
-#[deprecated(note = "renamed to `ServerBuild`")]
-pub type Build = ServerBuild;
-
-/// The former name of [`NodeAddress`].
-#[deprecated(note = "renamed to `NodeAddress`")]
-pub type Place = NodeAddress;
-
-/// The former name of [`SetupStep`].
-#[deprecated(note = "renamed to `SetupStep`")]
-pub use self::SetupStep as Step;
-
-/// The former name of [`OperationKind`].
-#[deprecated(note = "renamed to `OperationKind`")]
-pub use self::OperationKind as Offer;
-
-/// The former name of [`SupportedOperations`].
-#[deprecated(note = "renamed to `SupportedOperations`")]
-pub use self::SupportedOperations as Offers;
-
-/// The former name of [`StatusFields`].
-#[deprecated(note = "renamed to `StatusFields`")]
-pub type Tells = StatusFields;
-
-/// The former name of [`Lifecycle`].
-#[deprecated(note = "renamed to `Lifecycle`")]
-pub type Manner = Lifecycle;

@@ -22,12 +22,6 @@ impl NodeAddress {
         SocketAddr::new(self.host, self.ports.first().map_or(0, |(_, port)| *port))
     }
 
-    /// The former name of [`Self::client_address`].
-    #[deprecated(note = "renamed to `client_address`")]
-    pub fn clients(&self) -> SocketAddr {
-        self.client_address()
-    }
-
     /// Looks up a port by name.
     pub fn port(&self, name: &str) -> Option<u16> {
         self.ports.iter().find(|(own, _)| own == name).map(|(_, port)| *port)
@@ -96,12 +90,6 @@ impl NodeSetup {
     /// This node's own address and ports.
     pub fn address(&self) -> &NodeAddress {
         self.places.get(&self.number).expect("every node of a cluster has an address")
-    }
-
-    /// The former name of [`Self::address`].
-    #[deprecated(note = "renamed to `address`")]
-    pub fn place(&self) -> &NodeAddress {
-        self.address()
     }
 }
 

@@ -52,12 +52,6 @@ impl Profile {
         let ports = self.ports.iter().cloned().zip(reservation.ports(node)).collect();
         NodeAddress { host: reservation.block.node(node), ports }
     }
-
-    /// The former name of [`Self::node_address`].
-    #[deprecated(note = "renamed to `node_address`")]
-    pub fn place(&self, reservation: &Reservation, node: u32) -> NodeAddress {
-        self.node_address(reservation, node)
-    }
 }
 
 /// An operation that a client may support.
@@ -207,12 +201,6 @@ impl StatusFields {
     /// Whether nodes report any status at all.
     pub fn any(self) -> bool {
         self != StatusFields::default()
-    }
-
-    /// The former name of [`Self::any`].
-    #[deprecated(note = "renamed to `any`")]
-    pub fn anything(self) -> bool {
-        self.any()
     }
 }
 

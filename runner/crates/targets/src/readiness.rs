@@ -26,12 +26,6 @@ impl Readiness {
             Readiness::Answers { path, status } => answers(path, *status, node).await,
         }
     }
-
-    /// The former name of [`Self::check`].
-    #[deprecated(note = "renamed to `check`")]
-    pub async fn look(&self, node: &NodeSetup) -> Result<(), String> {
-        self.check(node).await
-    }
 }
 
 async fn listens(node: &NodeSetup) -> Result<TcpStream, String> {

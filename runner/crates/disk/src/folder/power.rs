@@ -17,12 +17,6 @@ impl Folder {
         (self.outage.scheduled, self.outage.has_failed_sync) = (Some(left), false);
     }
 
-    /// The former name of [`Self::schedule_loss`].
-    #[deprecated(note = "renamed to `schedule_loss`")]
-    pub fn order(&mut self, left: LossKind) {
-        self.schedule_loss(left)
-    }
-
     /// Turns the power off after this many more writes. From then on a sync blocks until the node
     /// is killed. The returned channel receives the name of the file that was written last.
     ///
@@ -32,12 +26,6 @@ impl Folder {
         let (sender, receiver) = mpsc::channel();
         self.outage.countdown = Some((writes, sender));
         Some(receiver)
-    }
-
-    /// The former name of [`Self::cut_after_writes`].
-    #[deprecated(note = "renamed to `cut_after_writes`")]
-    pub fn cut_at(&mut self, writes: u32) -> Option<Receiver<String>> {
-        self.cut_after_writes(writes)
     }
 
     /// Records that the node was sent SIGKILL. If a power loss is scheduled, all further syncs fail.
@@ -68,12 +56,6 @@ impl Folder {
     /// node has been started again.
     pub fn last_loss(&self) -> Option<&Loss> {
         self.lost.as_ref()
-    }
-
-    /// The former name of [`Self::last_loss`].
-    #[deprecated(note = "renamed to `last_loss`")]
-    pub fn lost(&self) -> Option<&Loss> {
-        self.last_loss()
     }
 
     /// Whether syncs have to block, because the power is off and the node has not been killed yet.
@@ -144,11 +126,5 @@ impl Folder {
         self.handles.clear();
         self.emptied.clear();
         self.tree.reset()
-    }
-
-    /// The former name of [`Self::mark_durable`].
-    #[deprecated(note = "renamed to `mark_durable`")]
-    pub fn forget(&mut self) -> io::Result<()> {
-        self.mark_durable()
     }
 }

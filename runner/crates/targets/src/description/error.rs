@@ -66,12 +66,6 @@ impl FileError {
         self
     }
 
-    /// The former name of [`Self::with_help`].
-    #[deprecated(note = "renamed to `with_help`")]
-    pub fn helped(self, help: impl Into<String>) -> Self {
-        self.with_help(help)
-    }
-
     /// Creates an error for an unknown key. `known` lists the valid keys.
     pub fn unknown<'a>(
         (file, text, span): (&str, &str, Range<usize>),

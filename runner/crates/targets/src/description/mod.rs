@@ -40,18 +40,5 @@ pub(crate) use request::{
 };
 pub(crate) use status::{StatusSource, WireStatus};
 
-/// The former name of [`TargetFile`].
-#[deprecated(note = "renamed to `TargetFile`")]
-pub type Description = TargetFile;
-
-/// The former name of [`from_toml`].
-#[deprecated(note = "renamed to `from_toml`")]
-pub use self::from_toml as tables;
-
-/// The former name of [`FileError`].
-#[deprecated(note = "renamed to `FileError`")]
-pub type Flaw = FileError;
-
-/// The former name of [`suggest_names`].
-#[deprecated(note = "renamed to `suggest_names`")]
-pub use self::suggest_names as those_there_are;
+#[doc(hidden)]
+pub use crate::compat::description::*;
