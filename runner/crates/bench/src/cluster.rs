@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use nix::sys::signal::Signal;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use tempfile::TempDir;
@@ -22,6 +22,26 @@ use super::{Clusters, Contender, READY_DEADLINE};
 use crate::direct::DirectClient;
 use whitewater_processes::{Child, Launch, Reservation, SetupError, Spawner};
 use whitewater_target::{LogObserver, NodeSetup, NodeStatus, Probe, ServerBuild, by_name};
+
+/// Why the status of a node is unavailable.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StatusError {
+    #[error("read its log: {0}")]
+    Log(io::Error),
+    /// The message of [`Probe::status`].
+    #[error("{0}")]
+    Probe(String),
+}
+
+/// Why a cluster could not be started or controlled.
+#[derive(Debug, thiserror::Error)]
+enum ClusterError {
+    /// The message of [`by_name`].
+    #[error("{0}")]
+    Target(String),
+    #[error("n{node} did not react to {signal} within {SIGNAL_DEADLINE:?}")]
+    SignalIgnored { node: u32, signal: Signal },
+}
 
 /// The first client port.
 const PORT: u16 = 7301;
@@ -34,7 +54,7 @@ const STATUS_DEADLINE: Duration = Duration::from_secs(1);
 
 /// How long a killed process may take to exit. A process in the middle of an fsync only exits when
 /// the disk responds.
-const DEATH_DEADLINE: Duration = Duration::from_secs(20);
+const EXIT_DEADLINE: Duration = Duration::from_secs(20);
 
 /// How long SIGSTOP and SIGCONT may take effect. It is usually milliseconds, but longer on a loaded
 /// machine.
@@ -87,16 +107,16 @@ impl Harness {
         let program = self.program(contender).map(Path::to_owned);
         let target =
             by_name(&contender.to_string(), &ServerBuild { program, ..ServerBuild::default() });
-        let target = target.map_err(|error| anyhow!(error))?;
+        let target = target.map_err(ClusterError::Target)?;
         let (profile, count) = (target.profile(), u32::try_from(self.clusters.nodes)?);
         let reservation =
             Reservation::take(None, std::process::id(), profile.ports_from(PORT), count)?;
-        let places = (1..=count).map(|node| (node, profile.node_address(&reservation, node)));
-        let places = Arc::new(places.collect::<BTreeMap<_, _>>());
+        let addresses = (1..=count).map(|node| (node, profile.node_address(&reservation, node)));
+        let addresses = Arc::new(addresses.collect::<BTreeMap<_, _>>());
         let setup = |number: u32| {
             let data_dir = folder.path().join(format!("n{number}"));
             let log = folder.path().join(format!("n{number}.log"));
-            (number, NodeSetup::first(number, "bench", &places, data_dir, log))
+            (number, NodeSetup::first(number, "bench", &addresses, data_dir, log))
         };
         let setups: BTreeMap<u32, NodeSetup> = (1..=count).map(setup).collect();
         let probe = target.probe(&setups).context("set up status polling")?;
@@ -117,7 +137,7 @@ impl Harness {
             let child = spawn(&cluster.spawner, &launch)?;
             cluster
                 .nodes
-                .insert(number, Node { setup, launch, child, log_offset: Mutex::default() });
+                .insert(number, NodeProcess { setup, launch, child, log_offset: Mutex::default() });
         }
         cluster.wait_ready().await?;
         Ok(cluster)
@@ -140,7 +160,7 @@ fn refuse_memory(folder: &Path) -> Result<()> {
 
 pub(super) struct Cluster {
     pub(super) contender: Contender,
-    nodes: BTreeMap<u32, Node>,
+    nodes: BTreeMap<u32, NodeProcess>,
     probe: Arc<dyn Probe>,
     /// Receives the nodes' log lines, if the target takes its status from them.
     logs: Option<Arc<dyn LogObserver>>,
@@ -152,7 +172,7 @@ pub(super) struct Cluster {
     _folder: TempDir,
 }
 
-struct Node {
+struct NodeProcess {
     /// The position of the first log line that was not passed on yet.
     log_offset: Mutex<u64>,
     setup: NodeSetup,
@@ -214,11 +234,15 @@ impl Cluster {
         }
     }
 
-    pub(super) async fn status(&self, node: u32, deadline: Duration) -> Result<NodeStatus, String> {
+    pub(super) async fn status(
+        &self,
+        node: u32,
+        deadline: Duration,
+    ) -> Result<NodeStatus, StatusError> {
         if let Some((logs, own)) = self.logs.as_ref().zip(self.nodes.get(&node)) {
-            own.pass_new_lines(&**logs).map_err(|error| format!("read its log: {error}"))?;
+            own.pass_new_lines(&**logs).map_err(StatusError::Log)?;
         }
-        self.probe.status(node, deadline).await
+        self.probe.status(node, deadline).await.map_err(StatusError::Probe)
     }
 
     pub(super) fn data_dir(&self, node: u32) -> &Path {
@@ -242,7 +266,7 @@ impl Cluster {
         let signal = if is_stopped { Signal::SIGSTOP } else { Signal::SIGCONT };
         child.signal(signal).with_context(|| format!("send {signal} to n{node}"))?;
         if !child.wait_stopped(is_stopped, SIGNAL_DEADLINE).await {
-            bail!("n{node} did not react to {signal} within {SIGNAL_DEADLINE:?}");
+            bail!(ClusterError::SignalIgnored { node, signal });
         }
         Ok(())
     }
@@ -252,8 +276,8 @@ impl Cluster {
         let child = &self.nodes[&node].child;
         child.expect_exit();
         child.signal(Signal::SIGKILL).with_context(|| format!("kill n{node}"))?;
-        let ended = child.wait_exit(DEATH_DEADLINE).await.map(drop);
-        ended.with_context(|| format!("n{node} was still running {DEATH_DEADLINE:?} after SIGKILL"))
+        let ended = child.wait_exit(EXIT_DEADLINE).await.map(drop);
+        ended.with_context(|| format!("n{node} was still running {EXIT_DEADLINE:?} after SIGKILL"))
     }
 
     /// Restarts a killed node with its data.
@@ -269,11 +293,11 @@ impl Cluster {
 
     /// Fails with the end of a node's log if any node has exited unexpectedly.
     pub(super) fn refuse_if_ended(&self) -> Result<()> {
-        self.nodes.values().try_for_each(Node::refuse_if_ended)
+        self.nodes.values().try_for_each(NodeProcess::refuse_if_ended)
     }
 }
 
-impl Node {
+impl NodeProcess {
     /// Passes on the complete log lines that are new. The benchmark has no use for their events.
     fn pass_new_lines(&self, logs: &dyn LogObserver) -> io::Result<()> {
         let mut offset = self.log_offset.lock().unwrap_or_else(PoisonError::into_inner);
@@ -308,7 +332,7 @@ impl Drop for Cluster {
             // If the signal fails, the process has already exited.
             let _ = node.child.signal(Signal::SIGKILL);
         }
-        let end = Instant::now() + DEATH_DEADLINE;
+        let end = Instant::now() + EXIT_DEADLINE;
         while self.nodes.values().any(|node| node.child.is_alive()) && Instant::now() < end {
             thread::sleep(Duration::from_millis(1));
         }

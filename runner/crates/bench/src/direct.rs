@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use http::Uri;
@@ -21,6 +21,15 @@ use tower_service::Service;
 use whitewater_client::{Answered, Change, EtcdMember, Node, Request};
 
 use super::Contender;
+
+/// A failure that the server did not report itself.
+#[derive(Debug, thiserror::Error)]
+enum DirectError {
+    #[error("connect to {address}: {error}")]
+    Connect { address: SocketAddr, error: io::Error },
+    #[error("the reply is empty")]
+    EmptyReply,
+}
 
 /// Benchmarks never retry, so they need no session.
 const NO_SESSION: (u64, u64) = (0, 0);
@@ -40,7 +49,7 @@ impl DirectClient {
     ) -> Result<Self> {
         let connected = tokio::time::timeout(deadline, Channel::connect(address)).await;
         let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let channel = connected.map_err(|error| anyhow!("connect to {address}: {error}"))?;
+        let channel = connected.map_err(|error| DirectError::Connect { address, error })?;
         let origin = Channel::origin(address);
         Ok(match contender {
             Contender::Bundled => Self::Bundled(Box::new(Node::with_origin(channel, origin))),
@@ -51,21 +60,22 @@ impl DirectClient {
     /// Writes a key. `Ok` means that a quorum has persisted it.
     pub(crate) async fn put(&mut self, key: &str, value: Bytes) -> Result<()> {
         let change = Change::Put(value);
-        match self.ask(Request::Write { key: key.to_owned(), change, command: NO_SESSION }).await? {
+        match self.send(Request::Write { key: key.to_owned(), change, command: NO_SESSION }).await?
+        {
             Answered::Written => Ok(()),
-            _ => bail!("the reply is empty"),
+            _ => bail!(DirectError::EmptyReply),
         }
     }
 
     /// Performs a linearizable read. Returns `None` if the key is absent.
     pub(crate) async fn get(&mut self, key: &str) -> Result<Option<Bytes>> {
-        match self.ask(Request::Get { key: key.to_owned(), leader_only: false }).await? {
+        match self.send(Request::Get { key: key.to_owned(), leader_only: false }).await? {
             Answered::Value(value) => Ok(value),
-            _ => bail!("the reply is empty"),
+            _ => bail!(DirectError::EmptyReply),
         }
     }
 
-    async fn ask(&mut self, request: Request) -> Result<Answered> {
+    async fn send(&mut self, request: Request) -> Result<Answered> {
         let answer = match self {
             Self::Bundled(node) => node.ask(request, None).await,
             Self::Etcd(member) => member.ask(request, false, None).await,

@@ -74,12 +74,21 @@ fn count(range: RangeInclusive<u64>) -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(range)
 }
 
+/// An invalid duration on the command line.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum TimeError {
+    #[error("write a number and its unit, for example 10s or 500ms")]
+    Malformed,
+    #[error("it must be between 100ms and 1h")]
+    OutOfRange,
+}
+
 /// Parses a duration such as `10s`, `1m 30s` or `500ms`.
-fn time(text: &str) -> Result<Duration, String> {
+fn time(text: &str) -> Result<Duration, TimeError> {
     let time = text.parse::<jiff::SignedDuration>().ok().filter(|time| !time.is_negative());
-    let time = time.ok_or("write a number and its unit, for example 10s or 500ms")?.unsigned_abs();
+    let time = time.ok_or(TimeError::Malformed)?.unsigned_abs();
     let is_usual = (Duration::from_millis(100)..=Duration::from_hours(1)).contains(&time);
-    is_usual.then_some(time).ok_or_else(|| "it must be between 100ms and 1h".into())
+    is_usual.then_some(time).ok_or(TimeError::OutOfRange)
 }
 
 fn as_seconds<S: Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
@@ -94,9 +103,9 @@ mod tests {
     fn times_have_a_unit_and_a_range() {
         assert_eq!(time("10s"), Ok(Duration::from_secs(10)));
         assert_eq!(time("500ms"), Ok(Duration::from_millis(500)));
-        assert!(time("10").unwrap_err().contains("unit"));
-        assert!(time("0s").unwrap_err().contains("between"));
-        assert!(time("-3s").unwrap_err().contains("unit"));
-        assert!(time("2h").unwrap_err().contains("between"));
+        assert!(time("10").unwrap_err().to_string().contains("unit"));
+        assert!(time("0s").unwrap_err().to_string().contains("between"));
+        assert!(time("-3s").unwrap_err().to_string().contains("unit"));
+        assert!(time("2h").unwrap_err().to_string().contains("between"));
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use chacha20::ChaCha8Rng;
 use hdrhistogram::Histogram;
@@ -22,6 +22,25 @@ use tokio::task::JoinSet;
 use super::{CLIENTS_MAX, Contender, NODES_MAX, as_seconds, count, time};
 use crate::direct::DirectClient;
 use whitewater_server::clock::monotonic_ns;
+
+/// Why the load gave no usable measurement.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LoadError {
+    #[error("the load generator panicked")]
+    Panicked,
+    #[error("the load generator ended before its window and gave no reason")]
+    EndedEarly,
+    #[error(
+        "{clients} clients did not connect and write {KEYS} keys within {PREPARATION_DEADLINE:?}"
+    )]
+    SlowPreparation { clients: usize },
+    #[error("no operation of {clients} clients succeeded within {time:?}: {first_error}")]
+    NoSuccess { clients: usize, time: Duration, first_error: String },
+    #[error("{key} holds another value than the one written")]
+    WrongValue { key: String },
+    #[error("{key} is absent although it was written")]
+    Absent { key: String },
+}
 
 /// The number of keys. Operations choose among them uniformly.
 const KEYS: usize = 1000;
@@ -135,7 +154,7 @@ impl Running {
 
     /// Waits for the results. Call this after [`Running::window`].
     pub(super) async fn tally(self) -> Result<Tally> {
-        self.tally.await.map_err(|_| anyhow!("the load generator panicked"))?
+        self.tally.await.map_err(|_| LoadError::Panicked)?
     }
 }
 
@@ -170,12 +189,7 @@ async fn generate(
     let script = Arc::new(Script::new(load.operation, load.value_bytes));
     let prepared =
         tokio::time::timeout(PREPARATION_DEADLINE, prepare(to, load.clients, &script)).await;
-    let clients = prepared.map_err(|_| {
-        anyhow!(
-            "{} clients did not connect and write {KEYS} keys within {PREPARATION_DEADLINE:?}",
-            load.clients
-        )
-    })??;
+    let clients = prepared.map_err(|_| LoadError::SlowPreparation { clients: load.clients })??;
     let window = Window::after_warm_up(monotonic_ns(), load.time);
     // The receiver is gone if the benchmark was interrupted.
     let _ = announce.send(window);
@@ -189,7 +203,11 @@ async fn generate(
     let tally = tally.lock().unwrap_or_else(PoisonError::into_inner).clone();
     if tally.latencies_us.is_empty() {
         let why = tally.first_error.as_deref().unwrap_or("no operation was answered");
-        bail!("no operation of {} clients succeeded within {:?}: {why}", load.clients, load.time);
+        bail!(LoadError::NoSuccess {
+            clients: load.clients,
+            time: load.time,
+            first_error: why.to_owned()
+        });
     }
     Ok(tally)
 }
@@ -279,8 +297,8 @@ impl Script {
     fn compare(&self, key: &str, read: Option<&Bytes>) -> Result<()> {
         match read {
             Some(value) if *value == self.value => Ok(()),
-            Some(_) => bail!("{key} holds another value than the one written"),
-            None => bail!("{key} is absent although it was written"),
+            Some(_) => bail!(LoadError::WrongValue { key: key.to_owned() }),
+            None => bail!(LoadError::Absent { key: key.to_owned() }),
         }
     }
 }
@@ -318,8 +336,8 @@ mod tests {
         tally.count(1_500, Ok(()));
         tally.count(400, Ok(()));
         tally.count(u64::MAX, Ok(()));
-        tally.count(1, Err(anyhow!("first")));
-        tally.count(1, Err(anyhow!("second")));
+        tally.count(1, Err(std::io::Error::other("first").into()));
+        tally.count(1, Err(std::io::Error::other("second").into()));
         assert_eq!((tally.latencies_us.len(), tally.errors), (3, 2));
         assert_eq!(tally.latencies_us.min(), 1, "less than a microsecond counts as one");
         assert_eq!(tally.first_error.as_deref(), Some("first"));
@@ -336,7 +354,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_generator_without_a_server_says_what_it_could_not_reach() {
+    async fn a_generator_without_a_server_names_the_unreachable_address() {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let load = Parameters { clients: 2, ..PUTS };
         let mut running = start(Contender::Etcd, port, load).unwrap();

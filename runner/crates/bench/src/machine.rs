@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_says_no_version_is_named_by_its_path() {
+    fn a_program_that_prints_no_version_is_named_by_its_path() {
         assert_eq!(first_line(Path::new("/nowhere/etcd")), "/nowhere/etcd");
     }
 }

@@ -175,7 +175,7 @@ async fn measure(cluster: &Cluster, parameters: &Parameters, leader: u32) -> Res
         // The tally holds the error, but an exited node is the better explanation.
         cluster.refuse_if_ended()?;
         running.tally().await?;
-        bail!("the load generator ended before its window and gave no reason");
+        bail!(super::load::LoadError::EndedEarly);
     };
     sleep_until(begin_ns).await;
     let before = used(cluster)?;
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn what_spoils_a_round_is_said() {
+    fn a_spoiled_round_has_a_reason() {
         let clean = round(Contender::Etcd, 2, 1.0);
         assert!(warnings(&clean).is_empty());
         let repeated = Round { attempts: 3, ..clean.clone() };

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use clap::builder::TypedValueParser;
 use serde::Serialize;
@@ -29,6 +29,15 @@ use super::statistics::Spread;
 use super::{CLIENTS_MAX, Clusters, Contender, NODES_MAX, as_seconds, count, time};
 use crate::direct::DirectClient;
 use whitewater_processes::SetupError;
+
+/// A request of the soak test that failed.
+#[derive(Debug, thiserror::Error)]
+enum SoakError {
+    #[error("ask n{node} for its status: {error}")]
+    Status { node: u32, error: super::cluster::StatusError },
+    #[error("no answer within {OPERATION_DEADLINE:?}")]
+    TimedOut,
+}
 
 /// The number of keys. Operations cycle through them.
 const KEYS: u64 = 1000;
@@ -248,7 +257,7 @@ async fn measure_nodes(cluster: &Cluster) -> Result<Vec<NodeUsage>> {
     let mut usages = Vec::new();
     for (node, pid) in cluster.pids() {
         let status = cluster.status(node, STATUS_DEADLINE).await;
-        let status = status.map_err(|error| anyhow!("ask n{node} for its status: {error}"))?;
+        let status = status.map_err(|error| SoakError::Status { node, error })?;
         usages.push(NodeUsage {
             node: format!("n{node}"),
             rss_bytes: counters::rss_bytes(pid)?,
@@ -338,10 +347,10 @@ impl Script {
         let call = async {
             let client = match connections.entry(address) {
                 Entry::Occupied(open) => open.into_mut(),
-                Entry::Vacant(place) => {
+                Entry::Vacant(slot) => {
                     let client =
                         DirectClient::connect(Contender::Bundled, address, OPERATION_DEADLINE);
-                    place.insert(client.await?)
+                    slot.insert(client.await?)
                 }
             };
             match count % 2 {
@@ -350,7 +359,7 @@ impl Script {
             }
         };
         let answered = timeout(OPERATION_DEADLINE, call).await;
-        answered.unwrap_or_else(|_| Err(anyhow!("no answer within {OPERATION_DEADLINE:?}")))
+        answered.unwrap_or_else(|_| Err(SoakError::TimedOut.into()))
     }
 }
 

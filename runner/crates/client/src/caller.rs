@@ -57,7 +57,7 @@ pub struct ClusterClient {
     nodes: BTreeMap<String, Node<Channel>>,
     /// The node to try next.
     current: String,
-    patience: Duration,
+    time_limit: Duration,
     connect: Box<Connect>,
 }
 
@@ -68,11 +68,11 @@ impl fmt::Debug for ClusterClient {
 }
 
 impl ClusterClient {
-    /// Creates a client for these `host:port` endpoints. Each call gives up after `patience`.
-    pub fn new(endpoints: Vec<String>, patience: Duration) -> ClusterClient {
+    /// Creates a client for these `host:port` endpoints. Each call gives up after `time_limit`.
+    pub fn new(endpoints: Vec<String>, time_limit: Duration) -> ClusterClient {
         let current = endpoints.first().cloned().unwrap_or_default();
         let connect = Box::new(|address: &str| Endpoint::from_shared(format!("http://{address}")));
-        ClusterClient { endpoints, nodes: BTreeMap::new(), current, patience, connect }
+        ClusterClient { endpoints, nodes: BTreeMap::new(), current, time_limit, connect }
     }
 
     /// Sets how endpoints are built, for example to use TLS.
@@ -87,7 +87,7 @@ impl ClusterClient {
     /// Fails if no node responds in time.
     pub async fn get(&mut self, key: &str) -> Result<Option<Bytes>, CallError> {
         let request = Request::Get { key: key.to_owned(), leader_only: false };
-        match self.ask(request).await?.result {
+        match self.send(request).await?.result {
             Answered::Value(value) => Ok(value),
             other => Err(odd(&other)),
         }
@@ -100,7 +100,7 @@ impl ClusterClient {
     pub async fn write(&mut self, key: &str, change: Change) -> Result<Written, CallError> {
         let session = self.open_session().await?;
         let request = Request::Write { key: key.to_owned(), change, command: (session, 1) };
-        match self.ask(request).await?.result {
+        match self.send(request).await?.result {
             Answered::Written => Ok(Written::Done),
             Answered::Mismatch(seen) => Ok(Written::Mismatch(seen)),
             other => Err(odd(&other)),
@@ -124,13 +124,13 @@ impl ClusterClient {
     }
 
     async fn open_session(&mut self) -> Result<u64, CallError> {
-        match self.ask(Request::OpenSession).await?.result {
+        match self.send(Request::OpenSession).await?.result {
             Answered::Opened(session) => Ok(session),
             other => Err(odd(&other)),
         }
     }
 
-    async fn ask(&mut self, request: Request) -> Result<Answer, CallError> {
+    async fn send(&mut self, request: Request) -> Result<Answer, CallError> {
         self.retry(async |mut node, time| node.ask(request.clone(), Some(time)).await).await
     }
 
@@ -139,13 +139,17 @@ impl ClusterClient {
     ///
     /// # Errors
     /// Fails unless a node confirms the change.
-    pub async fn send_admin(&mut self, wish: AdminRequest, address: &str) -> Result<(), CallError> {
+    pub async fn send_admin(
+        &mut self,
+        request: AdminRequest,
+        address: &str,
+    ) -> Result<(), CallError> {
         // A redirect has only the leader's id, so look up the addresses first.
         let statuses = self.statuses().await.into_iter();
         let known = statuses.filter_map(|(endpoint, status)| Some((status.ok()?.node, endpoint)));
         let known: BTreeMap<u32, String> = known.collect();
         self.retry(async |mut node, time| {
-            node.send_admin(wish, address, Some(time)).await.map_err(|error| match error.next {
+            node.send_admin(request, address, Some(time)).await.map_err(|error| match error.next {
                 Next::Leader { node, .. } => {
                     let address = known.get(&node).cloned().unwrap_or_default();
                     ClientError { next: Next::Leader { node, address }, ..error }
@@ -174,16 +178,16 @@ impl ClusterClient {
     /// Retries a request until it succeeds or the time limit is reached.
     async fn retry<T>(
         &mut self,
-        mut ask: impl AsyncFnMut(Node<Channel>, Duration) -> Result<T, ClientError>,
+        mut attempt: impl AsyncFnMut(Node<Channel>, Duration) -> Result<T, ClientError>,
     ) -> Result<T, CallError> {
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.time_limit;
         let mut unknown: Option<String> = None;
         loop {
             let time = until.saturating_duration_since(Instant::now()).min(TRY_TIME);
             let address = self.current.clone();
             let tried = match self.node(&address).await {
                 Err(error) => Err(error),
-                Ok(node) => ask(node, time).await,
+                Ok(node) => attempt(node, time).await,
             };
             let ClientError { is_indefinite, next, reason } = match tried {
                 Ok(answer) => return Ok(answer),
@@ -194,21 +198,25 @@ impl ClusterClient {
             }
             let is_over = Instant::now() + PAUSE >= until;
             match next {
+                // A refusal is definite only if no earlier attempt may have taken effect.
                 Next::GiveUp | Next::NewSession if unknown.is_none() => {
                     return Err(CallError::Refused(reason));
                 }
+                // Even a write may be sent again, because its session applies it only once.
                 Next::Leader { address, .. } if !is_over && !address.is_empty() => {
                     self.current = address;
                 }
                 Next::Leader { .. } | Next::Later | Next::Elsewhere | Next::NotLeading
                     if !is_over =>
                 {
-                    self.turn(&address).await;
+                    self.try_next(&address).await;
                 }
+                // One indefinite attempt leaves the outcome unknown, whatever the later ones
+                // returned.
                 _ => {
                     return Err(match unknown {
                         Some(reason) => CallError::Unknown(reason),
-                        None => CallError::Unreachable { within: self.patience, last: reason },
+                        None => CallError::Unreachable { within: self.time_limit, last: reason },
                     });
                 }
             }
@@ -216,10 +224,10 @@ impl ClusterClient {
     }
 
     /// Moves on to the node after `address`.
-    async fn turn(&mut self, address: &str) {
+    async fn try_next(&mut self, address: &str) {
         self.nodes.remove(address);
-        let place = self.endpoints.iter().position(|endpoint| endpoint == address);
-        let next = place.map_or(0, |place| (place + 1) % self.endpoints.len());
+        let index = self.endpoints.iter().position(|endpoint| endpoint == address);
+        let next = index.map_or(0, |index| (index + 1) % self.endpoints.len());
         if let Some(endpoint) = self.endpoints.get(next) {
             self.current.clone_from(endpoint);
         }

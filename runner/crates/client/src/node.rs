@@ -87,11 +87,11 @@ impl<T: Transport> Node<T> {
     ) -> Result<Answer, ClientError> {
         let is_change = matches!(request, Request::Write { .. });
         let deadline_ms = time.map_or(0, millis);
-        let patience = time.map(|time| time + ANSWER_GRACE);
+        let time_limit = time.map(|time| time + ANSWER_GRACE);
         let failed = match request {
             Request::OpenSession => {
                 let call = self.kv.open_session(kv::OpenSessionRequest {});
-                match within(patience, false, call).await?.outcome {
+                match within(time_limit, false, call).await?.outcome {
                     Some(open_session_reply::Outcome::SessionId(id)) => {
                         return Ok(answer(Answered::Opened(id), None));
                     }
@@ -101,7 +101,7 @@ impl<T: Transport> Node<T> {
             }
             Request::Get { key, leader_only } => {
                 let call = self.kv.get(kv::GetRequest { key, deadline_ms, leader_only });
-                let reply = within(patience, false, call).await?;
+                let reply = within(time_limit, false, call).await?;
                 match reply.outcome {
                     Some(get_reply::Outcome::Value(value)) => {
                         return Ok(answer(Answered::Value(value.data), reply.origin));
@@ -114,7 +114,7 @@ impl<T: Transport> Node<T> {
                 let operation = Some(operation(change)?);
                 let request =
                     kv::WriteRequest { key, session_id, sequence, deadline_ms, operation };
-                let reply = within(patience, true, self.kv.write(request)).await?;
+                let reply = within(time_limit, true, self.kv.write(request)).await?;
                 match reply.outcome {
                     Some(write_reply::Outcome::Written(_)) => {
                         return Ok(answer(Answered::Written, reply.origin));
@@ -148,8 +148,8 @@ impl<T: Transport> Node<T> {
         let steps = transaction.steps.iter().map(step).collect();
         let ((session_id, sequence), deadline_ms) = (transaction.command, time.map_or(0, millis));
         let request = kv::TransactRequest { steps, session_id, sequence, deadline_ms };
-        let patience = time.map(|time| time + ANSWER_GRACE);
-        let reply = within(patience, is_change, self.transactions.transact(request)).await?;
+        let time_limit = time.map(|time| time + ANSWER_GRACE);
+        let reply = within(time_limit, is_change, self.transactions.transact(request)).await?;
         match reply.outcome {
             Some(transact_reply::Outcome::Committed(kv::Committed { reads })) => {
                 let reads = reads.iter().map(|it| ListValue::from_stored(it.data.as_deref()));
@@ -171,11 +171,11 @@ impl<T: Transport> Node<T> {
     /// Fails unless the node confirms the change.
     pub async fn send_admin(
         &mut self,
-        wish: AdminRequest,
+        request: AdminRequest,
         address: &str,
         time: Option<Duration>,
     ) -> Result<(), ClientError> {
-        let (change, node) = match wish {
+        let (change, node) = match request {
             AdminRequest::Transfer(target) => {
                 let target = target.unwrap_or(0).into();
                 let call = self.admin.transfer_leadership(TransferLeadershipRequest { target });

@@ -20,7 +20,7 @@ use std::thread;
 use nix::libc::{AF_INET, AF_INET6, IPPROTO_TCP, NLM_F_DUMP};
 use nix::sys::socket::SockProtocol;
 
-use crate::netlink::{ask, number};
+use crate::netlink::{number, send_request};
 use crate::network::enter;
 use crate::process::SetupError;
 use crate::process_tree;
@@ -211,16 +211,16 @@ impl Reservation {
         Self { block: Block([10, 0, 0]), ports, _listener: None, _port_locks: Vec::new() }
     }
 
-    /// Reserves the block `asked`, or else the first free block from number `start`, for `nodes`
+    /// Reserves the block `requested`, or else the first free block from number `start`, for `nodes`
     /// nodes.
     pub fn take(
-        asked: Option<Block>,
+        requested: Option<Block>,
         start: u32,
         ports: Ports,
         nodes: u32,
     ) -> Result<Self, SetupError> {
         ports.check_derived(nodes).map_err(SetupError::Usage)?;
-        if let Some(block) = asked {
+        if let Some(block) = requested {
             return Self::try_take(block, ports, nodes, false).map_err(|error| {
                 SetupError::Environment(format!(
                     "the requested addresses are not free: {error}; choose another \
@@ -383,8 +383,8 @@ fn of_family(family: i32) -> io::Result<Vec<Listener>> {
         .map(|number| u8::try_from(number).expect("these constants fit in a byte"));
     let request = [&[family, protocol, 0, 0][..], &LISTEN.to_ne_bytes(), &[0; 48]].concat();
     let mut found = Vec::new();
-    let hear = |body: &[u8]| found.extend(listener(body));
-    ask(SockProtocol::NetlinkSockDiag, (BY_FAMILY, NLM_F_DUMP), &request, hear)?;
+    let on_message = |body: &[u8]| found.extend(listener(body));
+    send_request(SockProtocol::NetlinkSockDiag, (BY_FAMILY, NLM_F_DUMP), &request, on_message)?;
     Ok(found)
 }
 

@@ -74,10 +74,10 @@ pub struct Clocks {
 }
 
 impl Clocks {
-    /// The clocks after applying `warp` at the host's wall time `host_ns`.
-    pub fn after(self, warp: ClockChange, host_ns: i64) -> Self {
+    /// The clocks after applying `change` at the host's wall time `host_ns`.
+    pub fn after(self, change: ClockChange, host_ns: i64) -> Self {
         let right = Skew { since_ns: host_ns, ..Skew::default() };
-        let wall = match warp {
+        let wall = match change {
             ClockChange::Leap(ms) => {
                 let ahead_ns = self.monotonic.ahead_ns + i64::from(ms) * MILLISECOND;
                 return Self { monotonic: Skew { ahead_ns, ..self.monotonic }, ..self };
@@ -92,8 +92,8 @@ impl Clocks {
     }
 
     /// The clock that `warp` affects.
-    pub fn affected_by(self, warp: ClockChange) -> Skew {
-        if let ClockChange::Leap(_) = warp { self.monotonic } else { self.wall }
+    pub fn affected_by(self, change: ClockChange) -> Skew {
+        if let ClockChange::Leap(_) = change { self.monotonic } else { self.wall }
     }
 }
 
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn wall_clock_changes_can_be_reset_but_monotonic_leaps_persist() {
         let mut clocks = Clocks::default();
-        for (warp, after_1_s) in [
+        for (change, after_1_s) in [
             (ClockChange::Jump(-5_000), (-4 * SECOND, SECOND)),
             (ClockChange::Leap(7_000), (-4 * SECOND, 8 * SECOND)),
             (ClockChange::Speed(200), (2 * SECOND, 8 * SECOND)),
@@ -114,9 +114,9 @@ mod tests {
             (ClockChange::Leap(1), (SECOND / 2, 8 * SECOND + MILLISECOND)),
             (ClockChange::Right, (SECOND, 8 * SECOND + MILLISECOND)),
         ] {
-            clocks = clocks.after(warp, 0);
+            clocks = clocks.after(change, 0);
             let reading = (clocks.wall.at(SECOND), clocks.monotonic.at(SECOND));
-            assert_eq!(reading, after_1_s, "{warp:?}");
+            assert_eq!(reading, after_1_s, "{change:?}");
         }
     }
 
@@ -124,16 +124,16 @@ mod tests {
     #[test]
     fn a_deadline_maps_to_the_first_host_time_at_which_the_skewed_clock_reaches_it() {
         let start = 1_000 * SECOND;
-        for warp in [
+        for change in [
             ClockChange::Jump(-5_000),
             ClockChange::Jump(7),
             ClockChange::Speed(90),
             ClockChange::Speed(200),
         ] {
-            let skew = Clocks::default().after(warp, start).wall;
+            let skew = Clocks::default().after(change, start).wall;
             for deadline in [start - SECOND, start, start + 1, start + 7 * SECOND + 3] {
                 let host = i64::try_from(skew.host_time(deadline.into())).unwrap();
-                assert!(skew.at(host) >= deadline && skew.at(host - 1) < deadline, "{warp:?}");
+                assert!(skew.at(host) >= deadline && skew.at(host - 1) < deadline, "{change:?}");
             }
         }
     }

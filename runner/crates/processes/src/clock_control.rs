@@ -25,30 +25,57 @@ use crate::clock::{ClockChange, ClockReading, Clocks};
 use crate::deadline;
 use crate::process_tree::pid_of;
 use crate::tracer::{Paused, Tracer};
-use crate::vdso::Image;
+use crate::vdso::{Image, VdsoError};
 
 /// How long a clock runs at its new speed before it is read back.
 const SPEED_SAMPLE: Duration = Duration::from_millis(2);
 /// How often to retry if a thread is stopped inside the instructions that are to be patched.
 const ATTEMPTS: u32 = 100;
 
+/// Why the clocks of a process were not changed, or not as requested.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClockError {
+    #[error("cannot start the tracer thread: {0}")]
+    Thread(io::Error),
+    #[error("the tracer thread cannot start /bin/sh")]
+    NoShell,
+    #[error("cannot stop it with ptrace: {0}")]
+    Stop(io::Error),
+    #[error(transparent)]
+    Vdso(#[from] VdsoError),
+    #[error("cannot read registers: {0}")]
+    Registers(nix::Error),
+    #[error("a thread was reading the clock each time the process was stopped")]
+    AlwaysReading,
+    #[error("cannot read the clock: {0}")]
+    HostClock(nix::Error),
+    #[error("cannot patch its vDSO: {0}")]
+    Patch(io::Error),
+    #[error("cannot intercept its timed waits: {0}")]
+    Filter(io::Error),
+    #[error("cannot make it read its clock: {0}")]
+    ReadBack(io::Error),
+    #[error("its patched clock is off by an unexpected {off_ms} ms")]
+    Mismatch { off_ms: i64 },
+}
+
 /// A handle to the thread that traces one child and its descendants.
 #[derive(Debug)]
 pub(crate) struct ClockControl {
     /// The tracer thread blocks in waitid(2), which a channel cannot interrupt. So it keeps an idle
     /// child process and sends us that child's stdin; closing the pipe wakes the thread.
-    doorbells: Mutex<mpsc::Receiver<ChildStdin>>,
-    requests: mpsc::Sender<(Pid, ClockChange, mpsc::Sender<WarpResult>)>,
+    wakers: Mutex<mpsc::Receiver<ChildStdin>>,
+    requests: mpsc::Sender<(Pid, ClockChange, mpsc::Sender<ChangeResult>)>,
     paused: Paused,
 }
 
-type WarpResult = Result<Option<ClockReading>, String>;
+type ChangeResult = Result<Option<ClockReading>, ClockError>;
 
 impl ClockControl {
     /// Starts the tracer thread. The caller remains responsible for reaping `child`.
-    pub(crate) fn start(child: u32) -> Result<Self, String> {
-        let (requests, inbox) = mpsc::channel::<(Pid, ClockChange, mpsc::Sender<WarpResult>)>();
-        let (ready, doorbells) = mpsc::channel();
+    pub(crate) fn start(child: u32) -> Result<Self, ClockError> {
+        let (requests, inbox) = mpsc::channel::<(Pid, ClockChange, mpsc::Sender<ChangeResult>)>();
+        let (ready, wakers) = mpsc::channel();
         let paused = Paused::default();
         let mut tracer = Tracer::new(pid_of(child), paused.clone());
         let work = move || {
@@ -61,27 +88,27 @@ impl ClockControl {
                     // The tracees still depend on us.
                     return tracer.serve_until(None);
                 };
-                let _ = idle.stdin.take().map(|doorbell| ready.send(doorbell));
+                let _ = idle.stdin.take().map(|waker| ready.send(waker));
                 tracer.serve_until(Some(pid_of(idle.id())));
                 let _ = idle.wait();
                 let Ok((process, change, reply)) = inbox.recv() else { return };
-                let _ = reply.send(warp(&mut tracer, process, change));
+                let _ = reply.send(change_clocks(&mut tracer, process, change));
             }
         };
         let thread = thread::Builder::new().name("tracer".into()).spawn(work);
-        thread.map_err(|error| format!("cannot start the tracer thread: {error}"))?;
-        Ok(Self { doorbells: doorbells.into(), requests, paused })
+        thread.map_err(ClockError::Thread)?;
+        Ok(Self { wakers: wakers.into(), requests, paused })
     }
 
     /// Changes the clocks of a process and reads the changed clock back. Returns `None` if asked
     /// to reset a clock that was never changed.
-    pub(crate) fn warp(&self, pid: u32, change: ClockChange) -> WarpResult {
-        let gone = || "the tracer thread cannot start /bin/sh".to_owned();
-        let doorbells = self.doorbells.lock().map_err(|_| gone())?;
-        let doorbell = doorbells.recv().map_err(|_| gone())?;
+    pub(crate) fn change_clocks(&self, pid: u32, change: ClockChange) -> ChangeResult {
+        let gone = || ClockError::NoShell;
+        let wakers = self.wakers.lock().map_err(|_| gone())?;
+        let waker = wakers.recv().map_err(|_| gone())?;
         let (reply, result) = mpsc::channel();
         self.requests.send((pid_of(pid), change, reply)).map_err(|_| gone())?;
-        drop(doorbell);
+        drop(waker);
         result.recv().map_err(|_| gone())?
     }
 
@@ -91,7 +118,7 @@ impl ClockControl {
     }
 }
 
-fn warp(tracer: &mut Tracer, process: Pid, change: ClockChange) -> WarpResult {
+fn change_clocks(tracer: &mut Tracer, process: Pid, change: ClockChange) -> ChangeResult {
     for _ in 0..ATTEMPTS {
         let result =
             StoppedProcess::new(tracer, process).and_then(|mut held| match held.image.clocks {
@@ -105,11 +132,11 @@ fn warp(tracer: &mut Tracer, process: Pid, change: ClockChange) -> WarpResult {
         }
         tracer.serve_for(Duration::from_micros(200));
     }
-    Err("a thread was reading the clock each time the process was stopped".into())
+    Err(ClockError::AlwaysReading)
 }
 
-fn host_ns(clock: ClockId) -> Result<i64, String> {
-    let time = clock_gettime(clock).map_err(|error| format!("cannot read the clock: {error}"))?;
+fn host_ns(clock: ClockId) -> Result<i64, ClockError> {
+    let time = clock_gettime(clock).map_err(ClockError::HostClock)?;
     Ok(time.tv_sec() * 1_000_000_000 + time.tv_nsec())
 }
 
@@ -124,18 +151,17 @@ struct StoppedProcess<'a> {
 }
 
 impl<'a> StoppedProcess<'a> {
-    fn new(tracer: &'a mut Tracer, process: Pid) -> Result<Self, String> {
-        let failed = |error: io::Error| format!("cannot stop it with ptrace: {error}");
-        tracer.hold(process).map_err(failed)?;
+    fn new(tracer: &'a mut Tracer, process: Pid) -> Result<Self, ClockError> {
+        tracer.hold(process).map_err(ClockError::Stop)?;
         let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"));
         let (base, image) = Image::load(process.as_raw())?;
-        Ok(Self { tracer, process, memory: memory.map_err(failed)?, base, image })
+        Ok(Self { tracer, process, memory: memory.map_err(ClockError::Stop)?, base, image })
     }
 
-    fn is_in_patched_code(&self) -> Result<bool, String> {
+    fn is_in_patched_code(&self) -> Result<bool, ClockError> {
         for thread in self.tracer.held() {
             let registers = ptrace::getregs(thread);
-            let registers = registers.map_err(|error| format!("cannot read registers: {error}"))?;
+            let registers = registers.map_err(ClockError::Registers)?;
             let offset = registers.rip.checked_sub(self.base).and_then(|it| it.try_into().ok());
             if offset.is_some_and(|offset| self.image.is_inside_patch(offset)) {
                 return Ok(true);
@@ -144,7 +170,7 @@ impl<'a> StoppedProcess<'a> {
         Ok(false)
     }
 
-    fn change(&mut self, change: ClockChange) -> Result<ClockReading, String> {
+    fn change(&mut self, change: ClockChange) -> Result<ClockReading, ClockError> {
         let clock = match change {
             ClockChange::Leap(_) => ClockId::CLOCK_MONOTONIC,
             ClockChange::Jump(_) | ClockChange::Speed(_) | ClockChange::Right => {
@@ -156,7 +182,7 @@ impl<'a> StoppedProcess<'a> {
             // The filter is installed through the patched code, with the clocks still unchanged.
             self.patch(old)?;
             let installed = self.install_filter();
-            installed.map_err(|error| format!("cannot intercept its timed waits: {error}"))?;
+            installed.map_err(ClockError::Filter)?;
             self.tracer.mark_filtered(self.process);
         }
         self.tracer.before_clock_change();
@@ -168,19 +194,19 @@ impl<'a> StoppedProcess<'a> {
         }
         let before_ns = host_ns(clock)?;
         let read = self.read_clock(clock);
-        let read_ns = read.map_err(|error| format!("cannot make it read its clock: {error}"))?;
+        let read_ns = read.map_err(ClockError::ReadBack)?;
         let skew = clocks.affected_by(change);
         if !(skew.at(before_ns)..=skew.at(host_ns(clock)?)).contains(&read_ns) {
             let off_ms = (read_ns - before_ns) / 1_000_000;
-            return Err(format!("its patched clock is off by an unexpected {off_ms} ms"));
+            return Err(ClockError::Mismatch { off_ms });
         }
         Ok(ClockReading { ahead_ns: read_ns - before_ns, after_ns: before_ns - changed_ns })
     }
 
-    fn patch(&self, clocks: Clocks) -> Result<(), String> {
+    fn patch(&self, clocks: Clocks) -> Result<(), ClockError> {
         self.image.patches(clocks).into_iter().try_for_each(|(offset, piece)| {
             let written = self.memory.write_all_at(&piece, self.address(offset));
-            written.map_err(|error| format!("cannot patch its vDSO: {error}"))
+            written.map_err(ClockError::Patch)
         })
     }
 
@@ -332,8 +358,8 @@ for _ in iter(sys.stdin.readline, ''):
         printer.assert_ahead(0.0, 0.0);
         let pid = printer.child.id();
         let clocks = ClockControl::start(pid).unwrap();
-        let warp = |pid, change| clocks.warp(pid, change);
-        assert_eq!(warp(pid, ClockChange::Right), Ok(None), "nothing was changed");
+        let change_clocks = |pid, change| clocks.change_clocks(pid, change);
+        assert_eq!(change_clocks(pid, ClockChange::Right).unwrap(), None, "nothing was changed");
         for (change, wall, monotonic) in [
             (ClockChange::Jump(HOUR_MS), 3_600.0, 0.0),
             (ClockChange::Jump(-2 * HOUR_MS), -7_200.0, 0.0),
@@ -341,10 +367,10 @@ for _ in iter(sys.stdin.readline, ''):
             (ClockChange::Right, 0.0, 50.0),
             (ClockChange::Leap(50_000), 0.0, 100.0),
         ] {
-            assert!(warp(pid, change).unwrap().is_some(), "{change:?}");
+            assert!(change_clocks(pid, change).unwrap().is_some(), "{change:?}");
             printer.assert_ahead(wall, monotonic);
         }
-        let reading = warp(pid, ClockChange::Speed(200)).unwrap().unwrap();
+        let reading = change_clocks(pid, ClockChange::Speed(200)).unwrap().unwrap();
         assert!(
             reading.after_ns >= 2_000_000 && reading.ahead_ns >= reading.after_ns,
             "{reading:?}"
@@ -374,7 +400,7 @@ for _ in iter(sys.stdin.readline, ''):
             ClockChange::Speed(50),
             ClockChange::Right,
         ]) {
-            clocks.warp(pid, change).unwrap();
+            clocks.change_clocks(pid, change).unwrap();
             assert_eq!(round(), "ok\n", "{change:?}");
         }
         waiter.child.kill().unwrap();
@@ -386,8 +412,9 @@ for _ in iter(sys.stdin.readline, ''):
         let again = "exec sh -c \"$0\" \"$0\"";
         let mut child = Command::new("sh").args(["-c", again, again]).spawn().unwrap();
         let clocks = ClockControl::start(child.id()).unwrap();
-        let changed: Result<Vec<_>, String> =
-            (0..100).map(|_| clocks.warp(child.id(), ClockChange::Jump(HOUR_MS))).collect();
+        let changed: Result<Vec<_>, ClockError> = (0..100)
+            .map(|_| clocks.change_clocks(child.id(), ClockChange::Jump(HOUR_MS)))
+            .collect();
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(changed.unwrap().iter().all(Option::is_some));

@@ -13,13 +13,13 @@ const DONE: u16 = 3;
 /// The kernel sends at most this much in one datagram.
 const ANSWER_BYTES: usize = 32 << 10;
 
-/// Sends a request and passes each response message to `hear`, until the end of a dump or an
+/// Sends a request and passes each response message to `on_message`, until the end of a dump or an
 /// acknowledgement.
-pub(crate) fn ask(
+pub(crate) fn send_request(
     protocol: SockProtocol,
     (kind, flags): (u16, i32),
     body: &[u8],
-    mut hear: impl FnMut(&[u8]),
+    mut on_message: impl FnMut(&[u8]),
 ) -> io::Result<()> {
     let (datagrams, own) = (SockType::Datagram, SockFlag::SOCK_CLOEXEC);
     let mut kernel = File::from(socket(AddressFamily::Netlink, datagrams, own, protocol)?);
@@ -41,7 +41,7 @@ pub(crate) fn ask(
                 (ERROR, negative) => {
                     return Err(io::Error::from_raw_os_error(negative.wrapping_neg() as i32));
                 }
-                _ => hear(body),
+                _ => on_message(body),
             }
             rest = behind;
         }

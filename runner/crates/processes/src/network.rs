@@ -92,7 +92,7 @@ pub fn enter_user_namespace(and: CloneFlags) -> io::Result<()> {
 pub fn enter_new_network() -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWNET)?;
     let up = interface(LOOPBACK, IFF_UP);
-    ask(RTM_NEWLINK, 0, &up)?;
+    send_request(RTM_NEWLINK, 0, &up)?;
     // This fails on older kernels, and in containers with a read-only /proc/sys.
     let _ = fs::write(RTO_MAX.0, RTO_MAX.1);
     Ok(())
@@ -130,13 +130,13 @@ fn made(addresses: &[IpAddr]) -> io::Result<Networks> {
     enter_new_network()?;
     let mut wires = Vec::new();
     for (number, network) in (INTERFACE..).zip(&networks) {
-        ask(RTM_NEWLINK, NLM_F_CREATE, &pair(number, network))?;
+        send_request(RTM_NEWLINK, NLM_F_CREATE, &pair(number, network))?;
         wires.push(File::from(packets(number)?));
     }
     for (network, address) in networks.iter().zip(addresses) {
         enter(network)?;
-        ask(RTM_NEWLINK, 0, &interface(INTERFACE, UP))?;
-        ask(RTM_NEWADDR, NLM_F_CREATE, &own(*address))?;
+        send_request(RTM_NEWLINK, 0, &interface(INTERFACE, UP))?;
+        send_request(RTM_NEWADDR, NLM_F_CREATE, &own(*address))?;
     }
     Ok(Networks { networks, wires })
 }
@@ -180,6 +180,6 @@ fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
 }
 
 /// Sends a request that changes this thread's network namespace.
-fn ask(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
-    netlink::ask(SockProtocol::NetlinkRoute, (kind, flags | NLM_F_ACK), body, |_| {})
+fn send_request(kind: u16, flags: i32, body: &[u8]) -> io::Result<()> {
+    netlink::send_request(SockProtocol::NetlinkRoute, (kind, flags | NLM_F_ACK), body, |_| {})
 }

@@ -179,10 +179,10 @@ impl Spawner {
     fn start(own: &[&str], network: Option<File>) -> io::Result<Self> {
         let (requests, inbox) = mpsc::channel::<Request>();
         thread::Builder::new().name("spawner".into()).spawn(move || {
-            let place = network.map_or(Ok(()), |network| enter(&network));
+            let entered = network.map_or(Ok(()), |network| enter(&network));
             for mut request in inbox {
                 // The child is reaped by its ID, so the handle can be dropped.
-                let result = match &place {
+                let result = match &entered {
                     Ok(()) => request.command.spawn().map(|child| child.id()),
                     Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
                 };
@@ -309,41 +309,41 @@ fn open_log(path: &Path) -> io::Result<File> {
 /// A child process that is running or has exited.
 #[derive(Clone, Debug)]
 pub struct Child {
-    kin: ProcessTree,
+    tree: ProcessTree,
     shared: Arc<Shared>,
 }
 
 #[derive(Debug)]
 struct Shared {
-    life: Mutex<Life>,
+    exit_state: Mutex<ExitState>,
     exit: watch::Sender<Option<String>>,
     /// Started at the first clock change.
     clocks: OnceLock<ClockControl>,
 }
 
 #[derive(Debug, Default)]
-struct Life {
+struct ExitState {
     is_reaped: bool,
     is_exit_expected: bool,
 }
 
 impl Child {
     fn watch(
-        kin: ProcessTree,
+        tree: ProcessTree,
         on_exit: impl FnOnce(&str, bool) + Send + 'static,
     ) -> io::Result<Self> {
         let shared = Arc::new(Shared {
-            life: Mutex::default(),
+            exit_state: Mutex::default(),
             exit: watch::Sender::new(None),
             clocks: OnceLock::new(),
         });
-        let child = Self { kin: kin.clone(), shared: shared.clone() };
-        thread::Builder::new().name(format!("waiter-{}", kin.first)).spawn(move || {
-            let (status, is_expected) = reap(kin.first, &shared);
+        let child = Self { tree: tree.clone(), shared: shared.clone() };
+        thread::Builder::new().name(format!("waiter-{}", tree.first)).spawn(move || {
+            let (status, is_expected) = reap(tree.first, &shared);
             let is_stopping =
                 is_expected && !matches!(status, Ok(WaitStatus::Signaled(_, Signal::SIGKILL, _)));
             let mut how = describe_exit(status);
-            let left = kin.kill_survivors(if is_stopping { STOP_GRACE } else { Duration::ZERO });
+            let left = tree.kill_survivors(if is_stopping { STOP_GRACE } else { Duration::ZERO });
             if left > 0 && !is_expected {
                 how += &format!(", and {left} leftover process(es) were killed");
             }
@@ -355,7 +355,7 @@ impl Child {
 
     /// The process ID.
     pub fn pid(&self) -> u32 {
-        self.kin.first
+        self.tree.first
     }
 
     /// Whether the child or any of its descendants is still running, as far as is known.
@@ -370,16 +370,16 @@ impl Child {
 
     /// Marks its coming exit as caused by the runner.
     pub fn expect_exit(&self) {
-        self.life().is_exit_expected = true;
+        self.exit_state().is_exit_expected = true;
     }
 
     /// Sends a signal to the child and its descendants. Returns `false` if it has exited.
     pub fn signal(&self, signal: Signal) -> io::Result<bool> {
-        let life = self.life();
-        if life.is_reaped {
+        let exit_state = self.exit_state();
+        if exit_state.is_reaped {
             return Ok(false);
         }
-        self.kin.signal(signal)?;
+        self.tree.signal(signal)?;
         Ok(true)
     }
 
@@ -388,11 +388,11 @@ impl Child {
     /// # Errors
     /// Fails if the child has exited, or the descriptor does not support signal-driven I/O.
     pub fn kill_on_input(&self, descriptor: impl AsFd) -> io::Result<()> {
-        let life = self.life();
-        if life.is_reaped {
+        let exit_state = self.exit_state();
+        if exit_state.is_reaped {
             return Err(Errno::ESRCH.into());
         }
-        whitewater_redirect::kill_on_input(descriptor, self.kin.first)
+        whitewater_redirect::kill_on_input(descriptor, self.tree.first)
     }
 
     /// Changes the clocks of the child and its descendants, and returns a reading of the changed
@@ -400,27 +400,28 @@ impl Child {
     ///
     /// # Errors
     /// Returns the reason if the clock of any of these processes could not be changed.
-    pub fn change_clocks(&self, warp: ClockChange) -> Result<Option<ClockReading>, String> {
-        let life = self.life();
-        if life.is_reaped {
+    pub fn change_clocks(&self, change: ClockChange) -> Result<Option<ClockReading>, String> {
+        let exit_state = self.exit_state();
+        if exit_state.is_reaped {
             return Err("it has exited".into());
         }
         let clocks = match self.shared.clocks.get() {
             Some(clocks) => clocks,
-            None if warp == ClockChange::Right => return Ok(None),
+            None if change == ClockChange::Right => return Ok(None),
             None => {
-                let started = ClockControl::start(self.kin.first)?;
+                let started =
+                    ClockControl::start(self.tree.first).map_err(|error| error.to_string())?;
                 self.shared.clocks.get_or_init(|| started)
             }
         };
         let mut reading = None;
-        for pid in self.kin.living(false).into_keys() {
-            match clocks.warp(pid, warp) {
+        for pid in self.tree.living(false).into_keys() {
+            match clocks.change_clocks(pid, change) {
                 // A descendant has exited in the meantime.
                 Err(_)
-                    if pid != self.kin.first
+                    if pid != self.tree.first
                         && process_tree::state(pid).is_none_or(|it| it == 'Z') => {}
-                answer => reading = answer?.or(reading),
+                result => reading = result.map_err(|error| error.to_string())?.or(reading),
             }
         }
         Ok(reading)
@@ -441,11 +442,11 @@ impl Child {
         // /proc shows `t` for every stop of a traced process. Only the tracer knows which are SIGSTOP.
         let is_paused = |pid| self.shared.clocks.get().is_some_and(|clocks| clocks.is_paused(pid));
         let untraced = |pid, state| if state == 't' && is_paused(pid) { 'T' } else { state };
-        let own = untraced(self.kin.first, process_tree::state(self.kin.first)?);
+        let own = untraced(self.tree.first, process_tree::state(self.tree.first)?);
         if own != 'T' {
             return Some(own);
         }
-        let others = self.kin.living(false).into_iter();
+        let others = self.tree.living(false).into_iter();
         Some(
             others
                 .map(|(pid, state)| untraced(pid, state))
@@ -474,8 +475,8 @@ impl Child {
         }
     }
 
-    fn life(&self) -> MutexGuard<'_, Life> {
-        self.shared.life.lock().unwrap_or_else(PoisonError::into_inner)
+    fn exit_state(&self) -> MutexGuard<'_, ExitState> {
+        self.shared.exit_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -490,10 +491,10 @@ fn reap(pid: u32, shared: &Shared) -> (nix::Result<WaitStatus>, bool) {
             _ => thread::sleep(TRACER_TURN),
         }
     }
-    let mut life = shared.life.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut exit_state = shared.exit_state.lock().unwrap_or_else(PoisonError::into_inner);
     let status = waitpid(pid_of(pid), None);
-    life.is_reaped = true;
-    (status, life.is_exit_expected)
+    exit_state.is_reaped = true;
+    (status, exit_state.is_exit_expected)
 }
 
 fn describe_exit(status: nix::Result<WaitStatus>) -> String {
@@ -514,12 +515,21 @@ use crate::clock_control::ClockControl;
 enum ClockControl {}
 
 #[cfg(not(target_arch = "x86_64"))]
+#[derive(Debug, thiserror::Error)]
+#[error("clock faults need x86-64, but this machine is {}", std::env::consts::ARCH)]
+struct UnsupportedArchitecture;
+
+#[cfg(not(target_arch = "x86_64"))]
 impl ClockControl {
-    fn start(_: u32) -> Result<Self, String> {
-        Err(format!("clock faults need x86-64, but this machine is {}", std::env::consts::ARCH))
+    fn start(_: u32) -> Result<Self, UnsupportedArchitecture> {
+        Err(UnsupportedArchitecture)
     }
 
-    fn warp(&self, _: u32, _: Warp) -> Result<Option<Told>, String> {
+    fn change_clocks(
+        &self,
+        _: u32,
+        _: ClockChange,
+    ) -> Result<Option<ClockReading>, UnsupportedArchitecture> {
         match *self {}
     }
 
@@ -609,16 +619,16 @@ mod tests {
     #[tokio::test]
     async fn a_child_with_skewed_clocks_can_be_paused_resumed_and_reaped() {
         let (child, exits, _folder) = spawn(&["sleep", "60"]);
-        for warp in [
+        for change in [
             ClockChange::Jump(5_000),
             ClockChange::Jump(-5_000),
             ClockChange::Speed(50),
             ClockChange::Right,
         ] {
-            assert!(child.change_clocks(warp).unwrap().is_some());
+            assert!(child.change_clocks(change).unwrap().is_some());
             child.signal(Signal::SIGSTOP).unwrap();
             assert!(child.wait_stopped(true, DEADLINE).await);
-            assert!(child.change_clocks(warp).unwrap().is_some());
+            assert!(child.change_clocks(change).unwrap().is_some());
             assert!(
                 child.wait_stopped(true, DEADLINE).await,
                 "a clock change must not end a pause"
@@ -646,10 +656,10 @@ mod tests {
     const FAMILY: &str =
         "setsid sleep 60 & (sleep 60 & setsid sh -c 'sleep 60 & wait' & sleep 60); true";
 
-    async fn until_kin(child: &Child, count: usize) -> Vec<u32> {
+    async fn until_members(child: &Child, count: usize) -> Vec<u32> {
         let waiting = async {
             loop {
-                let living = child.kin.living(child.exit().is_some());
+                let living = child.tree.living(child.exit().is_some());
                 if living.len() >= count {
                     return living.into_keys().collect();
                 }
@@ -662,14 +672,14 @@ mod tests {
     #[tokio::test]
     async fn signals_reach_all_descendants_of_a_wrapper() {
         let (child, exits, _folder) = spawn(&["sh", "-c", FAMILY]);
-        let kin = until_kin(&child, 6).await;
+        let pids = until_members(&child, 6).await;
         let states = |wanted: char| {
-            let states = kin.iter().map(|pid| process_tree::state(*pid));
+            let states = pids.iter().map(|pid| process_tree::state(*pid));
             states.filter(|state| *state == Some(wanted)).count()
         };
         child.signal(Signal::SIGSTOP).unwrap();
         assert!(child.wait_stopped(true, DEADLINE).await);
-        assert_eq!(states('T'), kin.len(), "all descendants should be stopped");
+        assert_eq!(states('T'), pids.len(), "all descendants should be stopped");
         child.signal(Signal::SIGCONT).unwrap();
         assert!(child.wait_stopped(false, DEADLINE).await);
         assert_eq!(states('T'), 0);
@@ -677,17 +687,17 @@ mod tests {
         child.signal(Signal::SIGKILL).unwrap();
         assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some("signal 9"));
         let is_alive = |pid: &u32| !matches!(process_tree::state(*pid), None | Some('Z'));
-        assert_eq!(kin.iter().filter(|pid| is_alive(pid)).count(), 0);
+        assert_eq!(pids.iter().filter(|pid| is_alive(pid)).count(), 0);
         assert_eq!(exits.recv_timeout(DEADLINE).unwrap(), ("signal 9".into(), true));
     }
 
     #[tokio::test]
     async fn a_child_is_not_stopped_while_a_descendant_runs() {
         let (child, _exits, _folder) = spawn(&["sh", "-c", "sleep 60; true"]);
-        let kin = until_kin(&child, 2).await;
+        let pids = until_members(&child, 2).await;
         nix::sys::signal::kill(pid_of(child.pid()), Signal::SIGSTOP).unwrap();
         let own = async {
-            while process_tree::state(kin[0]) != Some('T') {
+            while process_tree::state(pids[0]) != Some('T') {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };

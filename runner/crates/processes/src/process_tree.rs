@@ -103,28 +103,28 @@ impl ProcessTree {
         let all = processes();
         let first = all.get(&self.first).filter(|_| !is_reaped);
         let since = first.map_or(0, |first| first.started);
-        let mut kin: BTreeMap<u32, char> = BTreeMap::new();
-        let is_kin = |pid: u32, stat: &Stat| {
+        let mut members: BTreeMap<u32, char> = BTreeMap::new();
+        let is_member = |pid: u32, stat: &Stat| {
             !is_reaped && (pid == self.first || stat.group == self.first)
                 || stat.started >= since
                     && (carries(pid, |mark| mark == self.mark.as_bytes())
                         || lock_limit(pid) == Some(mark_as_limit(&self.mark)))
         };
-        kin.extend(
+        members.extend(
             all.iter()
-                .filter(|(pid, stat)| is_kin(**pid, stat))
+                .filter(|(pid, stat)| is_member(**pid, stat))
                 .map(|(pid, stat)| (*pid, stat.state)),
         );
         loop {
             let is_new = |(pid, stat): &(&u32, &Stat)| {
-                kin.contains_key(&stat.parent) && !kin.contains_key(pid)
+                members.contains_key(&stat.parent) && !members.contains_key(pid)
             };
             let fresh: Vec<_> =
                 all.iter().filter(is_new).map(|(pid, stat)| (*pid, stat.state)).collect();
             if fresh.is_empty() {
-                return kin;
+                return members;
             }
-            kin.extend(fresh);
+            members.extend(fresh);
         }
     }
 

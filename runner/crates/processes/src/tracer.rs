@@ -115,11 +115,11 @@ impl Tracer {
         Self { child, threads, holding, filtered, paused }
     }
 
-    /// Handles events until `doorbell`, a child of this thread, exits, or nothing is left to trace.
-    pub(crate) fn serve_until(&mut self, doorbell: Option<Pid>) {
+    /// Handles events until `waker`, a child of this thread, exits, or nothing is left to trace.
+    pub(crate) fn serve_until(&mut self, waker: Option<Pid>) {
         loop {
             match wait_event(None, libc::WEXITED | libc::WNOWAIT | OWN) {
-                Ok(Some(event)) if Some(Pid::from_raw(event.thread)) == doorbell => return,
+                Ok(Some(event)) if Some(Pid::from_raw(event.thread)) == waker => return,
                 Ok(Some(event)) if self.take(event) => {}
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return,
                 _ => thread::sleep(POLL),

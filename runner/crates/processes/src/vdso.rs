@@ -105,31 +105,43 @@ pub(crate) struct Image {
     pub(crate) jumps: Vec<(usize, [u8; JUMP_BYTES])>,
 }
 
+/// Why the vDSO of a process cannot be patched.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum VdsoError {
+    #[error("cannot read its vDSO: {0}")]
+    Read(io::Error),
+    #[error("its vDSO cannot be parsed: {0}")]
+    Parse(object::Error),
+    #[error("clock faults need an x86-64 process, but this one is {0:?}")]
+    Architecture(Architecture),
+    #[error("its vDSO has no room for the replacement clock functions")]
+    NoRoom,
+    #[error("its vDSO has no {0}")]
+    NoFunction(&'static str),
+}
+
 impl Image {
     /// Finds the clock functions in an image. The replacement code goes into the padding of its
     /// last page.
-    pub(crate) fn read(image: &[u8]) -> Result<Self, String> {
+    pub(crate) fn read(image: &[u8]) -> Result<Self, VdsoError> {
         let elf = ElfFile64::<object::Endianness>::parse(image);
-        let elf = elf.map_err(|error| format!("its vDSO cannot be parsed: {error}"))?;
+        let elf = elf.map_err(VdsoError::Parse)?;
         if elf.architecture() != Architecture::X86_64 {
-            return Err(format!(
-                "clock faults need an x86-64 process, but this one is {:?}",
-                elf.architecture()
-            ));
+            return Err(VdsoError::Architecture(elf.architecture()));
         }
         let used = elf.segments().map(|it| it.address() + it.size()).max().unwrap_or(0);
         let code = image.len().saturating_sub(CODE_BYTES + CLOCKS_BYTES);
         if (code as u64) < used {
-            return Err("its vDSO has no room for the replacement clock functions".into());
+            return Err(VdsoError::NoRoom);
         }
-        let place = |name: &str| {
+        let offset = |name: &str| {
             let symbol = elf.dynamic_symbols().find(|it| it.name() == Ok(name))?;
             usize::try_from(symbol.address()).ok().filter(|at| at + JUMP_BYTES <= code)
         };
-        let found = FUNCTIONS.iter().filter_map(|(name, ours)| Some((place(name)?, code + ours)));
+        let found = FUNCTIONS.iter().filter_map(|(name, ours)| Some((offset(name)?, code + ours)));
         let jumps: Vec<_> = found.map(|(at, to)| (at, jump(at, to))).collect();
-        if place(FUNCTIONS[0].0).is_none() {
-            return Err(format!("its vDSO has no {}", FUNCTIONS[0].0));
+        if offset(FUNCTIONS[0].0).is_none() {
+            return Err(VdsoError::NoFunction(FUNCTIONS[0].0));
         }
         let is_ours = image[code..].starts_with(&CODE);
         let clocks = is_ours.then(|| read(&image[code + CODE_BYTES..]));
@@ -144,9 +156,9 @@ impl Image {
     }
 
     /// Whether a thread that is stopped at this offset would resume in the middle of patched code.
-    pub(crate) fn is_inside_patch(&self, place: usize) -> bool {
-        let is_within = |(at, _): &(usize, _)| (at + 1..at + JUMP_BYTES).contains(&place);
-        (self.code..self.code + TRAP).contains(&place) || self.jumps.iter().any(is_within)
+    pub(crate) fn is_inside_patch(&self, offset: usize) -> bool {
+        let is_within = |(at, _): &(usize, _)| (at + 1..at + JUMP_BYTES).contains(&offset);
+        (self.code..self.code + TRAP).contains(&offset) || self.jumps.iter().any(is_within)
     }
 
     /// The offset of `__vdso_clock_gettime`.
@@ -165,9 +177,8 @@ impl Image {
     }
 
     /// Reads the vDSO of a process or thread. Returns its address and the parsed image.
-    pub(crate) fn load(pid: i32) -> Result<(u64, Self), String> {
-        let (base, bytes) =
-            mapped(pid).map_err(|error| format!("cannot read its vDSO: {error}"))?;
+    pub(crate) fn load(pid: i32) -> Result<(u64, Self), VdsoError> {
+        let (base, bytes) = mapped(pid).map_err(VdsoError::Read)?;
         Ok((base, Self::read(&bytes)?))
     }
 }
@@ -233,22 +244,22 @@ mod tests {
     #[test]
     fn only_offsets_inside_patched_code_block_patching() {
         let image = Image { clocks: None, code: 4_000, jumps: vec![(100, jump(100, 4_000))] };
-        let places = [(99, false), (100, false), (101, true), (104, true), (105, false)];
+        let offsets = [(99, false), (100, false), (101, true), (104, true), (105, false)];
         let ours = [(3_999, false), (4_000, true), (4_000 + TRAP - 1, true), (4_000 + TRAP, false)];
-        for (place, is_in_the_way) in places.into_iter().chain(ours) {
-            assert_eq!(image.is_inside_patch(place), is_in_the_way, "{place}");
+        for (offset, is_in_the_way) in offsets.into_iter().chain(ours) {
+            assert_eq!(image.is_inside_patch(offset), is_in_the_way, "{offset}");
         }
     }
 
     #[test]
     fn an_image_without_clocks_or_without_room_is_refused_with_the_reason() {
         let mut bytes = image();
-        assert!(Image::read(&[7; 64]).unwrap_err().contains("cannot be parsed"));
+        assert!(Image::read(&[7; 64]).unwrap_err().to_string().contains("cannot be parsed"));
         // Make the first loadable segment fill the whole image.
         let length = (bytes.len() as u64).to_le_bytes();
         bytes[0x68..0x70].copy_from_slice(&length);
         assert_eq!(
-            Image::read(&bytes).unwrap_err(),
+            Image::read(&bytes).unwrap_err().to_string(),
             "its vDSO has no room for the replacement clock functions"
         );
     }

@@ -165,7 +165,7 @@ impl Probe for StatusPage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::places;
+    use crate::node::addresses;
 
     #[tokio::test]
     async fn it_has_no_trace_and_no_sessions() {
@@ -174,7 +174,7 @@ mod tests {
         let first = NodeSetup::first(
             1,
             "c",
-            &Arc::new(places("127.7.7", 1, &[("p", 1)])),
+            &Arc::new(addresses("127.7.7", 1, &[("p", 1)])),
             "d".into(),
             "l".into(),
         );

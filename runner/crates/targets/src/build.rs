@@ -18,15 +18,38 @@ const VERSION_WITHIN: Duration = Duration::from_secs(10);
 /// The number of output lines shown when a build fails.
 const LINES_SHOWN: usize = 8;
 
+/// A build command that did not produce its program.
+#[derive(Debug, thiserror::Error)]
+#[error("[build] `{command}` {failure}")]
+pub(crate) struct BuildError {
+    command: String,
+    failure: BuildFailure,
+}
+
+/// The step at which a build failed.
+#[derive(Debug, thiserror::Error)]
+enum BuildFailure {
+    #[error("could not create its log file: {0}")]
+    CreateLog(io::Error),
+    #[error("could not be started: {0}")]
+    Start(io::Error),
+    #[error("ended with {exit}, and its log could not be read: {error}")]
+    ReadLog { exit: String, error: io::Error },
+    #[error("ended with {exit}:\n  {last_lines}")]
+    Exited { exit: String, last_lines: String },
+    #[error("succeeded, but did not produce {0}; check `program` under [build]")]
+    NoProgram(PathBuf),
+}
+
 /// Runs the build in the target file's folder and returns the path of the built program.
 pub(super) fn build(
     spawner: &Spawner,
     build: &BuildSection,
     here: &Path,
-) -> Result<PathBuf, String> {
+) -> Result<PathBuf, BuildError> {
     let words = [("here", here.display().to_string())];
     let words = build.command.fill(&Scope { words: &words, ..Scope::EMPTY });
-    run_build(spawner, &words, &build.program, build.within, here)
+    build_with(spawner, &words, &build.program, build.within, here)
 }
 
 /// Runs a build command in the folder `here` and returns the path of `program`, which is relative
@@ -41,30 +64,35 @@ pub fn run_build(
     within: Duration,
     here: &Path,
 ) -> Result<PathBuf, String> {
-    let failed = |why: String| format!("[build] `{}` {why}", words.join(" "));
+    build_with(spawner, words, program, within, here).map_err(|error| error.to_string())
+}
+
+fn build_with(
+    spawner: &Spawner,
+    words: &[String],
+    program: &Path,
+    within: Duration,
+    here: &Path,
+) -> Result<PathBuf, BuildError> {
+    let failed = |failure| BuildError { command: words.join(" "), failure };
     // An unnamed file, so that nothing is left behind.
-    let mut output = tempfile::tempfile()
-        .map_err(|error| failed(format!("could not create its log file: {error}")))?;
-    let how = run(spawner, words, here, &output, within)
-        .map_err(|error| failed(format!("could not be started: {error}")))?;
-    if Exit::parse(&how) != Some(Exit::Code(0)) {
-        let mut said = Vec::new();
-        let read = output.rewind().and_then(|()| output.read_to_end(&mut said));
-        read.map_err(|error| {
-            failed(format!("ended with {how}, and its log could not be read: {error}"))
-        })?;
-        let said = String::from_utf8_lossy(&said).into_owned();
-        let lines: Vec<&str> = said.lines().collect();
-        let last = lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n  ");
-        return Err(failed(format!("ended with {how}:\n  {last}")));
+    let mut log = tempfile::tempfile().map_err(|error| failed(BuildFailure::CreateLog(error)))?;
+    let exit = run(spawner, words, here, &log, within)
+        .map_err(|error| failed(BuildFailure::Start(error)))?;
+    if Exit::parse(&exit) != Some(Exit::Code(0)) {
+        let mut output = Vec::new();
+        if let Err(error) = log.rewind().and_then(|()| log.read_to_end(&mut output)) {
+            return Err(failed(BuildFailure::ReadLog { exit, error }));
+        }
+        let output = String::from_utf8_lossy(&output);
+        let lines: Vec<&str> = output.lines().collect();
+        let last_lines = lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n  ");
+        return Err(failed(BuildFailure::Exited { exit, last_lines }));
     }
     let program = here.join(program);
     match program.is_file() {
         true => Ok(program),
-        false => Err(failed(format!(
-            "succeeded, but did not produce {}; check `program` under [build]",
-            program.display()
-        ))),
+        false => Err(failed(BuildFailure::NoProgram(program))),
     }
 }
 
@@ -96,8 +124,8 @@ pub(super) fn etcd_version(spawner: &Spawner, program: &Path) -> Option<(u32, u3
     minor_version(&io::read_to_string(output).ok()?)
 }
 
-fn minor_version(said: &str) -> Option<(u32, u32)> {
-    let version = said.lines().find_map(|line| line.strip_prefix("etcd Version: "))?;
+fn minor_version(output: &str) -> Option<(u32, u32)> {
+    let version = output.lines().find_map(|line| line.strip_prefix("etcd Version: "))?;
     let mut numbers = version.split('.').map_while(|number| number.parse().ok());
     Some((numbers.next()?, numbers.next()?))
 }
@@ -107,9 +135,10 @@ mod tests {
     use super::*;
     use crate::description::read;
 
-    fn built(rest: &str) -> Result<PathBuf, String> {
+    fn built(rest: &str) -> Result<PathBuf, BuildError> {
         let text = format!("ports = ['x']\ncommand = 'x'\n[client.etcd]\n[build]\n{rest}");
-        let description = read("x.toml", &text, &|_| None).unwrap_or_else(|flaw| panic!("{flaw}"));
+        let description =
+            read("x.toml", &text, &|_| None).unwrap_or_else(|error| panic!("{error}"));
         let folder = tempfile::tempdir().unwrap();
         let written = description.build.unwrap();
         // A shell replaces `whitewater exec-node`.
@@ -132,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_failed_build_reports_its_output_or_the_missing_program() {
-        for (rest, says) in [
+        for (rest, expected) in [
             (
                 "command = ['sh', '-c', 'echo no such header >&2; exit 2']\nprogram = 'out'",
                 "exit code 2:\n  no such header",
@@ -141,8 +170,8 @@ mod tests {
             ("command = 'no-such-make'\nprogram = 'out'", "not found"),
             ("command = 'sleep 60'\nprogram = 'out'\ntimeout = '50ms'", "a timeout after 0.05 s"),
         ] {
-            let error = built(rest).unwrap_err();
-            assert!(error.contains(says), "{error}");
+            let error = built(rest).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

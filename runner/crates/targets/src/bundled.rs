@@ -18,6 +18,7 @@ use super::{
 };
 use crate::capabilities::Capabilities;
 use crate::grpc::lazy_channel;
+use crate::node::NoSuchNode;
 use whitewater_processes::{Launch, OWN_PROGRAM, server_arguments};
 
 /// How long a node may take to shut down after SIGTERM.
@@ -207,8 +208,8 @@ impl BundledAdmin {
         Self { nodes: addresses.into_iter().map(connect).collect() }
     }
 
-    fn node(&self, node: u32) -> Result<Node<Channel>, String> {
-        self.nodes.get(&node).cloned().ok_or_else(|| "no such node".into())
+    fn node(&self, node: u32) -> Result<Node<Channel>, NoSuchNode> {
+        self.nodes.get(&node).cloned().ok_or(NoSuchNode)
     }
 }
 
@@ -216,14 +217,18 @@ impl AdminClient for BundledAdmin {
     fn ask(
         &self,
         node: u32,
-        wish: AdminRequest,
+        request: AdminRequest,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             // No address is needed: each node was given the proxy addresses of its peers at
             // startup.
-            let done = self.node(node)?.send_admin(wish, "", Some(deadline)).await;
-            done.map_err(|setback| setback.reason)
+            let done = self
+                .node(node)
+                .map_err(|error| error.to_string())?
+                .send_admin(request, "", Some(deadline))
+                .await;
+            done.map_err(|error| error.reason)
         })
     }
 }
@@ -231,8 +236,9 @@ impl AdminClient for BundledAdmin {
 impl Probe for BundledAdmin {
     fn status(&self, node: u32, deadline: Duration) -> BoxFuture<'_, Result<NodeStatus, String>> {
         Box::pin(async move {
-            let status = self.node(node)?.status(Some(deadline)).await;
-            status.map_err(|setback| setback.reason)
+            let status =
+                self.node(node).map_err(|error| error.to_string())?.status(Some(deadline)).await;
+            status.map_err(|error| error.reason)
         })
     }
 }
@@ -241,7 +247,7 @@ impl Probe for BundledAdmin {
 mod tests {
     use super::super::Change;
     use super::*;
-    use crate::node::places;
+    use crate::node::addresses;
 
     #[tokio::test]
     async fn a_refused_connection_is_definite_and_a_silent_one_is_not() {
@@ -265,10 +271,10 @@ mod tests {
             mutant: Some("no-dedupe".into()),
             ..ServerBuild::default()
         });
-        let places = Arc::new(places("127.7.7", 2, &[("p", 7_100)]));
+        let addresses = Arc::new(addresses("127.7.7", 2, &[("p", 7_100)]));
         let journal = Some("j/n2.journal".into());
         let peers = BTreeMap::from([(1, "127.7.7.1:9000".parse().unwrap())]);
-        let first = NodeSetup::first(2, "c", &places, "d".into(), "l".into());
+        let first = NodeSetup::first(2, "c", &addresses, "d".into(), "l".into());
         let node = NodeSetup { journal, peers, ..first };
         let arguments = target.launch(&node).arguments;
         let line = arguments.join(std::ffi::OsStr::new(" ")).into_string().unwrap();

@@ -4,11 +4,49 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::description::{ClientSection, TargetFile, read, read_without_client};
+use super::description::{ClientSection, FileError, TargetFile, read, read_without_client};
 use super::third_party::{Programs, ThirdPartyTarget};
 use super::{ServerBuild, build};
 use whitewater_checker::text_of;
 use whitewater_processes::Spawner;
+
+/// Why a target could not be loaded or built.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LoadError {
+    #[error(
+        "unknown target `{0}`: use one of {names}, or the path of a .toml target file",
+        names = super::names().collect::<Vec<_>>().join(", ")
+    )]
+    UnknownTarget(String),
+    #[error("the target `{0}` exists only on the command line")]
+    CommandLineOnly(String),
+    #[error("could not unpack the files of target {name}: {error}")]
+    Unpack { name: String, error: io::Error },
+    #[error("could not read {file}: {error}")]
+    Read { file: String, error: io::Error },
+    #[error("could not resolve the path {file}: {error}")]
+    Resolve { file: String, error: io::Error },
+    #[error("could not start a thread: {0}")]
+    Thread(io::Error),
+    #[error("could not find the current folder: {0}")]
+    CurrentFolder(io::Error),
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error(transparent)]
+    Build(#[from] build::BuildError),
+    #[error("--etcd-reads applies only to targets with [client.etcd], and {file} has none")]
+    NotEtcd { file: String },
+    #[error(
+        "[build] program {program} is an absolute path, so every revision would use the same file; \
+         make it relative to the folder of {file}"
+    )]
+    AbsoluteProgram { file: String, program: PathBuf },
+    #[error(
+        "{file} has no [build] section; add one with `command` and `program` so that each \
+         revision can be built"
+    )]
+    NoBuildSection { file: String },
+}
 
 /// A built-in target.
 struct BuiltIn {
@@ -66,7 +104,7 @@ const BUILT_IN: [BuiltIn; 10] = [
 ];
 
 pub(super) fn names() -> impl Iterator<Item = &'static str> {
-    BUILT_IN.iter().map(|finished| finished.name)
+    BUILT_IN.iter().map(|built_in| built_in.name)
 }
 
 /// The commented template for each kind of client.
@@ -95,33 +133,28 @@ pub(super) fn find(
     name: &str,
     build: &ServerBuild,
     has_client: bool,
-) -> Result<ThirdPartyTarget, String> {
-    if let Some(finished) = BUILT_IN.iter().find(|finished| finished.name == name) {
+) -> Result<ThirdPartyTarget, LoadError> {
+    if let Some(built_in) = BUILT_IN.iter().find(|built_in| built_in.name == name) {
         let file = format!("{name}.toml");
-        let description = parse_target_file(&file, finished.text, build, has_client)?;
-        let programs = unpack(finished)
-            .map_err(|error| format!("could not unpack the files of target {name}: {error}"))?;
+        let description = parse_target_file(&file, built_in.text, build, has_client)?;
+        let programs =
+            unpack(built_in).map_err(|error| LoadError::Unpack { name: name.to_owned(), error })?;
         return Ok(ThirdPartyTarget::new(name, description, programs, build.clone()));
     }
     let path = Path::new(name);
     if path.extension().is_none_or(|extension| !extension.eq_ignore_ascii_case("toml")) {
-        let known: Vec<&str> = super::names().collect();
-        return Err(format!(
-            "unknown target `{name}`: use one of {}, or the path of a .toml target file",
-            known.join(", ")
-        ));
+        return Err(LoadError::UnknownTarget(name.to_owned()));
     }
-    let text = text_of(path).map_err(|error| format!("could not read {name}: {error}"))?;
+    let text = read_text(name)?;
     let description = parse_target_file(name, &text, build, has_client)?;
     let path = std::path::absolute(path)
-        .map_err(|error| format!("could not resolve the path {name}: {error}"))?;
+        .map_err(|error| LoadError::Resolve { file: name.to_owned(), error })?;
     let folder = path.parent().unwrap_or(Path::new("/")).to_owned();
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
     let mut build = build.clone();
-    if let (Some(wanted), None) = (&description.build, &build.program) {
-        let spawner =
-            Spawner::new().map_err(|error| format!("could not start a thread: {error}"))?;
-        build.program = Some(build::build(&spawner, wanted, &folder)?);
+    if let (Some(section), None) = (&description.build, &build.program) {
+        let spawner = Spawner::new().map_err(LoadError::Thread)?;
+        build.program = Some(build::build(&spawner, section, &folder)?);
     }
     Ok(ThirdPartyTarget::new(&stem, description, Programs::beside(&folder), build))
 }
@@ -132,14 +165,13 @@ pub(super) fn from_text(
     text: &str,
     build: &ServerBuild,
     has_client: bool,
-) -> Result<ThirdPartyTarget, String> {
+) -> Result<ThirdPartyTarget, LoadError> {
     let mut description = parse_target_file("the test's Server", text, build, has_client)?;
     if description.build.is_some() {
         let warning = "[build] has no effect, because `Server::new` names the program to run";
         description.warnings.push(warning.to_owned());
     }
-    let here = std::env::current_dir()
-        .map_err(|error| format!("could not find the current folder: {error}"))?;
+    let here = std::env::current_dir().map_err(LoadError::CurrentFolder)?;
     Ok(ThirdPartyTarget::new(name, description, Programs::beside(&here), build.clone()))
 }
 
@@ -149,20 +181,22 @@ pub(super) fn from_text(
 /// # Errors
 /// Returns a message if the file has no `[build]` section or the build fails.
 pub fn build_in_folder(spawner: &Spawner, name: &str, here: &Path) -> Result<PathBuf, String> {
-    let text =
-        text_of(Path::new(name)).map_err(|error| format!("could not read {name}: {error}"))?;
-    match parse_target_file(name, &text, &ServerBuild::default(), false)?.build {
-        Some(wanted) if wanted.program.is_absolute() => Err(format!(
-            "[build] program {} is an absolute path, so every revision would use the same file; \
-             make it relative to the folder of {name}",
-            wanted.program.display()
-        )),
-        Some(wanted) => build::build(spawner, &wanted, here),
-        None => Err(format!(
-            "{name} has no [build] section; add one with `command` and `program` so that each \
-             revision can be built"
-        )),
+    build_revision(spawner, name, here).map_err(|error| error.to_string())
+}
+
+fn build_revision(spawner: &Spawner, name: &str, here: &Path) -> Result<PathBuf, LoadError> {
+    let file = name.to_owned();
+    match parse_target_file(name, &read_text(name)?, &ServerBuild::default(), false)?.build {
+        Some(section) if section.program.is_absolute() => {
+            Err(LoadError::AbsoluteProgram { file, program: section.program })
+        }
+        Some(section) => Ok(build::build(spawner, &section, here)?),
+        None => Err(LoadError::NoBuildSection { file }),
     }
+}
+
+fn read_text(file: &str) -> Result<String, LoadError> {
+    text_of(Path::new(file)).map_err(|error| LoadError::Read { file: file.to_owned(), error })
 }
 
 fn parse_target_file(
@@ -170,17 +204,13 @@ fn parse_target_file(
     text: &str,
     build: &ServerBuild,
     has_client: bool,
-) -> Result<TargetFile, String> {
+) -> Result<TargetFile, LoadError> {
     let read = if has_client { read_without_client } else { read };
     let read = read(name, text, &|variable| std::env::var(variable).ok());
-    let mut description = read.map_err(|flaw| flaw.to_string())?;
+    let mut description = read?;
     match (&mut description.client, build.etcd_reads) {
         (Some(ClientSection::Etcd(own)), Some(reads)) => *own = reads,
-        (_, Some(_)) => {
-            return Err(format!(
-                "--etcd-reads applies only to targets with [client.etcd], and {name} has none"
-            ));
-        }
+        (_, Some(_)) => return Err(LoadError::NotEtcd { file: name.to_owned() }),
         (_, None) => {}
     }
     Ok(description)
@@ -188,9 +218,9 @@ fn parse_target_file(
 
 /// Writes the target's files to a temporary folder that lives as long as the target and its
 /// clients.
-fn unpack(finished: &BuiltIn) -> io::Result<Programs> {
+fn unpack(built_in: &BuiltIn) -> io::Result<Programs> {
     let folder = tempfile::Builder::new().prefix("whitewater-target-").tempdir()?;
-    for (name, text) in finished.programs {
+    for (name, text) in built_in.programs {
         std::fs::write(folder.path().join(name), text)?;
     }
     Ok(Programs::own(folder))
@@ -203,11 +233,11 @@ mod tests {
 
     #[test]
     fn every_built_in_target_loads() {
-        for finished in &BUILT_IN {
-            let target = find(finished.name, &ServerBuild::default(), false)
+        for built_in in &BUILT_IN {
+            let target = find(built_in.name, &ServerBuild::default(), false)
                 .unwrap_or_else(|error| panic!("{error}"));
-            assert_eq!(target.name(), finished.name);
-            assert!(target.profile().offers.has(crate::OperationKind::Cas), "{}", finished.name);
+            assert_eq!(target.name(), built_in.name);
+            assert!(target.profile().offers.has(crate::OperationKind::Cas), "{}", built_in.name);
         }
     }
 
@@ -260,9 +290,10 @@ mod tests {
 
     #[test]
     fn an_unknown_target_name_lists_the_valid_ones() {
-        let error = find("etdc", &ServerBuild::default(), false).unwrap_err();
+        let error = find("etdc", &ServerBuild::default(), false).unwrap_err().to_string();
         assert!(error.contains("unknown target `etdc`: use one of bundled, etcd"), "{error}");
-        let error = find("/nowhere/x.toml", &ServerBuild::default(), false).unwrap_err();
+        let error =
+            find("/nowhere/x.toml", &ServerBuild::default(), false).unwrap_err().to_string();
         assert!(error.contains("read /nowhere/x.toml"), "{error}");
     }
 
@@ -284,10 +315,10 @@ mod tests {
     fn every_template_parses_with_and_without_its_commented_out_keys() {
         for (kind, text) in TEMPLATES {
             let none = |_: &str| None;
-            read(kind, text, &none).unwrap_or_else(|flaw| panic!("{kind}: {flaw}"));
+            read(kind, text, &none).unwrap_or_else(|error| panic!("{kind}: {error}"));
             let whole = uncommented(text);
             assert_ne!(whole, text, "{kind}");
-            read(kind, &whole, &none).unwrap_or_else(|flaw| panic!("{kind}: {flaw}\n{whole}"));
+            read(kind, &whole, &none).unwrap_or_else(|error| panic!("{kind}: {error}\n{whole}"));
         }
         assert!(template_for("htpt").is_none());
     }

@@ -9,7 +9,9 @@ use crate::{LeaderHint, NodeAddress, NodeSetup, Profile, Readiness, StatusFields
 
 /// The aliases in the crate's root.
 pub(crate) mod root {
-    use crate::{BoxFuture, Lifecycle, NoResponse, NodeAddress, ServerBuild, StateHash, StatusFields};
+    use crate::{
+        BoxFuture, Lifecycle, NoResponse, NodeAddress, ServerBuild, StateHash, StatusFields,
+    };
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `run_build`")]

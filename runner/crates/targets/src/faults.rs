@@ -57,7 +57,8 @@ pub struct CustomFault {
 impl CustomFault {
     /// A fault for any node that ends by itself and does not disturb the node.
     pub fn new(name: &str) -> Self {
-        let (name, nodes) = (name.to_owned(), CustomFaultNodes::Any);
+        let name = name.to_owned();
+        let nodes = CustomFaultNodes::Any;
         Self { name, nodes, has_stop: false, may_exit: false, disrupts: false }
     }
 }

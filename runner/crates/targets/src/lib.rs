@@ -103,7 +103,9 @@ pub fn by_name(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, Strin
         BLACK_BOX => Ok(Arc::new(BlackBox::new(build.clone()))),
         #[cfg(not(feature = "bundled"))]
         BUNDLED | BLACK_BOX => Err(missing_feature(&format!("the target `{name}`"), "cli")),
-        other => Ok(Arc::new(catalogue::find(other, build, false)?)),
+        other => {
+            Ok(Arc::new(catalogue::find(other, build, false).map_err(|error| error.to_string())?))
+        }
     }
 }
 
@@ -134,12 +136,12 @@ pub fn load(
 ) -> Result<Arc<dyn Target>, SetupError> {
     let target = match source {
         TargetSource::Name(name @ (BUNDLED | BLACK_BOX)) => {
-            Err(format!("the target `{name}` exists only on the command line"))
+            Err(catalogue::LoadError::CommandLineOnly(name.to_owned()))
         }
         TargetSource::Name(name) => catalogue::find(name, build, has_client),
         TargetSource::Text { name, text } => catalogue::from_text(name, text, build, has_client),
     };
-    Ok(Arc::new(target.map_err(SetupError::Usage)?))
+    Ok(Arc::new(target.map_err(|error| SetupError::Usage(error.to_string()))?))
 }
 
 /// The liveness guarantees of a target, if they are known.
@@ -495,7 +497,7 @@ pub trait AdminClient: Send + Sync {
     fn ask(
         &self,
         node: u32,
-        wish: AdminRequest,
+        request: AdminRequest,
         deadline: Duration,
     ) -> BoxFuture<'_, Result<(), String>>;
 

@@ -28,9 +28,18 @@ impl NodeAddress {
     }
 }
 
+/// A node number that is not in the cluster.
+#[derive(Debug, thiserror::Error)]
+#[error("no such node")]
+pub(crate) struct NoSuchNode;
+
 /// Test nodes numbered from 1, at addresses that start with `net`, all with the same ports.
 #[cfg(test)]
-pub(crate) fn places(net: &str, nodes: u32, ports: &[(&str, u16)]) -> BTreeMap<u32, NodeAddress> {
+pub(crate) fn addresses(
+    net: &str,
+    nodes: u32,
+    ports: &[(&str, u16)],
+) -> BTreeMap<u32, NodeAddress> {
     let ports: Vec<_> = ports.iter().map(|(name, port)| ((*name).to_owned(), *port)).collect();
     let host = |node| format!("{net}.{node}").parse().expect("an address");
     (1..=nodes).map(|node| (node, NodeAddress { host: host(node), ports: ports.clone() })).collect()
@@ -68,16 +77,16 @@ impl NodeSetup {
     pub fn first(
         number: u32,
         cluster_id: &str,
-        places: &Arc<BTreeMap<u32, NodeAddress>>,
+        addresses: &Arc<BTreeMap<u32, NodeAddress>>,
         data_dir: PathBuf,
         log: PathBuf,
     ) -> Self {
-        let others = places.iter().filter(|(other, _)| **other != number);
+        let others = addresses.iter().filter(|(other, _)| **other != number);
         Self {
             number,
             cluster_id: cluster_id.to_owned(),
-            places: places.clone(),
-            peers: others.map(|(other, place)| (*other, place.client_address())).collect(),
+            places: addresses.clone(),
+            peers: others.map(|(other, address)| (*other, address.client_address())).collect(),
             data_dir,
             trace: None,
             log,

@@ -96,7 +96,7 @@ impl OperationKind {
 
     /// The name used in target files.
     pub fn name(self) -> &'static str {
-        Self::ALL.iter().find(|(_, offer)| *offer == self).map_or("", |(name, _)| name)
+        Self::ALL.iter().find(|(_, kind)| *kind == self).map_or("", |(name, _)| name)
     }
 
     /// Whether the operation takes effect only if a condition holds, as the response must say.
@@ -175,14 +175,14 @@ pub enum Readiness {
 
 impl SupportedOperations {
     /// Whether clients support an operation.
-    pub fn has(&self, offer: OperationKind) -> bool {
-        matches!(offer, OperationKind::Read | OperationKind::Write) || self.0.contains(&offer)
+    pub fn has(&self, kind: OperationKind) -> bool {
+        matches!(kind, OperationKind::Read | OperationKind::Write) || self.0.contains(&kind)
     }
 }
 
 impl FromIterator<OperationKind> for SupportedOperations {
-    fn from_iter<I: IntoIterator<Item = OperationKind>>(offers: I) -> Self {
-        Self(offers.into_iter().collect())
+    fn from_iter<I: IntoIterator<Item = OperationKind>>(kinds: I) -> Self {
+        Self(kinds.into_iter().collect())
     }
 }
 

@@ -1,5 +1,8 @@
 //! Checks whether a node is ready.
 
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use regex::Regex;
@@ -14,39 +17,59 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Enough of an HTTP response to include the status code.
 const STATUS_LINE_BYTES: u64 = 64;
 
+/// Why a node is not ready.
+#[derive(Debug, thiserror::Error)]
+enum NotReady {
+    #[error("connect to {address}: {error}")]
+    Connect { address: SocketAddr, error: io::Error },
+    #[error("connect to {0}: no response within {CHECK_TIMEOUT:?}")]
+    ConnectTimeout(SocketAddr),
+    #[error(transparent)]
+    Pattern(#[from] regex::Error),
+    #[error("no line of {log} matches `{pattern}`")]
+    NoLine { log: PathBuf, pattern: String },
+    #[error("GET {path}: {error}")]
+    Request { path: String, error: io::Error },
+    #[error("GET {path}: no response within {CHECK_TIMEOUT:?}")]
+    RequestTimeout { path: String },
+    #[error("GET {path} returned “{line}”, expected status {expected}")]
+    Status { path: String, line: String, expected: u16 },
+}
+
 impl Readiness {
     /// Checks once whether the node is ready.
     ///
     /// # Errors
     /// Returns a message that describes why it is not.
     pub async fn check(&self, node: &NodeSetup) -> Result<(), String> {
-        match self {
+        let checked = match self {
             Readiness::Listens => listens(node).await.map(|_| ()),
             Readiness::Logs(wanted) => logs(wanted, node).await,
             Readiness::Answers { path, status } => answers(path, *status, node).await,
-        }
+        };
+        checked.map_err(|error| error.to_string())
     }
 }
 
-async fn listens(node: &NodeSetup) -> Result<TcpStream, String> {
+async fn listens(node: &NodeSetup) -> Result<TcpStream, NotReady> {
     let address = node.address().client_address();
     match timeout(CHECK_TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) => Err(format!("connect to {address}: {error}")),
-        Err(_) => Err(format!("connect to {address}: no response within {CHECK_TIMEOUT:?}")),
+        Ok(Err(error)) => Err(NotReady::Connect { address, error }),
+        Err(_) => Err(NotReady::ConnectTimeout(address)),
     }
 }
 
-async fn logs(wanted: &str, node: &NodeSetup) -> Result<(), String> {
-    let regex = Regex::new(wanted).map_err(|error| error.to_string())?;
+async fn logs(wanted: &str, node: &NodeSetup) -> Result<(), NotReady> {
+    let regex = Regex::new(wanted)?;
     let text = tokio::fs::read(&node.log).await.unwrap_or_default();
     match String::from_utf8_lossy(&text).lines().any(|line| regex.is_match(line)) {
         true => Ok(()),
-        false => Err(format!("no line of {} matches `{wanted}`", node.log.display())),
+        false => Err(NotReady::NoLine { log: node.log.clone(), pattern: wanted.to_owned() }),
     }
 }
 
-async fn answers(path: &str, status: u16, node: &NodeSetup) -> Result<(), String> {
+async fn answers(path: &str, status: u16, node: &NodeSetup) -> Result<(), NotReady> {
     let mut stream = listens(node).await?;
     let host = node.address().client_address();
     let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
@@ -56,14 +79,15 @@ async fn answers(path: &str, status: u16, node: &NodeSetup) -> Result<(), String
         BufReader::new(stream).take(STATUS_LINE_BYTES).read_until(b'\n', &mut line).await?;
         Ok::<_, std::io::Error>(String::from_utf8_lossy(&line).into_owned())
     };
+    let path = path.to_owned();
     let line = match timeout(CHECK_TIMEOUT, exchange).await {
         Ok(Ok(text)) => text.lines().next().unwrap_or_default().to_owned(),
-        Ok(Err(error)) => return Err(format!("GET {path}: {error}")),
-        Err(_) => return Err(format!("GET {path}: no response within {CHECK_TIMEOUT:?}")),
+        Ok(Err(error)) => return Err(NotReady::Request { path, error }),
+        Err(_) => return Err(NotReady::RequestTimeout { path }),
     };
     match line.split_whitespace().nth(1) == Some(status.to_string().as_str()) {
         true => Ok(()),
-        false => Err(format!("GET {path} returned “{line}”, expected status {status}")),
+        false => Err(NotReady::Status { path, line, expected: status }),
     }
 }
 
@@ -79,9 +103,9 @@ mod tests {
 
     fn node(port: u16, log: &std::path::Path) -> NodeSetup {
         let host = "127.0.0.1".parse().unwrap();
-        let place = NodeAddress { host, ports: vec![("http".into(), port)] };
-        let places = Arc::new(BTreeMap::from([(1, place)]));
-        NodeSetup::first(1, "c", &places, "d".into(), log.into())
+        let address = NodeAddress { host, ports: vec![("http".into(), port)] };
+        let addresses = Arc::new(BTreeMap::from([(1, address)]));
+        NodeSetup::first(1, "c", &addresses, "d".into(), log.into())
     }
 
     #[tokio::test]

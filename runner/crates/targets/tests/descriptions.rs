@@ -36,8 +36,8 @@ fn every_valid_file_is_accepted() {
     let files = [files("good"), files("../../builtin")].concat();
     assert!(files.len() >= 18, "{} files", files.len());
     for (name, path) in files {
-        if let Err(flaw) = described(&name, &path) {
-            panic!("{flaw}");
+        if let Err(error) = described(&name, &path) {
+            panic!("{error}");
         }
     }
 }
@@ -49,8 +49,8 @@ fn every_invalid_file_gets_its_expected_error() {
     let is_update = env::var_os("UPDATE_GOLDENFILES").is_some();
     let mut differing = Vec::new();
     for (name, path) in files {
-        let Err(flaw) = described(&name, &path) else { panic!("{name} was accepted") };
-        let message = format!("{flaw}\n");
+        let Err(error) = described(&name, &path) else { panic!("{name} was accepted") };
+        let message = format!("{error}\n");
         let golden = path.with_extension("txt");
         if is_update {
             fs::write(&golden, &message).unwrap();
@@ -65,19 +65,19 @@ fn every_invalid_file_gets_its_expected_error() {
 
 /// The valid keys or values that the parser lists in its error for `document`.
 fn known(document: &str) -> BTreeSet<String> {
-    let flaw = read("it.toml", document, &|_| None).unwrap_err();
-    let help = flaw.help.unwrap_or_else(|| panic!("{document}: {}", flaw.says));
+    let error = read("it.toml", document, &|_| None).unwrap_err();
+    let help = error.help.unwrap_or_else(|| panic!("{document}: {}", error.says));
     help.split('`').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
 /// Compares one node of the schema with the parser. `document` builds a file that has a given value
 /// at that node.
-fn compare(schema: &Value, place: &Value, document: &dyn Fn(&str) -> String) {
-    if let Some(name) = place["$ref"].as_str() {
+fn compare(schema: &Value, node: &Value, document: &dyn Fn(&str) -> String) {
+    if let Some(name) = node["$ref"].as_str() {
         let name = name.strip_prefix("#/$defs/").unwrap();
         return compare(schema, &schema["$defs"][name], document);
     }
-    let list = |key: &str| place[key].as_array().into_iter().flatten();
+    let list = |key: &str| node[key].as_array().into_iter().flatten();
     list("anyOf").for_each(|form| compare(schema, form, document));
     let choices = list("oneOf").map(|one| one.get("const").unwrap_or(&one["required"][0]));
     let choices: BTreeSet<String> =
@@ -86,23 +86,23 @@ fn compare(schema: &Value, place: &Value, document: &dyn Fn(&str) -> String) {
         assert_eq!(choices, known(&document("\"!\"")));
     }
     list("oneOf").for_each(|one| compare_keys(schema, one, document));
-    if place["additionalProperties"] == false {
+    if node["additionalProperties"] == false {
         let keys: BTreeSet<String> =
-            place["properties"].as_object().unwrap().keys().cloned().collect();
+            node["properties"].as_object().unwrap().keys().cloned().collect();
         assert_eq!(keys, known(&document("{ \"!\" = 0 }")));
     }
-    compare_keys(schema, place, document);
-    if place["additionalProperties"].is_object() {
+    compare_keys(schema, node, document);
+    if node["additionalProperties"].is_object() {
         let entry = |value: &str| document(&format!("{{ x = {value} }}"));
-        compare(schema, &place["additionalProperties"], &entry);
+        compare(schema, &node["additionalProperties"], &entry);
     }
-    if place["items"].is_object() {
-        compare(schema, &place["items"], &|value| document(&format!("[{value}]")));
+    if node["items"].is_object() {
+        compare(schema, &node["items"], &|value| document(&format!("[{value}]")));
     }
 }
 
-fn compare_keys(schema: &Value, place: &Value, document: &dyn Fn(&str) -> String) {
-    for (key, value_schema) in place["properties"].as_object().into_iter().flatten() {
+fn compare_keys(schema: &Value, node: &Value, document: &dyn Fn(&str) -> String) {
+    for (key, value_schema) in node["properties"].as_object().into_iter().flatten() {
         compare(schema, value_schema, &|value| document(&format!("{{ {key} = {value} }}")));
     }
 }

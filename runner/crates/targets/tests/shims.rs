@@ -13,7 +13,7 @@ fn the_python_programs_interpret_server_responses() {
             println!("skipped: python3 is not installed");
             return;
         };
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.success(), "{name}: {}\n{said}", output.status);
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{name}: {}\n{stderr}", output.status);
     }
 }

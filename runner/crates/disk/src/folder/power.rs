@@ -13,8 +13,8 @@ use crate::loss::{Loss, LossKind};
 
 impl Folder {
     /// Schedules a power loss of this kind for when the node's process ends.
-    pub fn schedule_loss(&mut self, left: LossKind) {
-        (self.outage.scheduled, self.outage.has_failed_sync) = (Some(left), false);
+    pub fn schedule_loss(&mut self, kind: LossKind) {
+        (self.outage.scheduled, self.outage.has_failed_sync) = (Some(kind), false);
     }
 
     /// Turns the power off after this many more writes. From then on a sync blocks until the node
@@ -22,7 +22,7 @@ impl Folder {
     ///
     /// Returns `None` if no power loss is scheduled, or if it has to follow a failed sync.
     pub fn cut_after_writes(&mut self, writes: u32) -> Option<Receiver<String>> {
-        self.outage.scheduled.filter(|left| *left != LossKind::FailedSync)?;
+        self.outage.scheduled.filter(|kind| *kind != LossKind::FailedSync)?;
         let (sender, receiver) = mpsc::channel();
         self.outage.countdown = Some((writes, sender));
         Some(receiver)
@@ -41,8 +41,8 @@ impl Folder {
     /// # Errors
     /// Fails if the backing files cannot be rolled back.
     pub fn ended(&mut self) -> io::Result<()> {
-        if let Some(left) = self.outage.scheduled {
-            self.lost = Some(self.lose_power(left)?);
+        if let Some(kind) = self.outage.scheduled {
+            self.lost = Some(self.lose_power(kind)?);
         }
         Ok(())
     }
@@ -68,17 +68,17 @@ impl Folder {
     ///
     /// # Errors
     /// Fails if the backing files cannot be rolled back.
-    pub fn lose_power(&mut self, left: LossKind) -> io::Result<Loss> {
-        let never_synced = left == LossKind::FailedSync && !self.outage.has_failed_sync;
+    pub fn lose_power(&mut self, kind: LossKind) -> io::Result<Loss> {
+        let never_synced = kind == LossKind::FailedSync && !self.outage.has_failed_sync;
         let mut loss =
-            Loss { left: if never_synced { LossKind::Nothing } else { left }, ..Loss::default() };
+            Loss { left: if never_synced { LossKind::Nothing } else { kind }, ..Loss::default() };
         for (inode, file) in self.journal.unsynced_files() {
             loss.files.push((self.tree.display(self.tree.path(inode)), file.unsynced_bytes()));
         }
         let entries = self.journal.renames.iter().filter_map(|it| it.names.last());
         loss.names =
             entries.map(|(entry, ..)| self.tree.display(self.tree.entry_path(entry))).collect();
-        match left {
+        match kind {
             LossKind::Nothing | LossKind::FailedSync => self.roll_back()?,
             LossKind::TornWrite => loss.torn = self.tear_last_write()?,
         }

@@ -61,8 +61,8 @@ impl Fixture {
     }
 
     /// Cuts the power, and returns the name and contents of each file that is left.
-    fn crash(&mut self, left: LossKind) -> Vec<(String, String)> {
-        self.folder.lose_power(left).unwrap();
+    fn crash(&mut self, kind: LossKind) -> Vec<(String, String)> {
+        self.folder.lose_power(kind).unwrap();
         let entries = fs::read_dir(self.path("")).unwrap().map(Result::unwrap);
         let mut found: Vec<_> = entries
             .map(|entry| {

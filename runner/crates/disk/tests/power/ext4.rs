@@ -90,6 +90,15 @@ enum Match {
     Mixed,
 }
 
+/// A fact whose value ext4 cannot leave.
+#[derive(Debug, thiserror::Error)]
+#[error("after the crash `{key}` is {value:?}, but ext4 leaves {allowed:?}")]
+struct Difference {
+    key: String,
+    value: Option<String>,
+    allowed: Vec<Option<String>>,
+}
+
 struct Comparison {
     emulated: Driver,
     ext4: Driver,
@@ -99,9 +108,9 @@ struct Comparison {
 impl Comparison {
     /// Runs a sequence on the emulated disk and cuts the power. Returns the replies, the state that
     /// is left, and the number of bytes torn off the last write.
-    fn emulate(&mut self, commands: &[String], left: LossKind) -> (Vec<String>, State, u64) {
+    fn emulate(&mut self, commands: &[String], kind: LossKind) -> (Vec<String>, State, u64) {
         let replies = self.emulated.run("clear", commands);
-        self.disks.folder(1).schedule_loss(left);
+        self.disks.folder(1).schedule_loss(kind);
         self.disks.folder(1).killed();
         self.emulated.require("close_all");
         self.disks.folder(1).ended().unwrap();
@@ -110,7 +119,7 @@ impl Comparison {
         (replies, self.emulated.state("dump"), torn)
     }
 
-    fn lose_unsynced(&mut self, commands: &[String]) -> Result<Match, String> {
+    fn lose_unsynced(&mut self, commands: &[String]) -> Result<Match, Difference> {
         let (replies, ours, _) = self.emulate(commands, LossKind::Nothing);
         let expected = self.ext4.run("format 0", commands);
         for (at, command) in commands.iter().enumerate() {
@@ -145,7 +154,7 @@ impl Comparison {
         &mut self,
         commands: &[String],
         (offset, length): (&str, u64),
-    ) -> Result<Match, String> {
+    ) -> Result<Match, Difference> {
         let with_write = |length: u64| {
             [
                 commands,
@@ -166,14 +175,13 @@ impl Comparison {
 }
 
 /// Checks that each fact has the same value in `ours` as in one of the `allowed` states.
-fn compare(ours: &State, allowed: &[State]) -> Result<(), String> {
+fn compare(ours: &State, allowed: &[State]) -> Result<(), Difference> {
     for key in ours.keys().chain(allowed.iter().flat_map(State::keys)) {
         let (value, values) =
             (ours.get(key), allowed.iter().map(|it| it.get(key)).collect::<Vec<_>>());
         if !values.contains(&value) {
-            return Err(format!(
-                "after the crash `{key}` is {value:?}, but ext4 leaves {values:?}"
-            ));
+            let allowed = values.into_iter().map(|it| it.cloned()).collect();
+            return Err(Difference { key: key.clone(), value: value.cloned(), allowed });
         }
     }
     Ok(())

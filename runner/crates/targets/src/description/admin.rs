@@ -107,7 +107,7 @@ impl Reader<'_> {
         let words = [&NODE_WORDS[..], &["member_id"]].concat();
         let known = AllowedNames { words: &words, member: true, ..self.node_names() };
         let exchange = self.any_exchange(name, value, REQUEST_KEYS, &known)?;
-        let (says, help) = if !fields.leads {
+        let (message, help) = if !fields.leads {
             (
                 "needs a status that reports the leader",
                 "add [status.http] or another status source, with `leads`",
@@ -117,7 +117,7 @@ impl Reader<'_> {
         } else {
             return Ok(exchange);
         };
-        Err(self.error(exchange.span, format!("`{name}` {says}")).with_help(help))
+        Err(self.error(exchange.span, format!("`{name}` {message}")).with_help(help))
     }
 
     fn members(
@@ -125,16 +125,17 @@ impl Reader<'_> {
         value: &Value<'_>,
         status: Option<&StatusSource>,
     ) -> Result<MembersSource, FileError> {
-        let (table, known) = (self.table(value, MEMBERS_KEYS)?, self.node_names());
+        let table = self.table(value, MEMBERS_KEYS)?;
+        let known = self.node_names();
         let is_in_status = !PROTOCOL_KEYS.iter().any(|key| table.contains_key(*key));
         let status = status.and_then(StatusSource::request);
         let exchange = if is_in_status {
             let is_json = status.is_none_or(|status| status.request.answers_json());
             let extractors = self.extractors(table, MEMBERS_KEYS, is_json, &known)?;
             let Some(status) = status else {
-                let says =
+                let message =
                     "[admin.members] has no request, and there is no status response to read";
-                let error = self.error(value.span(), says);
+                let error = self.error(value.span(), message);
                 return Err(error.with_help("add get = \"/members\", or post, run, resp or shim"));
             };
             Exchange { extractors, ..status.clone() }
@@ -152,8 +153,8 @@ impl Reader<'_> {
         let is_committed = optional(table, "committed", |it| self.boolean(it))?.unwrap_or(false);
         let has_commit = status.is_some_and(|status| status.extractors.contains_key("commit"));
         if !(is_committed || table.contains_key("index") && has_commit) {
-            let says = "[admin.members] does not say when a membership is committed";
-            return Err(self.error(value.span(), says).with_help(
+            let message = "[admin.members] does not say when a membership is committed";
+            return Err(self.error(value.span(), message).with_help(
                 "add `index`, the log index of the membership, and `commit` to the status; or add \
                  committed = true if the server lists only committed members",
             ));
@@ -170,11 +171,12 @@ impl Reader<'_> {
         name: &toml::Spanned<toml::de::DeString<'_>>,
         value: &Value<'_>,
     ) -> Result<FaultRequests, FileError> {
-        let (span, name) = (name.span(), &**name.get_ref());
+        let span = name.span();
+        let name = &**name.get_ref();
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
         if name.is_empty() || name.len() > 40 || !name.chars().all(is_allowed) {
-            let says = "invalid fault name: use up to 40 letters, digits, - and _";
-            return Err(self.error(span, says));
+            let message = "invalid fault name: use up to 40 letters, digits, - and _";
+            return Err(self.error(span, message));
         }
         let table = self.table(value, "start stop nodes may_exit disrupts")?;
         let request = |request| self.any_exchange(name, request, REQUEST_KEYS, &self.node_names());

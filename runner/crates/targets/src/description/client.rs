@@ -78,8 +78,8 @@ const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok 
 const COMMAND_KEYS: &str = "run value absent ok swapped before";
 
 /// The placeholders that are available in a request.
-fn placeholders_for(name: &str, offer: OperationKind) -> &'static [&'static str] {
-    match offer {
+fn placeholders_for(name: &str, kind: OperationKind) -> &'static [&'static str] {
+    match kind {
         _ if name == TXN => &[TXN, "here"],
         OperationKind::Read | OperationKind::Dequeue => &["key", "here"],
         OperationKind::Cas => &["key", "old", "new", "here"],
@@ -95,68 +95,68 @@ impl Reader<'_> {
         &self,
         value: &Value<'_>,
         leads: bool,
-        tells_misses: bool,
+        has_mismatch_rule: bool,
     ) -> Result<(ClientSection, bool), FileError> {
-        let (name, place, own) = match value.get_ref() {
+        let (name, span, own) = match value.get_ref() {
             DeValue::Table(table) => match table.iter().collect::<Vec<_>>()[..] {
                 [(name, own)] => (&**name.get_ref(), name.span(), own),
                 ref several => {
-                    let says = match several.is_empty() {
+                    let message = match several.is_empty() {
                         true => "`[client]` is empty",
                         false => "more than one client is defined; keep only one",
                     };
                     let help = format!("the client kinds are {}", KINDS.join(", "));
-                    return Err(self.error(value.span(), says).with_help(help));
+                    return Err(self.error(value.span(), message).with_help(help));
                 }
             },
             _ => (self.string(value, "a table")?, value.span(), value),
         };
         let to = [("any", false), ("leader", true)];
-        let to_leader = optional(own.get_ref().as_table(), "to", |whom| self.choice(whom, &to))?;
-        let (client, place) = match name {
-            "http" => self.requests(own, None, tells_misses)?,
-            "resp" => self.requests(own, Some(RequestTemplate::Redis), tells_misses)?,
-            "command" => self.requests(own, Some(RequestTemplate::Program), tells_misses)?,
+        let to_leader = optional(own.get_ref().as_table(), "to", |value| self.choice(value, &to))?;
+        let (client, span) = match name {
+            "http" => self.requests(own, None, has_mismatch_rule)?,
+            "resp" => self.requests(own, Some(RequestTemplate::Redis), has_mismatch_rule)?,
+            "command" => self.requests(own, Some(RequestTemplate::Program), has_mismatch_rule)?,
             "shim" => {
                 let table = self.table(own, "to command operations")?;
                 let names: Vec<_> = operations().map(|(name, _)| (name, name)).collect();
-                let offers = |list| self.list(list, |offer| self.choice(offer, &names));
+                let operations = |list| self.list(list, |kind| self.choice(kind, &names));
                 // The default is read, write and cas, as in etcd and Maelstrom's lin-kv.
-                let offers = optional(table, "operations", offers)?.unwrap_or(vec!["cas"]);
+                let operations = optional(table, "operations", operations)?.unwrap_or(vec!["cas"]);
                 let command = self.required(table, "command", own.span())?;
                 let words = self.arguments(command, &self.request_names(&["here"]))?;
-                (ClientSection::Shim(words, offers), command.span())
+                (ClientSection::Shim(words, operations), command.span())
             }
             #[cfg(not(feature = "etcd"))]
             "etcd" => {
-                return Err(self.error(place, crate::missing_feature("[client.etcd]", "etcd")));
+                return Err(self.error(span, crate::missing_feature("[client.etcd]", "etcd")));
             }
             #[cfg(feature = "etcd")]
             "etcd" => {
                 let reads = optional(self.table(own, "reads")?, "reads", |reads| {
                     self.choice(reads, &EtcdReads::ALL)
                 })?;
-                (ClientSection::Etcd(reads.unwrap_or_default()), place)
+                (ClientSection::Etcd(reads.unwrap_or_default()), span)
             }
             #[cfg(not(feature = "postgres"))]
             "postgres" => {
                 let message = crate::missing_feature("[client.postgres]", "postgres");
-                return Err(self.error(place, message));
+                return Err(self.error(span, message));
             }
             #[cfg(feature = "postgres")]
             "postgres" => {
                 let single_key = operations().filter(|(name, _)| *name != TXN);
                 let all: Vec<_> =
                     single_key.map(|(name, it)| (name, placeholders_for(name, it))).collect();
-                (ClientSection::Postgres(self.postgres(own, &all)?.into()), place)
+                (ClientSection::Postgres(self.postgres(own, &all)?.into()), span)
             }
-            other => return Err(self.unknown_value(other, place, &KINDS)),
+            other => return Err(self.unknown_value(other, span, &KINDS)),
         };
         if to_leader == Some(true) && !leads {
-            let flaw =
-                self.error(place, "`to = \"leader\"` needs a status that reports the leader");
+            let error =
+                self.error(span, "`to = \"leader\"` needs a status that reports the leader");
             let help = "add [status.http] or another status source, with `leads`";
-            return Err(flaw.with_help(help));
+            return Err(error.with_help(help));
         }
         Ok((client, to_leader == Some(true)))
     }
@@ -166,7 +166,7 @@ impl Reader<'_> {
         &self,
         value: &Value<'_>,
         run: Option<fn(Arguments) -> RequestTemplate>,
-        tells_misses: bool,
+        has_mismatch_rule: bool,
     ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
         let names = operations().map(|(name, _)| name).collect::<Vec<_>>().join(" ");
         let (others, keys) =
@@ -174,11 +174,11 @@ impl Reader<'_> {
         let table = self.table(value, &format!("{others} {names}"))?;
         let shared = self.headers(table, &self.request_names(&["here"]))?;
         let mut requests = BTreeMap::new();
-        for (name, offer) in operations() {
+        for (name, kind) in operations() {
             let Some((key, request)) = table.get_key_value(name) else { continue };
-            let known = self.request_names(placeholders_for(name, offer));
+            let known = self.request_names(placeholders_for(name, kind));
             let mut exchange = self.exchange((name, key.span()), request, run, keys, &known)?;
-            self.check_complete(offer, &exchange, tells_misses)?;
+            self.check_complete(kind, &exchange, has_mismatch_rule)?;
             if let Some(before) = exchange.before.as_ref().filter(|_| name == TXN) {
                 let error = self.error(before.exchange.span.clone(), "`txn` cannot have `before`");
                 return Err(error.with_help("use a shim if a transaction needs several requests"));
@@ -195,16 +195,16 @@ impl Reader<'_> {
         }
         self.required(table, "read", value.span())?;
         self.required(table, "write", value.span())?;
-        let place = requests["read"].span.clone();
-        Ok((ClientSection::Requests(requests), place))
+        let span = requests["read"].span.clone();
+        Ok((ClientSection::Requests(requests), span))
     }
 
     /// Checks that a request uses all of its arguments, and that a cas can detect a mismatch.
     fn check_complete(
         &self,
-        offer: OperationKind,
+        kind: OperationKind,
         exchange: &Exchange,
-        tells_misses: bool,
+        has_mismatch_rule: bool,
     ) -> Result<(), FileError> {
         let captures = exchange.before.iter().flat_map(|before| &before.captures);
         let is_conditional = captures.into_iter().any(|(word, _)| exchange.request.names(word));
@@ -214,13 +214,12 @@ impl Reader<'_> {
             word == "here"
                 || word == "old" && is_conditional
                 || word == "value"
-                    && matches!(offer, OperationKind::Acquire | OperationKind::Release)
+                    && matches!(kind, OperationKind::Acquire | OperationKind::Release)
         };
-        let mut words =
-            placeholders_for(&exchange.name, offer).iter().filter(|word| !is_free(word));
+        let mut words = placeholders_for(&exchange.name, kind).iter().filter(|word| !is_free(word));
         if let Some(word) = words.find(|word| !exchange.request.names(word)) {
-            let says = format!("`{}` does not use the placeholder {{{word}}}", exchange.name);
-            return Err(self.error(exchange.span.clone(), says).with_help(match *word {
+            let message = format!("`{}` does not use the placeholder {{{word}}}", exchange.name);
+            return Err(self.error(exchange.span.clone(), message).with_help(match *word {
                 "key" => "add {key} to the path, the body or the command",
                 "old" if exchange.before.is_some() => {
                     "use a value that `before` captures, so that the write depends on it"
@@ -229,10 +228,10 @@ impl Reader<'_> {
             }));
         }
         let is_http = matches!(exchange.request, RequestTemplate::Http { .. });
-        let is_told = exchange.extractors.contains_key("swapped") || tells_misses;
-        if is_http && offer == OperationKind::Cas && !is_told {
-            let says = "`cas` has no way to distinguish a successful swap from a mismatch";
-            return Err(self.error(exchange.span.clone(), says).with_help(
+        let detects_mismatch = exchange.extractors.contains_key("swapped") || has_mismatch_rule;
+        if is_http && kind == OperationKind::Cas && !detects_mismatch {
+            let message = "`cas` has no way to distinguish a successful swap from a mismatch";
+            return Err(self.error(exchange.span.clone(), message).with_help(
                 "add swapped = \"/pointer/to/a/boolean\", or an [[errors]] rule with means = \
                  \"mismatch\"",
             ));

@@ -131,11 +131,11 @@ fn check_size(file: &str, text: &str) -> Result<(), FileError> {
     if bytes <= FILE_BYTES_MAX {
         return Ok(());
     }
-    let says = format!(
+    let message = format!(
         "the file has {bytes} bytes, but the limit is {FILE_BYTES_MAX}; is this the right \
          file?"
     );
-    Err(FileError::whole(file, says, None))
+    Err(FileError::whole(file, message, None))
 }
 
 /// Parses a target file. `file` is the name to use in messages, and `environment` resolves
@@ -224,7 +224,7 @@ impl Reader<'_> {
         let mut seen = BTreeSet::new();
         let all = ports.iter().map(|port| (port, "port"));
         for ((word, span), what) in all.chain(lists.iter().map(|list| (list, "list"))) {
-            let says = match *word {
+            let message = match *word {
                 word if !is_identifier(word) => format!(
                     "invalid {what} name: use letters, digits and _, and start with a letter"
                 ),
@@ -239,7 +239,7 @@ impl Reader<'_> {
                 }
                 _ => continue,
             };
-            return Err(self.error(span.clone(), says));
+            return Err(self.error(span.clone(), message));
         }
         let count = |key: &str| match table.get(key).map(|it| it.get_ref()) {
             Some(DeValue::Array(list)) => list.len(),
@@ -250,11 +250,11 @@ impl Reader<'_> {
         if ports.len() + derived.len() > PORTS_MAX
             || counted.iter().any(|key| count(key) > ENTRIES_MAX)
         {
-            let says = format!(
+            let message = format!(
                 "too many entries: the limits are {PORTS_MAX} ports, and {ENTRIES_MAX} each of \
                  lists, files, variables, errors, panics, faults and known findings"
             );
-            return Err(FileError::whole(self.file, says, None));
+            return Err(FileError::whole(self.file, message, None));
         }
         let [ports, lists] =
             [ports, lists].map(|all| all.into_iter().map(|(name, _)| name.to_owned()));
@@ -273,22 +273,22 @@ impl Reader<'_> {
             ("ready", "remove it: a node is ready when it has replied to `init`"),
         ] {
             let Some((name, value)) = table.get_key_value(key) else { continue };
-            let place = match value.get_ref() {
+            let span = match value.get_ref() {
                 DeValue::Array(list) => list.first().map(|first| first.span()),
                 DeValue::Table(own) if key == "status" => {
-                    let is_asked =
+                    let is_polled =
                         own.keys().any(|key| !["wire", "every"].contains(&&**key.get_ref()));
-                    is_asked.then(|| self.header(value))
+                    is_polled.then(|| self.header(value))
                 }
                 DeValue::Table(_) => Some(self.header(value)),
                 _ => Some(name.span()),
             };
-            if let Some(place) = place {
-                let says = format!(
+            if let Some(span) = span {
+                let message = format!(
                     "`{key}` cannot be used with `kind = \"maelstrom\"`, whose nodes communicate \
                      over stdin and stdout"
                 );
-                return Err(self.error(place, says).with_help(help));
+                return Err(self.error(span, message).with_help(help));
             }
         }
         Ok(())
@@ -302,17 +302,17 @@ impl Reader<'_> {
         let errors = |rules| self.list(rules, |rule| self.error_rule(rule));
         let errors: Vec<ErrorRule> = optional(table, "errors", errors)?.unwrap_or_default();
         let status = optional(table, "status", |status| self.status(status, is_wired))?.flatten();
-        let (status, tells) =
-            status.map(|(status, tells)| (Some(status), tells)).unwrap_or_default();
-        let tells_misses = errors.iter().any(|rule| rule.means == ErrorClass::Mismatch);
-        let client = |client| self.client(client, tells.leads, tells_misses);
+        let (status, status_fields) =
+            status.map(|(status, status_fields)| (Some(status), status_fields)).unwrap_or_default();
+        let has_mismatch_rule = errors.iter().any(|rule| rule.means == ErrorClass::Mismatch);
+        let client = |client| self.client(client, status_fields.leads, has_mismatch_rule);
         let (client, to_leader) = optional(table, "client", client)?.unzip();
         if let Some(ClientSection::Shim(command, _)) = &client {
             self.shim = Some(command.clone());
         }
         let known = self.node_names();
         let commands = |key: &str| optional(table, key, |it| self.commands(it, &known));
-        let profile = self.profile(table, is_wired, client.as_ref(), tells)?;
+        let profile = self.profile(table, is_wired, client.as_ref(), status_fields)?;
         let is_stale = profile.promised.reads == Reads::Stale;
         let consistency = self.consistency(table, client.as_ref(), is_stale)?;
         let state = |state| self.state(state, status.is_some(), is_stale);
@@ -326,7 +326,7 @@ impl Reader<'_> {
         let env = optional(table, "env", |env| self.entries(env))?.into_iter().flatten();
         let env = env.map(|(name, it)| Ok((name.get_ref().to_string(), self.text(it, &known)?)));
         let times = table.get("times").and_then(|times| times.get_ref().as_table());
-        let admin = self.admin(table, status.as_ref(), tells)?;
+        let admin = self.admin(table, status.as_ref(), status_fields)?;
         let description = TargetFile {
             events: optional(table, "events", |events| self.events(events))?.unwrap_or_default(),
             policy: self.fault_policy(table, profile.promised.persistent, &admin)?,
@@ -379,9 +379,9 @@ impl Reader<'_> {
         let levels: Vec<_> = Level::ALL.iter().map(|level| (level.name(), *level)).collect();
         let level = self.choice(declared, &levels)?;
         if has_transactions == Some(false) {
-            let says = "`consistency` is about transactions, but the client has none";
+            let message = "`consistency` is about transactions, but the client has none";
             let help = "add a `txn` request or a `begin` statement, or list \"txn\" in the shim's `operations`";
-            return Err(self.error(declared.span(), says).with_help(help));
+            return Err(self.error(declared.span(), message).with_help(help));
         }
         Ok(Some(level))
     }
@@ -390,9 +390,9 @@ impl Reader<'_> {
         match (&description.client, &description.errors[..], table.get("errors")) {
             (Some(ClientSection::Etcd(_)), [_, ..], Some(rules)) => {
                 let first = rules.get_ref().get(0).unwrap_or(rules);
-                let says = "[[errors]] cannot be used with [client.etcd], which classifies etcd's \
-                     errors itself";
-                Err(self.error(first.span(), says).with_help("remove [[errors]]"))
+                let message = "[[errors]] cannot be used with [client.etcd], which classifies \
+                     etcd's errors itself";
+                Err(self.error(first.span(), message).with_help("remove [[errors]]"))
             }
             _ => Ok(()),
         }
@@ -404,33 +404,34 @@ impl Reader<'_> {
         table: &DeTable<'_>,
         is_wired: bool,
         client: Option<&ClientSection>,
-        tells: StatusFields,
+        status_fields: StatusFields,
     ) -> Result<Profile, FileError> {
         let part = |key, keys| optional(table, key, |part| self.table(part, keys));
         let (promises, times) = (
             part("promises", "reads persistent survives consistency")?,
             part("times", "election restart liveness")?,
         );
-        let lasts = |table: Option<&DeTable<'_>>, key: &str, usual: Duration| {
+        let duration = |table: Option<&DeTable<'_>>, key: &str, usual: Duration| {
             let time = optional(table, key, |value| self.parsed(value, TIME, time));
             time.map(|time| time.unwrap_or(usual))
         };
         let usual = Lifecycle::default();
-        let every = if tells.source == "command" { PROGRAM_EVERY } else { usual.poll_every };
+        let every =
+            if status_fields.source == "command" { PROGRAM_EVERY } else { usual.poll_every };
         let orders = [("together", false), ("one-by-one", true)];
         let ready = |ready| self.parsed(ready, READINESS, readiness);
         let status = table.get("status").and_then(|status| status.get_ref().as_table());
-        let manner = Lifecycle {
+        let lifecycle = Lifecycle {
             is_wired,
             one_by_one: optional(table, "order", |order| self.choice(order, &orders))?
                 .unwrap_or(false),
             ready: optional(table, "ready", ready)?.unwrap_or(Readiness::Listens),
-            ready_within: lasts(times, "restart", Duration::from_secs(30))?,
+            ready_within: duration(times, "restart", Duration::from_secs(30))?,
             stop: optional(table, "stop", |stop| self.parsed(stop, SIGNAL, signal))?
                 .unwrap_or(usual.stop),
-            stop_within: lasts(Some(table), "stop_within", usual.stop_within)?,
-            election: lasts(times, "election", Duration::from_secs(1))?,
-            poll_every: lasts(status, "every", every)?,
+            stop_within: duration(Some(table), "stop_within", usual.stop_within)?,
+            election: duration(times, "election", Duration::from_secs(1))?,
+            poll_every: duration(status, "every", every)?,
         };
         let reads = [("linearizable", Reads::Linearizable), ("stale", Reads::Stale)];
         let reads = optional(promises, "reads", |it| self.choice(it, &reads))?;
@@ -452,13 +453,13 @@ impl Reader<'_> {
                 })
                 .map(|(_, operation)| operation)
                 .collect(),
-            tells,
+            tells: status_fields,
             // Maelstrom nodes are assumed to keep their state in memory only.
             promised: Guarantees {
                 reads: reads.unwrap_or(Reads::Linearizable),
                 persistent: persistent.unwrap_or(!is_wired),
             },
-            manner,
+            manner: lifecycle,
             traces: false,
             panics: PANICS.iter().map(|it| (*it).to_owned()).chain(panics).collect(),
         })
@@ -497,11 +498,12 @@ impl Reader<'_> {
         let known = self.node_names();
         let files = optional(table, "files", |files| self.entries(files))?.into_iter().flatten();
         let file = |(path, text): (&toml::Spanned<toml::de::DeString<'_>>, &Value<'_>)| {
-            let (name, span) = (path.get_ref(), path.span());
+            let name = path.get_ref();
+            let span = path.span();
             if !name.starts_with("{dir}/") || name.split('/').any(|part| part == "..") {
-                let flaw =
+                let error =
                     self.error(span, "files can be written only inside the node's data folder");
-                return Err(flaw.with_help("start the path with {dir}/ and do not use `..`"));
+                return Err(error.with_help("start the path with {dir}/ and do not use `..`"));
             }
             Ok((self.validated(Template::parse(name), span, &known)?, self.text(text, &known)?))
         };
@@ -548,24 +550,24 @@ mod tests {
             )
         };
         let description =
-            read("x.toml", &text(""), &|_| None).unwrap_or_else(|flaw| panic!("{flaw}"));
+            read("x.toml", &text(""), &|_| None).unwrap_or_else(|error| panic!("{error}"));
         let profile = &description.profile;
         assert_eq!(profile.ports, ["http", "raft", "http+1", "http+10000", "raft-1"]);
         let reservation = whitewater_processes::Reservation::alone(profile.ports_from(7_100));
-        let places = BTreeMap::from([(1, profile.node_address(&reservation, 1))]);
+        let addresses = BTreeMap::from([(1, profile.node_address(&reservation, 1))]);
         let words =
-            description.command.fill(&Scope { addresses: &places, node: 1, ..Scope::EMPTY });
-        let below_raft = format!("10.0.0.1:{}", places[&1].port("raft").unwrap() - 1);
+            description.command.fill(&Scope { addresses: &addresses, node: 1, ..Scope::EMPTY });
+        let below_raft = format!("10.0.0.1:{}", addresses[&1].port("raft").unwrap() - 1);
         assert_eq!(words, ["x", "17100", &below_raft, "0"]);
-        let flaw = read("x.toml", &text("{http+1}"), &|_| None).unwrap_err();
-        assert!(flaw.says.contains("cannot have an offset here"), "{flaw}");
+        let error = read("x.toml", &text("{http+1}"), &|_| None).unwrap_err();
+        assert!(error.says.contains("cannot have an offset here"), "{error}");
     }
 
     #[test]
     fn line_numbers_are_recorded_for_top_level_and_client_keys() {
         let text = "ports = [\"http\"]\ncommand = \"x\"\n\n[client.http]\nread = { get = \"/{key}\" }\n\
                     write = { get = \"/{key}/{value}\" }\n\n[[errors]]\nstatus = 500\nmeans = 'refused'\n";
-        let lines = read("x.toml", text, &|_| None).unwrap_or_else(|flaw| panic!("{flaw}")).lines;
+        let lines = read("x.toml", text, &|_| None).unwrap_or_else(|error| panic!("{error}")).lines;
         let keys = ["ports", "command", "client", "read", "errors", "cas", "status"];
         let lines = keys.map(|key| lines.get(key).copied());
         assert_eq!(lines, [Some(1), Some(2), Some(4), Some(5), Some(8), None, None]);

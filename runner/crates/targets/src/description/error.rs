@@ -25,12 +25,12 @@ pub struct FileError {
 
 impl FileError {
     /// Creates an error about the whole file.
-    pub fn whole(file: &str, says: impl Into<String>, help: Option<String>) -> Self {
-        Self { file: file.to_owned(), line: 0, says: says.into(), help, shown: None }
+    pub fn whole(file: &str, message: impl Into<String>, help: Option<String>) -> Self {
+        Self { file: file.to_owned(), line: 0, says: message.into(), help, shown: None }
     }
 
     /// Creates an error about the bytes `span` of the file's `text`.
-    pub fn at(file: &str, text: &str, span: Range<usize>, says: impl Into<String>) -> Self {
+    pub fn at(file: &str, text: &str, span: Range<usize>, message: impl Into<String>) -> Self {
         let floor =
             |at: usize| (0..=at.min(text.len())).rev().find(|at| text.is_char_boundary(*at));
         let begin = floor(span.start).unwrap_or(0);
@@ -49,11 +49,11 @@ impl FileError {
             shown = format!("{mark}{cut}");
         }
         let line = text[..begin].matches('\n').count() + 1;
-        let says = says.into();
+        let message = message.into();
         Self {
             file: file.to_owned(),
             line,
-            says,
+            says: message,
             help: None,
             shown: Some((shown, from..from + count)),
         }
@@ -81,22 +81,23 @@ impl FileError {
     /// top level.
     pub(super) fn missing(
         (file, text): (&str, &str),
-        place: Option<Range<usize>>,
+        span: Option<Range<usize>>,
         key: &str,
     ) -> Self {
-        let says = format!("the key `{key}` is missing");
-        let flaw = match place {
-            Some(span) => Self::at(file, text, span, says),
-            None => Self::whole(file, says, None),
+        let message = format!("the key `{key}` is missing");
+        let error = match span {
+            Some(span) => Self::at(file, text, span, message),
+            None => Self::whole(file, message, None),
         };
-        Self { help: missing(key).map(str::to_owned), ..flaw }
+        Self { help: missing(key).map(str::to_owned), ..error }
     }
 
     /// Converts an error of the TOML parser.
     pub(super) fn from_toml(file: &str, text: &str, error: &toml::de::Error) -> Self {
-        let (message, span) = (error.message(), error.span());
+        let message = error.message();
+        let span = error.span();
         let names: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
-        let (says, help) = match names.split_first() {
+        let (message, help) = match names.split_first() {
             Some((name, _)) if message.starts_with("missing field") => {
                 return Self::missing((file, text), span.filter(|span| span.start > 0), name);
             }
@@ -111,11 +112,11 @@ impl FileError {
             }
             _ => (message.to_owned(), None),
         };
-        let flaw = match span {
-            Some(span) => Self::at(file, text, span, says),
-            None => Self::whole(file, says, None),
+        let error = match span {
+            Some(span) => Self::at(file, text, span, message),
+            None => Self::whole(file, message, None),
         };
-        Self { help, ..flaw }
+        Self { help, ..error }
     }
 }
 

@@ -55,8 +55,8 @@ impl Reader<'_> {
         let keys = format!("preset guarantees hex node_id ids trace {}", kinds.join(" "));
         let section = self.events_table(self.table(value, &keys)?)?;
         if section.patterns.len() > PATTERNS_MAX {
-            let says = format!("too many patterns: the limit is {PATTERNS_MAX}");
-            return Err(self.error(self.header(value), says));
+            let message = format!("too many patterns: the limit is {PATTERNS_MAX}");
+            return Err(self.error(self.header(value), message));
         }
         Ok(section)
     }
@@ -103,7 +103,9 @@ impl Reader<'_> {
         let text = self.choice(value, &PRESETS)?;
         let file = &format!("preset {}", self.string(value, "a string")?);
         let table = DeTable::parse(text).map_err(|it| FileError::from_toml(file, text, &it))?;
-        let (environment, ports, lists) = (self.environment, Vec::new(), Vec::new());
+        let environment = self.environment;
+        let ports = Vec::new();
+        let lists = Vec::new();
         Reader { file, text, environment, ports, lists, shim: None }.events_table(table.get_ref())
     }
 
@@ -138,16 +140,20 @@ impl Reader<'_> {
         );
         groups.sort_unstable();
         groups.dedup();
-        let checked = match (event, &groups[..]) {
-            (Some(event), _) => event.check_fields(&groups).map_err(|error| error.to_string()),
+        let problem = match (event, &groups[..]) {
+            (Some(event), _) => event.check_fields(&groups).err().map(|error| error.to_string()),
             (
                 None,
                 ["group"] | ["id"] | ["id", "node"] | ["group", "id"] | ["group", "id", "node"],
-            ) => Ok(()),
-            (None, _) => Err("a pattern in `ids` needs the group `id`, and may have `node`".into()),
+            ) => None,
+            (None, _) => {
+                Some("a pattern in `ids` needs the group `id`, and may have `node`".into())
+            }
         };
         let help = "each named group is a field, as in 'became leader at term (?<term>\\d+)'";
-        checked.map_err(|says| self.error(value.span(), says).with_help(help))?;
+        if let Some(message) = problem {
+            return Err(self.error(value.span(), message).with_help(help));
+        }
         let line = self.text[..value.span().start].matches('\n').count() + 1;
         let name = format!("{key} ({}, line {line})", self.file);
         let groups = groups.into_iter().map(str::to_owned).collect();

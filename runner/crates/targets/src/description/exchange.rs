@@ -44,7 +44,7 @@ impl Reader<'_> {
     /// `None` means an HTTP request or a request to the shim.
     pub(super) fn exchange(
         &self,
-        (name, place): (&str, Range<usize>),
+        (name, table_span): (&str, Range<usize>),
         value: &Value<'_>,
         run: Option<fn(Arguments) -> RequestTemplate>,
         keys: &'static str,
@@ -75,7 +75,7 @@ impl Reader<'_> {
             (None, Some(operation)) => {
                 (self.shim_request(operation, table, known)?, operation.span())
             }
-            (None, None) => self.request(name, place, table, known)?,
+            (None, None) => self.request(name, table_span, table, known)?,
         };
         let before = before.map(Box::new);
         Ok(Exchange { port, extractors, hex, before, ..Exchange::new(name, request, span) })
@@ -93,8 +93,8 @@ impl Reader<'_> {
         let mut given = PROTOCOL_KEYS.iter().filter_map(|key| Some((*key, table?.get(*key)?)));
         let run: Option<fn(Arguments) -> RequestTemplate> = match (given.next(), given.next()) {
             (Some((first, _)), Some((second, other))) => {
-                let says = format!("`{first}` and `{second}` cannot be combined; keep only one");
-                return Err(self.error(other.span(), says));
+                let message = format!("`{first}` and `{second}` cannot be combined; keep only one");
+                return Err(self.error(other.span(), message));
             }
             (Some(("run", _)), _) => Some(RequestTemplate::Program),
             (Some(("resp", _)), _) => Some(RequestTemplate::Redis),
@@ -153,7 +153,8 @@ impl Reader<'_> {
         let given = optional(table, "capture", |captures| self.entries(captures))?;
         let mut captures = Vec::new();
         for (word, source) in given.into_iter().flatten() {
-            let (span, word) = (word.span(), word.get_ref().to_string());
+            let span = word.span();
+            let word = word.get_ref().to_string();
             let is_taken = ["id", "name", "host"].iter().chain(known.words).any(|it| *it == word)
                 || self.ports.iter().chain(&self.lists).any(|it| *it == word);
             if is_taken || !is_identifier(&word) {
@@ -200,7 +201,7 @@ impl Reader<'_> {
     fn request(
         &self,
         name: &str,
-        place: Range<usize>,
+        table_span: Range<usize>,
         table: &DeTable<'_>,
         known: &AllowedNames<'_>,
     ) -> Result<(RequestTemplate, Range<usize>), FileError> {
@@ -218,17 +219,17 @@ impl Reader<'_> {
                     ),
                 };
                 return Err(self
-                    .error(place, format!("{shown} has no method and path"))
+                    .error(table_span, format!("{shown} has no method and path"))
                     .with_help(help));
             }
             [_, (_, second), ..] => {
-                let says = format!("{shown} has two methods; keep only one");
-                return Err(self.error(second.span(), says));
+                let message = format!("{shown} has two methods; keep only one");
+                return Err(self.error(second.span(), message));
             }
         };
         if !self.string(path, "a string")?.starts_with('/') {
-            let flaw = self.error(path.span(), "the path must start with /");
-            return Err(flaw.with_help(
+            let error = self.error(path.span(), "the path must start with /");
+            return Err(error.with_help(
                 "leave out the scheme, host and port: the request goes to the node's own address",
             ));
         }
@@ -270,11 +271,11 @@ impl Reader<'_> {
             false => "a string",
         };
         let text = self.string(value, expected)?;
-        let (place, is_base64) = match text.strip_suffix("|base64").filter(|_| key == "value") {
-            Some(place) => (place, true),
+        let (location, is_base64) = match text.strip_suffix("|base64").filter(|_| key == "value") {
+            Some(location) => (location, true),
             None => (text, false),
         };
-        let says = match key {
+        let message = match key {
             "value" => {
                 "`value` must be a JSON pointer such as \"/value\", or \"text\" for the whole \
                  body"
@@ -287,15 +288,15 @@ impl Reader<'_> {
         };
         match key {
             "ok" => {
-                let flaw = self.error(value.span(), "`ok` must be a rule, not a string");
-                Err(flaw
+                let error = self.error(value.span(), "`ok` must be a rule, not a string");
+                Err(error
                     .with_help("for example ok = { status = 200 }, or ok = { body = \"^done\" }"))
             }
             "absent" => self.text(value, known).map(Extractor::Text),
             _ if !is_json => self.pattern(value, known).map(Extractor::Pattern),
-            "value" if place == "text" => Ok(Extractor::Json { pointer: None, is_base64 }),
+            "value" if location == "text" => Ok(Extractor::Json { pointer: None, is_base64 }),
             _ => {
-                let pointer = self.pointed(place, value.span(), known, says)?;
+                let pointer = self.pointed(location, value.span(), known, message)?;
                 Ok(Extractor::Json { pointer: Some(pointer), is_base64 })
             }
         }
@@ -308,8 +309,8 @@ impl Reader<'_> {
     ) -> Result<Rule, FileError> {
         let table = self.table(value, "status body path equals equal missing")?;
         if !["status", "body", "path", "equal"].iter().any(|key| table.contains_key(*key)) {
-            let flaw = self.error(value.span(), "this rule has no condition");
-            return Err(flaw.with_help("add status, body, path or equal"));
+            let error = self.error(value.span(), "this rule has no condition");
+            return Err(error.with_help("add status, body, path or equal"));
         }
         for key in ["equals", "missing"].into_iter().filter(|_| !table.contains_key("path")) {
             if let Some(value) = table.get(key) {
@@ -319,16 +320,16 @@ impl Reader<'_> {
                 ));
             }
         }
-        let says = "`path` must be a JSON pointer such as \"/state\"";
+        let message = "`path` must be a JSON pointer such as \"/state\"";
         let pair = |value: &Value<'_>| {
-            let says = "`equal` must be an array of two JSON pointers";
-            let pair = self.list(value, |pointer| self.pointer(pointer, known, says))?;
-            pair.try_into().map_err(|_| self.error(value.span(), says))
+            let message = "`equal` must be an array of two JSON pointers";
+            let pair = self.list(value, |pointer| self.pointer(pointer, known, message))?;
+            pair.try_into().map_err(|_| self.error(value.span(), message))
         };
         Ok(Rule {
             status: self.codes(table)?,
             body: optional(table, "body", |body| self.pattern(body, known))?,
-            path: optional(table, "path", |path| self.pointer(path, known, says))?,
+            path: optional(table, "path", |path| self.pointer(path, known, message))?,
             equals: optional(table, "equals", |text| self.text(text, known))?,
             equal: optional(table, "equal", pair)?,
             missing: optional(table, "missing", |truth| self.boolean(truth))?,
@@ -356,14 +357,15 @@ impl Reader<'_> {
     pub(super) fn error_rule(&self, value: &Value<'_>) -> Result<ErrorRule, FileError> {
         let table = self.table(value, "status body means")?;
         let means = self.required(table, "means", value.span())?;
-        let (place, means) = (means.span(), self.choice(means, &MEANINGS)?);
+        let span = means.span();
+        let means = self.choice(means, &MEANINGS)?;
         let body = optional(table, "body", |body| self.pattern(body, &AllowedNames::NONE))?;
         let body = body.and_then(|body| body.compile(&Scope::EMPTY).ok());
         let status = self.codes(table)?;
         if status.is_empty() && body.is_none() {
-            let flaw =
-                self.error(place, "this rule has no condition, so it would match every response");
-            return Err(flaw.with_help("add status = 500, or body = \"a regular expression\""));
+            let error =
+                self.error(span, "this rule has no condition, so it would match every response");
+            return Err(error.with_help("add status = 500, or body = \"a regular expression\""));
         }
         Ok(ErrorRule { status, body, means })
     }

@@ -64,9 +64,9 @@ impl Reader<'_> {
 mod tests {
     use super::*;
 
-    fn entry(keys: &str) -> Result<KnownFinding, String> {
+    fn entry(keys: &str) -> Result<KnownFinding, FileError> {
         let entries = known_entries("a.toml", &format!("[[known]]\nsignature = 'a/b'\n{keys}"));
-        entries.map(|mut all| all.remove(0)).map_err(|error| error.to_string())
+        entries.map(|mut all| all.remove(0))
     }
 
     #[test]
@@ -84,7 +84,11 @@ mod tests {
             ("reason = 'old'\nexpires = 7", "a date such as 2027-01-31"),
             ("reason = 'old'\nexpire = 7", "expires"),
         ] {
-            assert!(entry(keys).unwrap_err().contains(error), "{keys}: {:?}", entry(keys));
+            assert!(
+                entry(keys).unwrap_err().to_string().contains(error),
+                "{keys}: {:?}",
+                entry(keys)
+            );
         }
     }
 }

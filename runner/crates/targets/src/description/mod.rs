@@ -32,7 +32,7 @@ pub(crate) use events::LinePattern;
 pub(crate) use exchange::NUMBER_FIELDS;
 #[doc(hidden)]
 pub use known::known_entries;
-pub(crate) use notation::{Arguments, Pattern};
+pub(crate) use notation::{Arguments, Pattern, PatternError};
 #[cfg(feature = "postgres")]
 pub(crate) use postgres::{PostgresSection, Statement};
 pub(crate) use request::{

@@ -14,6 +14,40 @@ const TIME_MAX: Duration = Duration::from_secs(3_600);
 /// The memory limit for a compiled regular expression, a fifth of the regex crate's default.
 const PATTERN_BYTES_MAX: usize = 2 << 20;
 
+/// A value that has the expected form, but cannot be used.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum NotationError {
+    #[error("a {0} quote is never closed")]
+    OpenQuote(char),
+    #[error(
+        "`{0}` is shell syntax, but commands run without a shell; use [\"sh\", \"-c\", '...'], \
+         or quote it to pass it as text"
+    )]
+    ShellSyntax(char),
+    #[error("the duration must be greater than 0")]
+    ZeroDuration,
+    #[error("`{0}` exceeds the limit of one hour")]
+    LongDuration(String),
+    #[error("the signal `{0}` does not exist on this system")]
+    NoSuchSignal(String),
+    #[error("invalid regular expression `{0}`")]
+    InvalidPattern(String),
+}
+
+/// A regular expression that does not compile.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid regular expression `{pattern}`: {}", last_line(.error))]
+pub(crate) struct PatternError {
+    pattern: String,
+    error: regex::Error,
+}
+
+/// The lines before the last one only repeat the pattern.
+fn last_line(error: &regex::Error) -> String {
+    let text = error.to_string();
+    text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
+}
+
 /// A regular expression with placeholders. `^` and `$` match at line boundaries.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern(pub(super) Template);
@@ -23,15 +57,11 @@ impl Pattern {
         self.0.expand(scope, Escape::Pattern)
     }
 
-    pub(crate) fn compile(&self, scope: &Scope<'_>) -> Result<Regex, String> {
+    pub(crate) fn compile(&self, scope: &Scope<'_>) -> Result<Regex, PatternError> {
         let pattern = self.expand(scope);
         let mut builder = RegexBuilder::new(&pattern);
         let compiled = builder.multi_line(true).size_limit(PATTERN_BYTES_MAX).build();
-        compiled.map_err(|error| {
-            let error = error.to_string();
-            let last = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            format!("invalid regular expression `{pattern}`: {last}")
-        })
+        compiled.map_err(|error| PatternError { pattern, error })
     }
 }
 
@@ -56,8 +86,9 @@ impl Arguments {
 
 /// Splits a command into words. Quotes and backslashes work as in a shell; other shell syntax is
 /// rejected.
-pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
-    let (mut words, mut word) = (Vec::new(), None::<String>);
+pub(super) fn split(text: &str) -> Result<Vec<String>, NotationError> {
+    let mut words = Vec::new();
+    let mut word = None::<String>;
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {
@@ -69,7 +100,7 @@ pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
                         Some(end) if end == c => break,
                         Some('\\') if c == '"' => word.extend(chars.next()),
                         Some(inner) => word.push(inner),
-                        None => return Err(format!("a {c} quote is never closed")),
+                        None => return Err(NotationError::OpenQuote(c)),
                     }
                 }
             }
@@ -84,10 +115,7 @@ pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
             c => {
                 let begins = word.is_none();
                 if "|&;<>`".contains(c) && begins || c == '$' {
-                    return Err(format!(
-                        "`{c}` is shell syntax, but commands run without a shell; use [\"sh\", \
-                         \"-c\", '...'], or quote it to pass it as text"
-                    ));
+                    return Err(NotationError::ShellSyntax(c));
                 }
                 word.get_or_insert_default().push(c);
             }
@@ -110,7 +138,7 @@ fn arithmetic_end(text: &str) -> Option<usize> {
 
 pub(super) const TIME: &str = "a duration such as \"500ms\", \"10s\" or \"2min\"";
 
-pub(super) fn time(word: &str) -> Option<Result<Duration, String>> {
+pub(super) fn time(word: &str) -> Option<Result<Duration, NotationError>> {
     let end = word.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(word.len());
     let factor = match word[end..].trim() {
         "ms" => 0.001,
@@ -120,28 +148,26 @@ pub(super) fn time(word: &str) -> Option<Result<Duration, String>> {
     };
     let number: f64 = word[..end].parse().ok()?;
     Some(match Duration::try_from_secs_f64(number * factor) {
-        Ok(Duration::ZERO) => Err("the duration must be greater than 0".into()),
+        Ok(Duration::ZERO) => Err(NotationError::ZeroDuration),
         Ok(time) if time <= TIME_MAX => Ok(time),
-        _ => Err(format!("`{word}` exceeds the limit of one hour")),
+        _ => Err(NotationError::LongDuration(word.to_owned())),
     })
 }
 
 pub(super) const SIGNAL: &str = "one of the signals TERM, INT, QUIT, HUP, USR1, USR2 or KILL";
 
-pub(super) fn signal(word: &str) -> Option<Result<Signal, String>> {
+pub(super) fn signal(word: &str) -> Option<Result<Signal, NotationError>> {
     let name = word.trim_start_matches("SIG");
     let is_one = ["TERM", "INT", "QUIT", "HUP", "USR1", "USR2", "KILL"].contains(&name);
     is_one.then(|| {
-        format!("SIG{name}")
-            .parse()
-            .map_err(|_| format!("the signal `{word}` does not exist on this system"))
+        format!("SIG{name}").parse().map_err(|_| NotationError::NoSuchSignal(word.to_owned()))
     })
 }
 
 pub(super) const READINESS: &str =
     "a readiness check: \"write\", \"tcp\", \"http /path 200\" or \"log REGEX\"";
 
-pub(super) fn readiness(word: &str) -> Option<Result<Readiness, String>> {
+pub(super) fn readiness(word: &str) -> Option<Result<Readiness, NotationError>> {
     let parts: Vec<&str> = word.split_whitespace().collect();
     Some(Ok(match parts.as_slice() {
         ["write" | "tcp"] => Readiness::Listens,
@@ -151,7 +177,7 @@ pub(super) fn readiness(word: &str) -> Option<Result<Readiness, String>> {
         ["log", _, ..] => {
             let pattern = word.trim_start()["log".len()..].trim().to_owned();
             if Regex::new(&pattern).is_err() {
-                return Some(Err(format!("invalid regular expression `{pattern}`")));
+                return Some(Err(NotationError::InvalidPattern(pattern)));
             }
             Readiness::Logs(pattern)
         }
@@ -176,11 +202,11 @@ mod tests {
         for shell in ["a | b", "a && b", "a > b", "a; b", "a $HOME", "`a`"] {
             let is_taken = split(shell);
             assert!(
-                shell == "a; b" || is_taken.unwrap_err().contains("without a shell"),
+                shell == "a; b" || is_taken.unwrap_err().to_string().contains("without a shell"),
                 "{shell}"
             );
         }
-        assert!(split("a 'b").unwrap_err().contains("never closed"));
+        assert!(split("a 'b").unwrap_err().to_string().contains("never closed"));
     }
 
     #[test]

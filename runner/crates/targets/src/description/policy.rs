@@ -29,9 +29,9 @@ impl Reader<'_> {
         }
         let claim = |value| match self.choice(value, &CLAIMS)? {
             "power" if !is_persistent => {
-                let says = "a server that is not persistent cannot survive a power loss";
+                let message = "a server that is not persistent cannot survive a power loss";
                 let help = "remove \"power\", or set persistent = true";
-                Err(self.error(value.span(), says).with_help(help))
+                Err(self.error(value.span(), message).with_help(help))
             }
             family => Ok(family.to_owned()),
         };

@@ -111,8 +111,9 @@ impl Reader<'_> {
         placeholders: &[&str],
     ) -> Result<Statement, FileError> {
         let source = self.string(value, "a string with an SQL statement")?;
-        let template = Template::parse_sql(source, placeholders).map_err(|word| {
-            let message = format!("{{{word}}} is sent as a parameter, so it cannot be quoted");
+        let template = Template::parse_sql(source, placeholders).map_err(|error| {
+ let word = error.name;
+ let message = error.to_string();
             let help = format!(
                 "remove the quotes around it; for a literal array or JSON path, write '{{\"{word}\"}}'"
             );

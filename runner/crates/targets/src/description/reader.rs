@@ -7,7 +7,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{FileError, quoted, suggest_names};
-use super::notation::{Arguments, Pattern, split};
+use super::notation::{Arguments, NotationError, Pattern, split};
 use crate::node::NodeAddress;
 use crate::template::{AllowedNames, FIRST_DIR, List, NODE_WORDS, Scope, Template};
 
@@ -35,8 +35,8 @@ pub(super) fn optional<'v, 't: 'v, T>(
 }
 
 impl Reader<'_> {
-    pub(super) fn error(&self, span: Range<usize>, says: impl Into<String>) -> FileError {
-        FileError::at(self.file, self.text, span, says)
+    pub(super) fn error(&self, span: Range<usize>, message: impl Into<String>) -> FileError {
+        FileError::at(self.file, self.text, span, message)
     }
 
     /// The error for a value of the wrong type.
@@ -44,18 +44,18 @@ impl Reader<'_> {
         let found = &self.text[value.span()];
         let (kind, help) = match value.get_ref() {
             DeValue::Datetime(_) => {
-                let says = "TOML reads this as a date or time, but a string is expected";
+                let message = "TOML reads this as a date or time, but a string is expected";
                 let help = format!("put it in quotes: \"{found}\"");
-                return self.error(value.span(), says).with_help(help);
+                return self.error(value.span(), message).with_help(help);
             }
             DeValue::String(_) | DeValue::Array(_) | DeValue::Table(_) => {
                 (value.get_ref().type_str().to_owned(), None)
             }
             number => (format!("{} `{found}`", number.type_str()), quoted(expected, found)),
         };
-        let says = format!("invalid type: {kind}, expected {expected}");
-        let flaw = self.error(value.span(), says);
-        help.into_iter().fold(flaw, FileError::with_help)
+        let message = format!("invalid type: {kind}, expected {expected}");
+        let error = self.error(value.span(), message);
+        help.into_iter().fold(error, FileError::with_help)
     }
 
     pub(super) fn string<'v>(
@@ -72,12 +72,15 @@ impl Reader<'_> {
         &self,
         value: &Value<'_>,
         expected: &str,
-        read: impl FnOnce(&str) -> Option<Result<T, String>>,
+        read: impl FnOnce(&str) -> Option<Result<T, NotationError>>,
     ) -> Result<T, FileError> {
         let word = self.string(value, expected)?;
-        let parsed = read(word)
-            .unwrap_or_else(|| Err(format!("invalid value `{word}`, expected {expected}")));
-        parsed.map_err(|says| self.error(value.span(), says))
+        let message = match read(word) {
+            Some(Ok(parsed)) => return Ok(parsed),
+            Some(Err(error)) => error.to_string(),
+            None => format!("invalid value `{word}`, expected {expected}"),
+        };
+        Err(self.error(value.span(), message))
     }
 
     /// Parses a string that must be one of `choices`.
@@ -100,8 +103,8 @@ impl Reader<'_> {
         span: Range<usize>,
         known: &[&str],
     ) -> FileError {
-        let flaw = self.error(span, format!("unknown value `{name}`"));
-        flaw.with_help(suggest_names(name, known))
+        let error = self.error(span, format!("unknown value `{name}`"));
+        error.with_help(suggest_names(name, known))
     }
 
     /// Parses `hex`, which lists the `fields` that the server reports in hexadecimal.
@@ -157,14 +160,17 @@ impl Reader<'_> {
         &self,
         table: &'v DeTable<'t>,
         key: &str,
-        place: Range<usize>,
+        own_span: Range<usize>,
     ) -> Result<&'v Value<'t>, FileError> {
-        table.get(key).ok_or_else(|| FileError::missing((self.file, self.text), Some(place), key))
+        table
+            .get(key)
+            .ok_or_else(|| FileError::missing((self.file, self.text), Some(own_span), key))
     }
 
     /// The placeholders that are available in a node's commands and files.
     pub(super) fn node_names(&self) -> AllowedNames<'_> {
-        let (ports, lists) = (&self.ports[..], &self.lists[..]);
+        let ports = &self.ports[..];
+        let lists = &self.lists[..];
         AllowedNames { ports, lists, words: &NODE_WORDS, others: true, node: true, member: false }
     }
 
@@ -189,13 +195,13 @@ impl Reader<'_> {
         span: Range<usize>,
         known: &AllowedNames<'_>,
     ) -> Result<Template, FileError> {
-        let Err(trouble) = text.check(known, self.environment) else { return Ok(text) };
-        let mut same = self.text[span.clone()].match_indices(&trouble.source);
-        let place = same.nth(trouble.before).map(|(at, it)| {
+        let Err(error) = text.check(known, self.environment) else { return Ok(text) };
+        let mut same = self.text[span.clone()].match_indices(&error.source);
+        let own_span = same.nth(error.before).map(|(at, it)| {
             let start = span.start + at;
             start..start + it.len()
         });
-        Err(self.error(place.unwrap_or(span), trouble.message).with_help(trouble.help))
+        Err(self.error(own_span.unwrap_or(span), error.message).with_help(error.help))
     }
 
     pub(super) fn pattern(
@@ -217,23 +223,25 @@ impl Reader<'_> {
         // Expanded values are quoted, so if the pattern compiles with these samples, it compiles
         // with any values.
         let ports = self.ports.iter().map(|port| (port.clone(), 1)).collect();
-        let places = BTreeMap::from([(1, NodeAddress { host: [127, 0, 0, 1].into(), ports })]);
+        let addresses = BTreeMap::from([(1, NodeAddress { host: [127, 0, 0, 1].into(), ports })]);
         let words: Vec<_> =
             known.words.iter().chain(&[FIRST_DIR]).map(|word| (*word, "1".to_owned())).collect();
         let lists = self.lists.iter().map(|list| (list.clone(), List::default())).collect();
-        let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &words, sets: &[] };
-        let sample = pattern.compile(&scope).map_err(|says| self.error(value.span(), says))?;
+        let scope =
+            Scope { addresses: &addresses, node: 1, lists: &lists, words: &words, sets: &[] };
+        let sample =
+            pattern.compile(&scope).map_err(|error| self.error(value.span(), error.to_string()))?;
         Ok((pattern, sample))
     }
 
-    /// Parses a JSON pointer. `says` is the error message for any other string.
+    /// Parses a JSON pointer. `message` is the error message for any other string.
     pub(super) fn pointer(
         &self,
         value: &Value<'_>,
         known: &AllowedNames<'_>,
-        says: &str,
+        message: &str,
     ) -> Result<Template, FileError> {
-        self.pointed(self.string(value, "a string")?, value.span(), known, says)
+        self.pointed(self.string(value, "a string")?, value.span(), known, message)
     }
 
     pub(super) fn pointed(
@@ -241,11 +249,11 @@ impl Reader<'_> {
         text: &str,
         span: Range<usize>,
         known: &AllowedNames<'_>,
-        says: &str,
+        message: &str,
     ) -> Result<Template, FileError> {
         match text.is_empty() || text.starts_with('/') {
             true => self.validated(Template::parse(text), span, known),
-            false => Err(self.error(span, says)),
+            false => Err(self.error(span, message)),
         }
     }
 
@@ -259,7 +267,8 @@ impl Reader<'_> {
             true => self.list(value, |word| self.text(word, known))?,
             false => {
                 let text = self.string(value, "a command, as a string or an array of strings")?;
-                let words = split(text).map_err(|says| self.error(value.span(), says))?;
+                let words =
+                    split(text).map_err(|error| self.error(value.span(), error.to_string()))?;
                 let words = words.iter().map(|word| Template::parse(word));
                 words
                     .map(|word| self.validated(word, value.span(), known))
@@ -267,8 +276,8 @@ impl Reader<'_> {
             }
         };
         if words.first().is_none_or(|program| *program == Template::default()) {
-            let says = "the command is empty; it needs at least a program name";
-            return Err(self.error(value.span(), says));
+            let message = "the command is empty; it needs at least a program name";
+            return Err(self.error(value.span(), message));
         }
         Ok(Arguments { words, is_array })
     }

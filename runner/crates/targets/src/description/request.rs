@@ -136,7 +136,9 @@ impl RequestTemplate {
 
 impl Exchange {
     pub(super) fn new(name: &str, request: RequestTemplate, span: Range<usize>) -> Self {
-        let (name, extractors, hex) = (name.to_owned(), BTreeMap::new(), Vec::new());
+        let name = name.to_owned();
+        let extractors = BTreeMap::new();
+        let hex = Vec::new();
         Self { name, request, span, port: None, extractors, hex, before: None }
     }
 

@@ -70,17 +70,18 @@ impl Reader<'_> {
     /// none.
     fn source<'v, 't>(
         &self,
-        (of, asked): (&str, &str),
+        (section, purpose): (&str, &str),
         table: &'v DeTable<'t>,
         sources: &[Source],
     ) -> Result<Option<(Source, String, &'v Value<'t>)>, FileError> {
         let mut written = sources.iter().filter_map(|source| Some((source, table.get(source.0)?)));
         let Some((first, value)) = written.next() else { return Ok(None) };
-        let name = |source: &Source| format!("[{of}.{}]", source.0);
+        let name = |source: &Source| format!("[{section}.{}]", source.0);
         if let Some((second, other)) = written.next() {
             let (one, two) = (name(first), name(second));
-            let says = format!("two sources {asked}are defined, {one} and {two}; keep only one");
-            return Err(self.error(other.span(), says));
+            let message =
+                format!("two sources {purpose}are defined, {one} and {two}; keep only one");
+            return Err(self.error(other.span(), message));
         }
         Ok(Some((*first, name(first), value)))
     }
@@ -98,53 +99,54 @@ impl Reader<'_> {
             if table.is_empty() {
                 return Ok(None);
             }
-            let flaw = self.error(value.span(), "`[status]` sets `every` but has no source");
+            let error = self.error(value.span(), "`[status]` sets `every` but has no source");
             let help = "add [status.http], [status.command], [status.log] or [status.resp]";
-            return Err(flaw.with_help(help));
+            return Err(error.with_help(help));
         };
         let known = self.node_names();
-        let tells = StatusFields { source, ..StatusFields::default() };
-        let (status, tells) = match source {
-            "log" => self.log_status(self.table(own, keys)?, tells)?,
+        let fields = StatusFields { source, ..StatusFields::default() };
+        let (status, fields) = match source {
+            "log" => self.log_status(self.table(own, keys)?, fields)?,
             "wire" => {
                 let table = self.table(own, keys)?;
                 let leads =
                     optional(table, "leads", |it| self.extractor("leads", it, true, &known))?;
-                let says = "expected a JSON pointer into the message body, such as \"/term\"";
-                let term = self.pointer(self.required(table, "term", own.span())?, &known, says)?;
+                let message = "expected a JSON pointer into the message body, such as \"/term\"";
+                let term =
+                    self.pointer(self.required(table, "term", own.span())?, &known, message)?;
                 if !is_wired {
-                    let flaw = self
+                    let error = self
                         .error(own.span(), "[status.wire] works only with `kind = \"maelstrom\"`");
                     let help = "use [status.http], [status.command], [status.log] or [status.resp] \
                          instead";
-                    return Err(flaw.with_help(help));
+                    return Err(error.with_help(help));
                 }
-                let tells = StatusFields { leads: leads.is_some(), term: true, ..tells };
-                (StatusSource::Wire(WireStatus { term, leads }), tells)
+                let fields = StatusFields { leads: leads.is_some(), term: true, ..fields };
+                (StatusSource::Wire(WireStatus { term, leads }), fields)
             }
             _ => {
-                let asked = self.exchange((&name, own.span()), own, run, keys, &known)?;
-                let has = |key| asked.extractors.contains_key(key);
+                let exchange = self.exchange((&name, own.span()), own, run, keys, &known)?;
+                let has = |key| exchange.extractors.contains_key(key);
                 let (leader, term, groups) = (has("leader"), has("term"), has("groups"));
                 if has("hash") && !has("applied") {
-                    let says = format!("{name} has `hash` but no `applied`");
+                    let message = format!("{name} has `hash` but no `applied`");
                     let help =
                         "add the index of the last entry that the hash covers, or use [state.*]";
-                    return Err(self.error(own.span(), says).with_help(help));
+                    return Err(self.error(own.span(), message).with_help(help));
                 }
-                let tells = StatusFields {
+                let fields = StatusFields {
                     applied: has("hash"),
                     leads: has("leads") || leader,
                     leader,
                     term: term && !groups,
                     groups: term && groups,
-                    ..tells
+                    ..fields
                 };
-                (StatusSource::Request(Box::new(asked)), tells)
+                (StatusSource::Request(Box::new(exchange)), fields)
             }
         };
-        let tells_commit = status.request().is_some_and(|it| it.extractors.contains_key("commit"));
-        if !(tells.leads || tells.term || tells.groups || tells_commit) {
+        let has_commit = status.request().is_some_and(|it| it.extractors.contains_key("commit"));
+        if !(fields.leads || fields.term || fields.groups || has_commit) {
             let help = match source {
                 "http" => "add leads = \"/pointer/to/a/boolean\", or term, leader or commit",
                 _ => "add leads = 'a regular expression', or term",
@@ -153,13 +155,13 @@ impl Reader<'_> {
                 .error(own.span(), format!("{name} does not extract any field"))
                 .with_help(help));
         }
-        Ok(Some((status, tells)))
+        Ok(Some((status, fields)))
     }
 
     fn log_status(
         &self,
         table: &DeTable<'_>,
-        tells: StatusFields,
+        fields: StatusFields,
     ) -> Result<(StatusSource, StatusFields), FileError> {
         let known = self.node_names();
         let mut patterns = BTreeMap::new();
@@ -174,7 +176,7 @@ impl Reader<'_> {
         let is_hex = !self.hex_fields(table, &["term"])?.is_empty();
         Ok((
             StatusSource::Log { patterns, is_hex },
-            StatusFields { leads, term, in_log: true, ..tells },
+            StatusFields { leads, term, in_log: true, ..fields },
         ))
     }
 
@@ -192,21 +194,21 @@ impl Reader<'_> {
         else {
             return Ok(None);
         };
-        let asked = self.exchange((&name, own.span()), own, run, keys, &self.node_names())?;
+        let exchange = self.exchange((&name, own.span()), own, run, keys, &self.node_names())?;
         self.required(self.entries(own)?, "hash", own.span())?;
         if !has_status {
-            let says =
+            let message =
                 "[state] needs [status], because only nodes that report a status are compared";
             let help = "add [status.http] or another status source";
-            return Err(self.error(self.header(value), says).with_help(help));
+            return Err(self.error(self.header(value), message).with_help(help));
         }
-        if is_stale && !asked.extractors.contains_key("at") {
-            let says = "with stale reads, [state] needs `at` to distinguish a lagging node from a \
-                 diverged one";
+        if is_stale && !exchange.extractors.contains_key("at") {
+            let message = "with stale reads, [state] needs `at` to distinguish a lagging node \
+                 from a diverged one";
             let help = "add `at`, which extracts the node's applied index";
-            return Err(self.error(self.header(value), says).with_help(help));
+            return Err(self.error(self.header(value), message).with_help(help));
         }
-        Ok(Some(asked))
+        Ok(Some(exchange))
     }
 
     /// The span of a table header. For an implicit table, that is `[client` in `[client.http]`.

@@ -59,7 +59,7 @@ enum Part {
 struct Placeholder {
     prefix: Prefix,
     name: String,
-    filters: Vec<Result<Filter, String>>,
+    filters: Vec<Filter>,
     /// The source text, including the braces.
     source: String,
     /// The default of an environment variable, and its value once it was looked up.
@@ -86,10 +86,12 @@ impl Prefix {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Filter {
     Base64,
     Json,
+    /// Rejected by [`Template::check`].
+    Unknown(String),
 }
 
 /// How to escape expanded values for the surrounding text.
@@ -180,17 +182,18 @@ impl Template {
     }
 
     fn read(text: &str, is_pattern: bool) -> Self {
-        let (mut parts, mut plain) = (Vec::new(), String::new());
+        let mut parts = Vec::new();
+        let mut plain = String::new();
         let mut at = 0;
         while let Some(c) = text[at..].chars().next() {
             let is_its_own = is_pattern && ends_with_class(&text[..at]);
             match Placeholder::read(&text[at..]).filter(|_| !is_its_own) {
-                Some(hole) => {
-                    at += hole.source.len();
+                Some(placeholder) => {
+                    at += placeholder.source.len();
                     if !plain.is_empty() {
                         parts.push(Part::Text(std::mem::take(&mut plain)));
                     }
-                    parts.push(Part::Placeholder(hole));
+                    parts.push(Part::Placeholder(placeholder));
                 }
                 None => {
                     plain.push(c);
@@ -216,43 +219,48 @@ impl Template {
         let (quoted, doubled) = (enclosed('"', '"'), enclosed('{', '}'));
         let mut seen: Vec<String> = Vec::new();
         for (at, part) in self.parts.iter_mut().enumerate() {
-            let hole = match part {
-                Part::Placeholder(hole) => hole,
+            let placeholder = match part {
+                Part::Placeholder(placeholder) => placeholder,
                 Part::Text(text) => {
                     reject_arithmetic(text, known)?;
                     continue;
                 }
                 Part::Literal(_) => continue,
             };
-            let wrong = match hole.prefix {
-                Prefix::Environment => match environment(&hole.name).or(hole.fixed.take()) {
-                    Some(value) => {
-                        hole.fixed = Some(value);
-                        None
+            let wrong = match placeholder.prefix {
+                Prefix::Environment => {
+                    match environment(&placeholder.name).or(placeholder.fixed.take()) {
+                        Some(value) => {
+                            placeholder.fixed = Some(value);
+                            None
+                        }
+                        None => Some((
+                            format!("the environment variable `{}` is not set", placeholder.name),
+                            format!(
+                                "set it when you run whitewater: {}=... whitewater ...",
+                                placeholder.name
+                            ),
+                        )),
                     }
-                    None => Some((
-                        format!("the environment variable `{}` is not set", hole.name),
-                        format!("set it when you run whitewater: {}=... whitewater ...", hole.name),
-                    )),
-                },
-                _ => match hole.unknown(known) {
+                }
+                _ => match placeholder.unknown(known) {
                     Some(_) if doubled[at] && !self.is_pattern => {
-                        let name = hole.source[1..hole.source.len() - 1].to_owned();
+                        let name = placeholder.source[1..placeholder.source.len() - 1].to_owned();
                         *part = Part::Literal(name);
                         continue;
                     }
-                    unknown => unknown.map(|(says, help)| {
-                        (says, help + &hole.how_to_escape(known, self.is_pattern))
+                    unknown => unknown.map(|(message, help)| {
+                        (message, help + &placeholder.how_to_escape(known, self.is_pattern))
                     }),
                 },
             };
-            let wrong = wrong.or_else(|| hole.wrong_filter(quoted[at]));
-            if let Some((says, help)) = wrong {
-                let source = hole.source.clone();
+            let wrong = wrong.or_else(|| placeholder.wrong_filter(quoted[at]));
+            if let Some((message, help)) = wrong {
+                let source = placeholder.source.clone();
                 let before = seen.iter().filter(|other| **other == source).count();
-                return Err(PlaceholderError { source, before, message: says, help });
+                return Err(PlaceholderError { source, before, message, help });
             }
-            seen.push(hole.source.clone());
+            seen.push(placeholder.source.clone());
         }
         Ok(())
     }
@@ -274,9 +282,9 @@ impl Template {
         for part in &self.parts {
             match part {
                 Part::Text(plain) | Part::Literal(plain) => text.push_str(plain),
-                Part::Placeholder(hole) => {
-                    let (values, between) = hole.values(scope);
-                    let value = hole.filtered(values.join(&between));
+                Part::Placeholder(placeholder) => {
+                    let (values, between) = placeholder.values(scope);
+                    let value = placeholder.filtered(values.join(&between));
                     text.push_str(&escape.apply(value));
                 }
             }
@@ -287,9 +295,9 @@ impl Template {
     /// Expands to command arguments. A list placeholder on its own becomes one argument per node.
     pub(crate) fn arguments(&self, scope: &Scope<'_>) -> Vec<String> {
         match self.parts.as_slice() {
-            [Part::Placeholder(hole)] if hole.prefix.is_list() => {
-                let (values, _) = hole.values(scope);
-                values.into_iter().map(|value| hole.filtered(value)).collect()
+            [Part::Placeholder(placeholder)] if placeholder.prefix.is_list() => {
+                let (values, _) = placeholder.values(scope);
+                values.into_iter().map(|value| placeholder.filtered(value)).collect()
             }
             _ => vec![self.expand(scope, Escape::Plain)],
         }
@@ -298,8 +306,8 @@ impl Template {
     /// The names with an offset that it uses, such as `http+10000`.
     pub(crate) fn offset_names(&self) -> impl Iterator<Item = &str> {
         self.parts.iter().filter_map(|part| match part {
-            Part::Placeholder(hole) if hole.prefix != Prefix::Environment => {
-                split_offset(&hole.name).map(|_| hole.name.as_str())
+            Part::Placeholder(placeholder) if placeholder.prefix != Prefix::Environment => {
+                split_offset(&placeholder.name).map(|_| placeholder.name.as_str())
             }
             _ => None,
         })
@@ -307,13 +315,15 @@ impl Template {
 
     /// Whether it contains the placeholder `{word}`.
     pub(crate) fn uses(&self, word: &str) -> bool {
-        let is_it = |part: &Part| matches!(part, Part::Placeholder(hole) if hole.prefix == Prefix::Own && hole.name == word);
+        let is_it = |part: &Part| matches!(part, Part::Placeholder(it) if it.prefix == Prefix::Own && it.name == word);
         self.parts.iter().any(is_it)
     }
 
     /// Whether it contains a placeholder with this prefix.
     pub(crate) fn uses_prefix(&self, prefix: &Prefix) -> bool {
-        self.parts.iter().any(|it| matches!(it, Part::Placeholder(hole) if hole.prefix == *prefix))
+        self.parts
+            .iter()
+            .any(|it| matches!(it, Part::Placeholder(placeholder) if placeholder.prefix == *prefix))
     }
 }
 
@@ -367,13 +377,8 @@ fn reject_arithmetic(text: &str, known: &AllowedNames<'_>) -> Result<(), Placeho
             && operands.into_iter().any(is_placeholder)
         {
             let source = format!("{{{inner}}}");
-            let says = format!("unsupported arithmetic in `{source}`");
-            return Err(PlaceholderError {
-                source,
-                before: 0,
-                message: says,
-                help: OFFSET_HELP.into(),
-            });
+            let message = format!("unsupported arithmetic in `{source}`");
+            return Err(PlaceholderError { source, before: 0, message, help: OFFSET_HELP.into() });
         }
     }
     Ok(())
@@ -401,9 +406,9 @@ impl Placeholder {
             return None;
         }
         let filter = |word: &str| match word {
-            "base64" => Ok(Filter::Base64),
-            "json" => Ok(Filter::Json),
-            other => Err(other.to_owned()),
+            "base64" => Filter::Base64,
+            "json" => Filter::Json,
+            other => Filter::Unknown(other.to_owned()),
         };
         let (of, name) = match path.split_once('.') {
             None => (Prefix::Own, path),
@@ -433,13 +438,13 @@ impl Placeholder {
         let shared: Vec<String> =
             shared.chain(known.ports.iter().cloned()).chain(known.lists.iter().cloned()).collect();
         let own = known.words.iter().map(|word| (*word).to_owned());
-        let says = format!("unknown placeholder `{}`", self.source);
+        let message = format!("unknown placeholder `{}`", self.source);
         match (&self.prefix, known.others) {
             (Prefix::Own, _) => names.extend(shared.into_iter().chain(own)),
             (Prefix::Member | Prefix::Voters, _) if !known.member => {
                 let help =
                     "it is available only in add, promote, remove and transfer under [admin]";
-                return Some((says, help.into()));
+                return Some((message, help.into()));
             }
             (Prefix::First, true) => {
                 names.extend(shared.into_iter().chain(own.filter(|word| word == "dir")));
@@ -453,11 +458,11 @@ impl Placeholder {
             (Prefix::Unknown(_), true) => {
                 let subjects = ["first", "all", "others"];
                 names.extend(subjects.map(|subject| format!("{subject}.{}", self.name)));
-                return Some((says, suggestion(&self.inner(), &names)));
+                return Some((message, suggestion(&self.inner(), &names)));
             }
             (_, false) => {
                 return Some((
-                    says,
+                    message,
                     "other nodes cannot be referred to here, only the current node".into(),
                 ));
             }
@@ -478,7 +483,7 @@ impl Placeholder {
         }
         let before = self.inner().strip_suffix(self.name.as_str()).unwrap_or_default().to_owned();
         let named: Vec<String> = names.iter().map(|name| format!("{before}{name}")).collect();
-        Some((says, suggestion(&self.inner(), &named)))
+        Some((message, suggestion(&self.inner(), &named)))
     }
 
     /// The end of the hint for an unknown name. It is empty if the name is probably meant as a
@@ -504,15 +509,15 @@ impl Placeholder {
     fn wrong_filter(&self, is_quoted: bool) -> Option<(String, String)> {
         for filter in &self.filters {
             match filter {
-                Err(name) => {
+                Filter::Unknown(name) => {
                     let known = "the filters are `|base64` and `|json`".to_owned();
                     return Some((format!("unknown filter `{name}`"), known));
                 }
-                Ok(Filter::Json) if is_quoted => {
-                    let says = "`|json` already adds quotes".to_owned();
-                    return Some((says, format!("remove the quotes around `{}`", self.source)));
+                Filter::Json if is_quoted => {
+                    let message = "`|json` already adds quotes".to_owned();
+                    return Some((message, format!("remove the quotes around `{}`", self.source)));
                 }
-                Ok(_) => {}
+                Filter::Base64 | Filter::Json => {}
             }
         }
         None
@@ -542,26 +547,26 @@ impl Placeholder {
     }
 
     fn value(&self, scope: &Scope<'_>, is_many: bool) -> String {
-        let place = scope.addresses.get(&scope.node);
+        let address = scope.addresses.get(&scope.node);
         let is_declared = scope.lists.contains_key(&self.name)
-            || place.is_some_and(|place| place.port(&self.name).is_some());
+            || address.is_some_and(|address| address.port(&self.name).is_some());
         let is_first_dir = self.prefix == Prefix::First && self.name == "dir";
         let name = if is_first_dir { FIRST_DIR } else { &self.name };
         let word = scope.words.iter().find(|(word, _)| *word == name && !is_declared);
         if let Some((_, value)) = word {
             return value.clone();
         }
-        let Some(place) = place else { return String::new() };
+        let Some(address) = address else { return String::new() };
         if let Some(("id", offset)) = split_offset(&self.name) {
             return (i64::from(scope.node) + i64::from(offset)).to_string();
         }
         match self.name.as_str() {
             "id" => scope.node.to_string(),
             "name" => format!("n{}", scope.node),
-            "host" => place.host.to_string(),
-            name => match (scope.lists.get(name), place.port(name)) {
+            "host" => address.host.to_string(),
+            name => match (scope.lists.get(name), address.port(name)) {
                 (Some(list), _) => list.each.expand(scope, Escape::Plain),
-                (None, Some(port)) if is_many => format!("{}:{port}", place.host),
+                (None, Some(port)) if is_many => format!("{}:{port}", address.host),
                 (None, Some(port)) => port.to_string(),
                 (None, None) => {
                     unreachable!("`{}` was checked when the file was read", self.source)
@@ -571,9 +576,10 @@ impl Placeholder {
     }
 
     fn filtered(&self, value: String) -> String {
-        self.filters.iter().flatten().fold(value, |value, filter| match filter {
+        self.filters.iter().fold(value, |value, filter| match filter {
             Filter::Base64 => STANDARD.encode(value),
             Filter::Json => serde_json::Value::String(value).to_string(),
+            Filter::Unknown(_) => value,
         })
     }
 }

@@ -2,6 +2,13 @@
 
 use super::{Part, Prefix, Template};
 
+/// A parameter inside quotes, where it cannot be sent.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{{{name}}} is sent as a parameter, so it cannot be quoted")]
+pub(crate) struct QuotedParameter<'a> {
+    pub(crate) name: &'a str,
+}
+
 /// A piece of an SQL statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Token {
@@ -51,7 +58,8 @@ fn escape_string_length(text: &[u8]) -> usize {
 
 /// Splits a statement into runs of code, quoted text and comments.
 fn tokens(sql: &str) -> Vec<(Token, String)> {
-    let (mut rest, mut tokens) = (sql, Vec::<(Token, String)>::new());
+    let mut rest = sql;
+    let mut tokens = Vec::<(Token, String)>::new();
     while !rest.is_empty() {
         let (token, length) = next_token(rest);
         match tokens.last_mut() {
@@ -69,13 +77,16 @@ impl Template {
     ///
     /// # Errors
     /// Returns the first of `parameters` that is inside quotes, where it cannot be sent.
-    pub(crate) fn parse_sql<'a>(sql: &str, parameters: &[&'a str]) -> Result<Self, &'a str> {
+    pub(crate) fn parse_sql<'a>(
+        sql: &str,
+        parameters: &[&'a str],
+    ) -> Result<Self, QuotedParameter<'a>> {
         let mut parts = Vec::new();
         for (token, text) in tokens(sql) {
             let piece = Self::parse(&text);
             let parameter = parameters.iter().find(|word| piece.uses(word));
             if let (Token::Quoted, Some(word)) = (token, parameter) {
-                return Err(word);
+                return Err(QuotedParameter { name: word });
             }
             parts.extend(piece.parts.into_iter().map(|part| match part {
                 part if token == Token::Code => part,
@@ -95,7 +106,8 @@ impl Template {
     /// A placeholder that is used twice becomes two parameters, because the server may infer a
     /// different type for each.
     pub(crate) fn to_parameters(&self) -> (String, Vec<Template>) {
-        let (mut text, mut parameters) = (String::new(), Vec::new());
+        let mut text = String::new();
+        let mut parameters = Vec::new();
         for part in &self.parts {
             match part {
                 Part::Text(plain) | Part::Literal(plain) => text.push_str(plain),
@@ -115,12 +127,12 @@ impl Template {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::template::AllowedNames;
+    use crate::template::{AllowedNames, PlaceholderError};
 
-    fn prepared(sql: &str) -> Result<String, String> {
-        let mut template = Template::parse_sql(sql, &["key"])?;
+    fn prepared(sql: &str) -> Result<String, PlaceholderError> {
+        let mut template = Template::parse_sql(sql, &["key"]).unwrap();
         let known = AllowedNames { words: &["key"], ..AllowedNames::NONE };
-        template.check(&known, &|_| None).map_err(|error| error.message)?;
+        template.check(&known, &|_| None)?;
         Ok(template.to_parameters().0)
     }
 
@@ -148,8 +160,12 @@ mod tests {
     fn variables_are_expanded_everywhere_and_parameters_cannot_be_quoted() {
         assert_eq!(prepared("'{env.A:-x}' {env.B:-it's} {key}").unwrap(), "'x' it's $1");
         for sql in ["'{key}'", "'kv/{key}'", "$$ {key} $$", "\"{key}\"", "'{key}"] {
-            assert_eq!(prepared(sql), Err("key".into()), "{sql}");
+            assert_eq!(
+                Template::parse_sql(sql, &["key"]),
+                Err(QuotedParameter { name: "key" }),
+                "{sql}"
+            );
         }
-        assert_eq!(prepared("'a' {kye}"), Err("unknown placeholder `{kye}`".into()));
+        assert_eq!(prepared("'a' {kye}").unwrap_err().message, "unknown placeholder `{kye}`");
     }
 }

@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn places(nodes: u32) -> BTreeMap<u32, NodeAddress> {
-    crate::node::places("127.7.7", nodes, &[("http", 8_000), ("raft", 7_000)])
+fn addresses(nodes: u32) -> BTreeMap<u32, NodeAddress> {
+    crate::node::addresses("127.7.7", nodes, &[("http", 8_000), ("raft", 7_000)])
 }
 
 fn lists() -> BTreeMap<String, List> {
@@ -18,24 +18,24 @@ fn lists() -> BTreeMap<String, List> {
 
 fn filled(text: &str, node: u32, nodes: u32, escape: Escape) -> String {
     let words = [("key", "k 1".into()), ("value", "\"7\"/~".into()), ("dir", "/d".into())];
-    let (places, lists) = (places(nodes), lists());
+    let (addresses, lists) = (addresses(nodes), lists());
     Template::parse(text).expand(
-        &Scope { addresses: &places, node, lists: &lists, words: &words, sets: &[] },
+        &Scope { addresses: &addresses, node, lists: &lists, words: &words, sets: &[] },
         escape,
     )
 }
 
 fn arguments(text: &str, nodes: u32) -> Vec<String> {
-    let (places, lists) = (places(nodes), lists());
+    let (addresses, lists) = (addresses(nodes), lists());
     Template::parse(text).arguments(&Scope {
-        addresses: &places,
+        addresses: &addresses,
         node: 2,
         lists: &lists,
         ..Scope::EMPTY
     })
 }
 
-fn trouble(text: &str, is_lonely: bool) -> Option<PlaceholderError> {
+fn first_error(text: &str, is_single_node: bool) -> Option<PlaceholderError> {
     let ports = ["http".to_owned(), "raft".to_owned()];
     let lists = ["member".to_owned()];
     let words: &[&str] = &["key", "dir"];
@@ -43,7 +43,7 @@ fn trouble(text: &str, is_lonely: bool) -> Option<PlaceholderError> {
         ports: &ports,
         lists: &lists,
         words,
-        others: !is_lonely,
+        others: !is_single_node,
         node: true,
         member: false,
     };
@@ -78,7 +78,7 @@ fn every_placeholder_expands_as_documented() {
     for (text, expected) in table {
         assert_eq!(filled(text, 2, 3, Escape::Plain), expected, "{text}");
         assert_eq!(
-            trouble(text, false).filter(|it| !it.message.contains("`{value")
+            first_error(text, false).filter(|it| !it.message.contains("`{value")
                 && !it.source.contains("line")
                 && !it.source.contains("spaced")),
             None,
@@ -112,7 +112,7 @@ fn other_braces_are_plain_text() {
     ];
     for text in texts {
         assert_eq!(filled(text, 1, 3, Escape::Plain), text);
-        assert_eq!(trouble(text, false), None, "{text}");
+        assert_eq!(first_error(text, false), None, "{text}");
     }
     assert_eq!(filled(r#"{"{key}":"{id}"}"#, 1, 1, Escape::Plain), r#"{"k 1":"1"}"#);
     assert_eq!(filled("{{id}}", 1, 1, Escape::Plain), "{1}");
@@ -148,7 +148,7 @@ fn node_numbers_can_be_zero_based() {
         [("{id-1}", "1"), ("{id + 10}", "12"), ("{all.id-1}", "0,1,2"), ("{http+0}", "8000")]
     {
         assert_eq!(
-            (filled(text, 2, 3, Escape::Plain).as_str(), trouble(text, false)),
+            (filled(text, 2, 3, Escape::Plain).as_str(), first_error(text, false)),
             (expected, None)
         );
     }
@@ -166,13 +166,13 @@ fn arithmetic_on_a_placeholder_is_never_passed_on_as_text() {
     ];
     for text in unsupported.into_iter().chain(["{host+1}", "{htpp+1}", "{dir + 1}"]) {
         assert_eq!(
-            trouble(&format!("x {text} y"), false).map(|it| it.source).as_deref(),
+            first_error(&format!("x {text} y"), false).map(|it| it.source).as_deref(),
             Some(text)
         );
     }
     for text in ["{print a+b}", "{a*b}", "${dir%.*}", "${dir/a/b}"] {
         assert_eq!(
-            (filled(text, 1, 1, Escape::Plain).as_str(), trouble(text, false)),
+            (filled(text, 1, 1, Escape::Plain).as_str(), first_error(text, false)),
             (text, None)
         );
     }
@@ -180,8 +180,8 @@ fn arithmetic_on_a_placeholder_is_never_passed_on_as_text() {
 
 #[test]
 fn a_cluster_of_one_has_no_others() {
-    let (places, lists) = (places(1), lists());
-    let scope = Scope { addresses: &places, node: 1, lists: &lists, ..Scope::EMPTY };
+    let (addresses, lists) = (addresses(1), lists());
+    let scope = Scope { addresses: &addresses, node: 1, lists: &lists, ..Scope::EMPTY };
     let list = Template::parse("{others.raft}");
     assert!(list.arguments(&scope).is_empty());
     assert_eq!(list.expand(&scope, Escape::Plain), "");
@@ -197,8 +197,8 @@ fn expanded_values_are_escaped_for_their_context() {
 #[test]
 fn expanded_values_are_not_expanded_again() {
     let words = [("key", "{host}".into())];
-    let (places, lists) = (places(1), lists());
-    let scope = Scope { addresses: &places, node: 1, lists: &lists, words: &words, sets: &[] };
+    let (addresses, lists) = (addresses(1), lists());
+    let scope = Scope { addresses: &addresses, node: 1, lists: &lists, words: &words, sets: &[] };
     assert_eq!(Template::parse("{key}").expand(&scope, Escape::Plain), "{host}");
 }
 
@@ -218,44 +218,46 @@ fn an_unknown_placeholder_gets_a_suggestion() {
         ("{old}", "{old}", "vailable here"),
     ];
     for (text, source, help) in table {
-        let trouble = trouble(text, false).unwrap_or_else(|| panic!("{text} was accepted"));
-        assert_eq!(trouble.source, source);
-        assert!(trouble.help.contains(help), "{text}: {}", trouble.help);
+        let first_error = first_error(text, false).unwrap_or_else(|| panic!("{text} was accepted"));
+        assert_eq!(first_error.source, source);
+        assert!(first_error.help.contains(help), "{text}: {}", first_error.help);
     }
 }
 
 #[test]
 fn unknown_and_misused_filters_are_rejected() {
-    let unknown = trouble("{key|bas64}", false).unwrap();
+    let unknown = first_error("{key|bas64}", false).unwrap();
     assert_eq!(unknown.message, "unknown filter `bas64`");
-    assert_eq!(trouble("{key|}", false).unwrap().message, "unknown filter ``");
-    let twice = trouble(r#"{"v":"{key|json}"}"#, false).unwrap();
+    assert_eq!(first_error("{key|}", false).unwrap().message, "unknown filter ``");
+    let twice = first_error(r#"{"v":"{key|json}"}"#, false).unwrap();
     assert!(twice.help.contains("remove the quotes"), "{twice:?}");
-    assert_eq!(trouble(r#"{"v":{key|json}}"#, false), None);
-    assert_eq!(trouble(r#""{key|base64}""#, false), None);
+    assert_eq!(first_error(r#"{"v":{key|json}}"#, false), None);
+    assert_eq!(first_error(r#""{key|base64}""#, false), None);
 }
 
 #[test]
 fn an_error_points_at_the_right_occurrence_of_a_placeholder() {
-    assert_eq!(trouble("{id} {idd} {idd}", false).unwrap().before, 0);
-    assert_eq!(trouble(r#"{key|json} "{key|json}""#, false).unwrap().before, 1);
+    assert_eq!(first_error("{id} {idd} {idd}", false).unwrap().before, 0);
+    assert_eq!(first_error(r#"{key|json} "{key|json}""#, false).unwrap().before, 1);
 }
 
 #[test]
 fn other_nodes_are_rejected_in_a_single_node_context() {
-    assert!(trouble("{all.id}", true).unwrap().help.contains("other nodes cannot be referred to"));
-    assert!(trouble("{first.id}", true).is_some());
-    assert_eq!(trouble("{id} {env.HOME}", true), None);
+    assert!(
+        first_error("{all.id}", true).unwrap().help.contains("other nodes cannot be referred to")
+    );
+    assert!(first_error("{first.id}", true).is_some());
+    assert_eq!(first_error("{id} {env.HOME}", true), None);
 }
 
 #[test]
 fn an_environment_variable_is_expanded_or_reported_as_unset() {
-    assert!(trouble("{env.NOPE}", false).unwrap().message.contains("`NOPE` is not set"));
+    assert!(first_error("{env.NOPE}", false).unwrap().message.contains("`NOPE` is not set"));
     let mut template = Template::parse("{env.HOME}/x");
     let known = AllowedNames::NONE;
     template.check(&known, &|_| Some("/ho.me".into())).unwrap();
-    let (places, lists) = (places(1), lists());
-    let scope = Scope { addresses: &places, node: 1, lists: &lists, ..Scope::EMPTY };
+    let (addresses, lists) = (addresses(1), lists());
+    let scope = Scope { addresses: &addresses, node: 1, lists: &lists, ..Scope::EMPTY };
     assert_eq!(template.expand(&scope, Escape::Plain), "/ho.me/x");
     assert_eq!(template.expand(&scope, Escape::Pattern), r"/ho\.me/x");
 }
@@ -269,8 +271,8 @@ fn an_environment_variable_may_have_a_default() {
 
 #[test]
 fn a_port_takes_precedence_over_a_word_of_the_same_name() {
-    let (places, words) = (places(1), [("raft", "word".to_owned())]);
-    let scope = Scope { addresses: &places, node: 1, words: &words, ..Scope::EMPTY };
+    let (addresses, words) = (addresses(1), [("raft", "word".to_owned())]);
+    let scope = Scope { addresses: &addresses, node: 1, words: &words, ..Scope::EMPTY };
     assert_eq!(Template::parse("{raft}").expand(&scope, Escape::Plain), "7000");
 }
 
