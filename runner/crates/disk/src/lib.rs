@@ -15,8 +15,10 @@
 //!
 //! The crate knows nothing about servers or faults. It only deals with folders.
 
-// Without FUSE, nothing calls the file operations.
-#![cfg_attr(not(feature = "fuse"), allow(dead_code))]
+#![cfg_attr(
+    not(feature = "fuse"),
+    allow(dead_code, reason = "only FUSE calls the file operations")
+)]
 
 mod attributes;
 mod compat;
