@@ -38,7 +38,8 @@ impl Harness {
             |name, value: &str, why: &str| Error::Config(format!("{name}={value}: {why}"));
         let seed =
             |it: String| it.parse().map_err(|_| invalid(SEED, &it, "expected a whole number"));
-        let time = |it: String| parse_duration(&it).map_err(|why| invalid(TIME, &it, &why));
+        let time =
+            |it: String| parse_duration(&it).map_err(|why| invalid(TIME, &it, &why.to_string()));
         // A runtime's worker threads have names with a dash, which no test has.
         let thread = thread.filter(|name| *name != "main" && !name.contains('-'));
         Ok(Self {

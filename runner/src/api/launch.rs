@@ -48,12 +48,27 @@ pub(super) struct Settings {
     pub(super) progress: Option<LineSink>,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum InvalidSetting {
+    #[error("`{name}` is {count}, but must be from 1 to {most}")]
+    Count { name: &'static str, count: u32, most: u64 },
+    #[error("`{name}` is {time:?}, but must be from 1 ms to 30 days")]
+    Time { name: &'static str, time: Duration },
+    #[error("unknown fault family `{name}`; use one of {}", families.join(", "))]
+    Family { name: String, families: Vec<&'static str> },
+    #[error("this client has no workload `{name}`; use one of {}", workloads.join(", "))]
+    Workload { name: String, workloads: Vec<&'static str> },
+    #[error("two faults are named `{0}`; rename one")]
+    DuplicateFault(String),
+}
+
 impl Settings {
     /// Blocks until the run is over.
     pub(super) fn run(mut self, harness: &Harness) -> Result<Outcome, Error> {
         let seed = harness.seed.or(self.seed).unwrap_or_else(random_seed);
-        let (test, failure, progress) =
-            (harness.test(seed), self.shared.failure.clone(), self.progress.take());
+        let test = harness.test(seed);
+        let failure = self.shared.failure.clone();
+        let progress = self.progress.take();
         let config = self.into_config(harness, seed, &test)?;
         let on_start = failure.clone();
         let sink = move |event: &RunEvent<'_>| {
@@ -111,8 +126,7 @@ impl Settings {
         let RustParts { workload, status, admin, .. } = &self.parts;
         let inner = self.server.load()?;
         let profile = inner.profile();
-        let has_client =
-            workload.is_some() || profile.manner.is_wired || inner.place_of("client").is_some();
+        let has_client = workload.is_some() || inner.capabilities().has_client;
         let mistake = if !has_client {
             "the test has no client; call `key_value`, `transactions` or `model`, or add a \
              [client.*] section to the target file"
@@ -145,7 +159,7 @@ impl Settings {
         let workload = self.workload.clone().unwrap_or(default.to_owned());
         let options =
             PlanOptions { workload, time: time.unwrap_or(self.plan.time), ..self.plan.clone() };
-        self.validate(&options, target).map_err(Error::Config)?;
+        self.validate(&options, target).map_err(|error| Error::Config(error.to_string()))?;
         let plan = generate_plan(&options, target, seed);
         let plan = plan
             .and_then(|plan| complete_plan(plan, &options, target))
@@ -160,16 +174,16 @@ impl Settings {
     }
 
     /// Rejects the values that the command line's parser would reject.
-    fn validate(&self, options: &PlanOptions, target: &dyn Target) -> Result<(), String> {
+    fn validate(&self, options: &PlanOptions, target: &dyn Target) -> Result<(), InvalidSetting> {
         let counts = [
             ("nodes", options.nodes, NODES_MAX),
             ("clients", options.clients, CLIENTS_MAX),
             ("keys", options.keys, KEYS_MAX),
         ];
-        if let Some((name, count, most)) =
+        if let Some(&(name, count, most)) =
             counts.iter().find(|it| !(1..=it.2).contains(&it.1.into()))
         {
-            return Err(format!("`{name}` is {count}, but must be from 1 to {most}"));
+            return Err(InvalidSetting::Count { name, count, most });
         }
         let times = [
             ("time", options.time),
@@ -177,29 +191,23 @@ impl Settings {
             ("check_budget", self.check_budget),
         ];
         let range = Duration::from_millis(1)..=LONGEST;
-        if let Some((name, time)) = times.iter().find(|it| !range.contains(&it.1)) {
-            return Err(format!("`{name}` is {time:?}, but must be from 1 ms to 30 days"));
+        if let Some(&(name, time)) = times.iter().find(|it| !range.contains(&it.1)) {
+            return Err(InvalidSetting::Time { name, time });
         }
         let families = [family_names(), vec![NO_FAULTS]].concat();
         if let Some(name) = options.faults.iter().find(|it| !families.contains(&it.as_str())) {
-            return Err(format!(
-                "unknown fault family `{name}`; use one of {}",
-                families.join(", ")
-            ));
+            return Err(InvalidSetting::Family { name: name.clone(), families });
         }
         let client = self.parts.workload.as_ref().map(|it| it.name);
         let workloads = client
             .filter(|it| *it != catalogue::DEFAULT)
             .map_or_else(catalogue::names, |it| vec![it]);
         if let Some(name) = options.workload.split(',').find(|it| !workloads.contains(it)) {
-            return Err(format!(
-                "this client has no workload `{name}`; use one of {}",
-                workloads.join(", ")
-            ));
+            return Err(InvalidSetting::Workload { name: name.to_owned(), workloads });
         }
         let mut faults = BTreeSet::new();
         match target.custom_faults().into_iter().find(|it| !faults.insert(it.name.clone())) {
-            Some(twice) => Err(format!("two faults are named `{}`; rename one", twice.name)),
+            Some(twice) => Err(InvalidSetting::DuplicateFault(twice.name)),
             None => Ok(()),
         }
     }

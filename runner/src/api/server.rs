@@ -113,7 +113,8 @@ impl Server {
 
     pub(super) fn build(&self) -> ServerBuild {
         let environment = self.environment.iter().map(|(name, value)| (name.into(), value.into()));
-        let (program, environment) = (self.program.clone(), environment.collect());
+        let program = self.program.clone();
+        let environment = environment.collect();
         ServerBuild { program, environment, ..ServerBuild::default() }
     }
 
@@ -121,7 +122,8 @@ impl Server {
     pub(super) fn load(&self) -> Result<Arc<dyn Target>, Error> {
         let is_described =
             !self.ports.is_empty() || !self.arguments.is_empty() || !self.settings.is_empty();
-        let (text, name) = (self.to_toml(), self.program.as_deref().and_then(Path::file_name));
+        let text = self.to_toml();
+        let name = self.program.as_deref().and_then(Path::file_name);
         let name = name.unwrap_or_default().to_string_lossy();
         let source = match &self.file {
             None => TargetSource::Text { name: &name, text: &text },

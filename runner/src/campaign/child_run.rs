@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -16,18 +16,14 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tokio::process::Command;
-use whitewater_checker::custom::Test;
-use whitewater_checker::run_folder::{LATEST, PLAN, Part, RunRecord};
-use whitewater_checker::{Verdict, text_of};
+use whitewater_checker::Verdict;
+use whitewater_checker::run_folder::{Part, RunRecord};
 use whitewater_processes::{OWN_PROGRAM, helper_command};
 
-use crate::console::exit::{Exit, SetupError};
+use crate::console::exit::Exit;
 use crate::console::flags::{self, Flag, PLAN_FLAGS, SERVER_FLAGS};
-use crate::console::invocation;
 use crate::console::signals::Signals;
 use crate::engine::error as error_message;
-use crate::engine::plan::Plan;
-use crate::engine::workload::catalogue;
 
 /// How long a run may take in addition to its fault phase. Every phase and the checker have their
 /// own deadlines, so this only catches a run that hangs despite them.
@@ -101,7 +97,8 @@ pub(crate) async fn execute(wanted: &RunRequest) -> anyhow::Result<RunResult> {
     let id = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
     let output = child.wait_with_output();
     tokio::pin!(output);
-    let (mut interrupted, mut limit) = (None, wanted.time + HANG_TIMEOUT);
+    let mut interrupted = None;
+    let mut limit = wanted.time + HANG_TIMEOUT;
     let output = loop {
         let signal = tokio::select! {
             output = &mut output => break output.context("wait for a run")?,
@@ -187,30 +184,6 @@ impl FollowUp {
     pub(crate) fn interrupted(&self) -> Option<Exit> {
         Some(self.exit).filter(|exit| matches!(exit, Exit::Interrupted | Exit::Terminated))
     }
-}
-
-/// Reads and validates a plan file named by the user.
-pub(crate) fn read_plan(path: &Path) -> anyhow::Result<Plan> {
-    let shown = path.display();
-    let text = text_of(path).map_err(|error| {
-        SetupError::Usage(error_message::failed(&format!("read the plan {shown}"), &error))
-    })?;
-    let wrong = |error: String| {
-        let again = invocation::command(["run", "--plan", &format!("runs/{LATEST}/{PLAN}")]);
-        SetupError::Usage(format!(
-            "{shown} is not a valid plan: {error}; use a run's {PLAN}, as in `{again}`"
-        ))
-    };
-    let plan = Plan::from_json(text.as_bytes()).map_err(wrong)?;
-    plan.validate().map_err(wrong)?;
-    if plan.workload.name.split(',').any(|name| name == catalogue::CUSTOM) {
-        let test = path.parent().and_then(|folder| Test::read(folder).ok()?);
-        let command = test.map(|test| format!(": {}", test.command)).unwrap_or_default();
-        let text =
-            format!("{shown} has the operations of a test's own model; run that test{command}");
-        return Err(SetupError::Usage(text).into());
-    }
-    Ok(plan.with_family_requirements().map_err(wrong)?)
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
         let found = match list(folder) {
             Ok(found) => found,
             Err(why) => {
-                merged.missing.push(why);
+                merged.missing.push(why.to_string());
                 continue;
             }
         };
@@ -62,12 +62,12 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
         }
         for name in found {
             if let Err(why) = take_run(&folder.join(&name), &into.join(&name))? {
-                merged.missing.push(why);
+                merged.missing.push(why.to_string());
             }
             runs.insert(name);
         }
         merged.campaigns.extend(Campaign::names(folder));
-        take_nights(folder, into, &mut merged)?;
+        take_campaigns(folder, into, &mut merged)?;
     }
     merged.runs = runs.len();
     let path = RUN_LINES.path(into);
@@ -76,12 +76,24 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
     Ok(merged)
 }
 
+/// Why runs are missing from a merge, which goes on without them.
+#[derive(Debug, thiserror::Error)]
+enum MissingRuns {
+    #[error("{} is missing: {}", folder.display(), crate::engine::error::reason(error))]
+    Unreadable { folder: PathBuf, error: std::io::Error },
+    #[error(
+        "{} was skipped, because a different run with the same name is already in {}",
+        run.display(),
+        into.display()
+    )]
+    NameTaken { run: PathBuf, into: PathBuf },
+}
+
 /// The names of the runs in a folder, or the reason why it cannot be read.
-fn list(folder: &Path) -> Result<Vec<String>, String> {
-    let entries = folder.read_dir().map_err(|error| {
-        let why = crate::engine::error::reason(&error);
-        format!("{} is missing: {why}", folder.display())
-    })?;
+fn list(folder: &Path) -> Result<Vec<String>, MissingRuns> {
+    let entries = folder
+        .read_dir()
+        .map_err(|error| MissingRuns::Unreadable { folder: folder.to_owned(), error })?;
     let folders = entries.flatten().filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()));
     let names = folders.filter_map(|entry| entry.file_name().into_string().ok());
     let is_own = |name: &String| !LINKS.contains(&name.as_str()) && is_run(&folder.join(name));
@@ -91,16 +103,15 @@ fn list(folder: &Path) -> Result<Vec<String>, String> {
 }
 
 /// Copies a run folder. The inner error says why it was skipped.
-fn take_run(from: &Path, into: &Path) -> anyhow::Result<Result<(), String>> {
+fn take_run(from: &Path, into: &Path) -> anyhow::Result<Result<(), MissingRuns>> {
     if let (Ok(theirs), Ok(ours)) = (fs::metadata(from.join(RUN)), fs::metadata(into.join(RUN)))
         && !is_same(&theirs, &ours)
         && are_different_runs(from, into)
     {
-        return Ok(Err(format!(
-            "{} was skipped, because a different run with the same name is already in {}",
-            from.display(),
-            into.parent().unwrap_or(into).display()
-        )));
+        return Ok(Err(MissingRuns::NameTaken {
+            run: from.to_owned(),
+            into: into.parent().unwrap_or(into).to_owned(),
+        }));
     }
     take_folder(from, into)?;
     if from.join(RUN).is_file() {
@@ -126,7 +137,8 @@ fn take_folder(from: &Path, into: &Path) -> anyhow::Result<()> {
     for entry in entries {
         let entry = entry.with_context(|| format!("read {}", from.display()))?;
         let kind = entry.file_type().with_context(|| format!("read {}", from.display()))?;
-        let (from, into) = (entry.path(), into.join(entry.file_name()));
+        let from = entry.path();
+        let into = into.join(entry.file_name());
         if kind.is_dir() {
             take_folder(&from, &into)?;
         } else if kind.is_file() && entry.file_name() != RUN {
@@ -182,7 +194,7 @@ fn is_same(one: &Metadata, other: &Metadata) -> bool {
 /// Copies the campaign files. A shard can have two records if it was resumed elsewhere or repeated;
 /// [`precedence`] decides which one counts. If they were started with different flags, they are
 /// different campaigns with the same name.
-fn take_nights(from: &Path, into: &Path, merged: &mut Merged) -> anyhow::Result<()> {
+fn take_campaigns(from: &Path, into: &Path, merged: &mut Merged) -> anyhow::Result<()> {
     for name in Campaign::names(from) {
         let (theirs, ours) = (from.join(NIGHTS).join(&name), into.join(NIGHTS).join(&name));
         fs::create_dir_all(&ours).with_context(|| format!("create {}", ours.display()))?;
@@ -200,7 +212,8 @@ fn take_nights(from: &Path, into: &Path, merged: &mut Merged) -> anyhow::Result<
                 take_file(&entry.path(), &file)?;
                 continue;
             }
-            let (theirs, ours) = (read(&entry.path()), read(&file));
+            let theirs = read(&entry.path());
+            let ours = read(&file);
             let is_further = precedence(theirs.as_ref()) > precedence(ours.as_ref());
             if let (Some(theirs), Some(ours)) = (&theirs, &ours)
                 && theirs.given != ours.given
@@ -314,7 +327,7 @@ mod tests {
     }
 
     /// The record of a single-shard campaign with `made` runs.
-    fn night(given: &str, made: usize, ended_at: Option<&str>) -> ShardRecord {
+    fn shard_record(given: &str, made: usize, ended_at: Option<&str>) -> ShardRecord {
         let ended = Some(CampaignRunResult { exit: 1, ..CampaignRunResult::default() });
         ShardRecord {
             schema_version: SCHEMA_VERSION,
@@ -334,9 +347,9 @@ mod tests {
         let [killed, resumed, torn, all] =
             ["killed", "resumed", "torn", "all"].map(|name| root.path().join(name));
         let file = |runs: &Path| runs.join(NIGHTS).join("n/shard-1-of-1.json");
-        night("", 0, END).write(&resumed).unwrap();
-        night("", 0, None).write(&killed).unwrap();
-        night("", 0, None).write(&torn).unwrap();
+        shard_record("", 0, END).write(&resumed).unwrap();
+        shard_record("", 0, None).write(&killed).unwrap();
+        shard_record("", 0, None).write(&torn).unwrap();
         fs::write(file(&torn), "{").unwrap();
         for folders in [[&killed, &resumed, &torn], [&torn, &resumed, &killed]] {
             merge(&folders.map(PathBuf::clone), &all).unwrap();
@@ -349,14 +362,14 @@ mod tests {
     fn two_campaigns_with_one_name_are_reported_and_both_count() {
         let root = tempfile::tempdir().unwrap();
         let [all, other] = ["all", "other"].map(|name| root.path().join(name));
-        night("--profile=a", 2, END).write(&all).unwrap();
-        night("--profile=b", 1, END).write(&other).unwrap();
+        shard_record("--profile=a", 2, END).write(&all).unwrap();
+        shard_record("--profile=b", 1, END).write(&other).unwrap();
         let merged = merge(std::slice::from_ref(&other), &all).unwrap();
         assert!(merged.missing.iter().any(|it| it.contains("exists twice")), "{merged:?}");
         assert_eq!(merged.left_out.len(), 1);
         assert_eq!(merged.left_out[0].given, ["--profile=b"]);
         // A repeat of the same shard is not a different campaign.
-        night("--profile=a", 3, END).write(&other).unwrap();
+        shard_record("--profile=a", 3, END).write(&other).unwrap();
         assert!(merge(&[other], &all).unwrap().left_out.is_empty());
     }
 

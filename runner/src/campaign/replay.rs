@@ -25,11 +25,12 @@ use whitewater_checker::{Verdict, ranking};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_server::AnyMutant;
 
-use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult, read_plan};
+use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
 use crate::campaign::shrink::search::from_witness;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::StoreArguments;
 use crate::console::invocation;
+use crate::console::plan_file::read_plan;
 use crate::console::progress::Verbosity;
 use crate::console::stored_runs::record_or_reconstruction;
 use crate::engine::machine::environment;
@@ -137,8 +138,11 @@ async fn on_processes(
     let part = Part::Replay { run: original.folder.id.clone() };
     let runs_dir = original.folder.join(REPLAY_RUNS);
     let wanted = original.run_request(plan, runs_dir, part, !arguments.keep_going);
-    let (mut rate, mut failed, mut interrupted) = (Rate::default(), 0, None);
-    let (mut missing, mut others) = (None, BTreeMap::new());
+    let mut rate = Rate::default();
+    let mut failed = 0;
+    let mut interrupted = None;
+    let mut missing = None;
+    let mut others = BTreeMap::new();
     for number in 1..=arguments.times {
         let ended = child_run::execute(&wanted).await?;
         interrupted = ended.interrupted;
@@ -238,8 +242,8 @@ fn in_simulator(
     // An unreadable history gives a different hash, which is reported below.
     let recorded = HISTORY.read_leniently(&original.folder.path, &mut Vec::new());
     let then = sim::hash_of(&recorded);
-    let outcome = sim::outcome(&original.plan, original.plan.seed, original.mutant()?)
-        .map_err(SetupError::Usage)?;
+    let outcome =
+        sim::outcome(&original.plan, original.plan.seed, original.mutant()?).map_err(usage)?;
     let shown = Reproduction::from_seed(&outcome, &original.signature);
     let is_identical = outcome.hash == then;
     verbosity.info(&match is_identical {

@@ -337,8 +337,8 @@ mod tests {
     #[test]
     fn completions_and_man_pages_cover_every_command() {
         for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-            let asked = Cli::try_parse_from(["whitewater", "completions", shell]);
-            assert!(asked.is_ok(), "{shell}");
+            let parsed = Cli::try_parse_from(["whitewater", "completions", shell]);
+            assert!(parsed.is_ok(), "{shell}");
         }
         let folder = tempfile::tempdir().unwrap();
         let words = ["whitewater", "man", folder.path().to_str().unwrap()];

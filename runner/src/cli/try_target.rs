@@ -66,6 +66,7 @@ pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
     let tested = runtime.block_on(smoke_test(&mut config, sink, results));
     runtime.shutdown_background();
     let (facts, trouble) = tested?;
+    let trouble = trouble.map(|error| error.to_string());
     print_conclusion(arguments, &facts, &*config.target, trouble.as_deref());
     let exit = match (&trouble, facts.passed()) {
         (Some(_), _) => Exit::Environment,
@@ -96,9 +97,10 @@ fn printed_results(target: Arc<dyn Target>, is_json: bool) -> TestResults {
     let mut suggested = BTreeSet::new();
     TestResults::with_listener(move |tried| {
         if is_json {
-            let place = tried.advice.as_deref().and_then(|advice| target.place_of(key_of(advice)));
+            let location =
+                tried.advice.as_deref().and_then(|advice| target.place_of(key_of(advice)));
             return print_json(&json!({
-                "tried": tried.what, "result": tried.standing.word(), "text": tried.seen, "advice": tried.advice, "place": place,
+                "tried": tried.what, "result": tried.status.word(), "text": tried.seen, "advice": tried.advice, "place": location,
             }));
         }
         print(&format!("{}\n", tried.line()));
@@ -110,8 +112,8 @@ fn printed_results(target: Arc<dyn Target>, is_json: bool) -> TestResults {
 
 /// A suggestion, preceded by the line of the target file that it concerns.
 fn located(advice: &str, target: &dyn Target) -> String {
-    let place = target.place_of(key_of(advice)).map(|place| format!("{place}, "));
-    place.unwrap_or_default() + advice
+    let location = target.place_of(key_of(advice)).map(|location| format!("{location}, "));
+    location.unwrap_or_default() + advice
 }
 
 /// Prints what must be fixed, or the command to run next.

@@ -80,8 +80,11 @@ impl Exit {
         let missed = !objectives.objectives_missed.is_empty();
         let not_measured = !objectives.objectives_not_measured.is_empty();
         match (Exit::from_verdict(verdict), missed, not_measured) {
+            // The server was correct, but too slow.
             (Exit::Pass, true, _) => Exit::Objective,
+            // An objective without a measurement must not pass silently.
             (Exit::Pass, false, true) => Exit::Undecided,
+            // Any other verdict says more than the figures of such a run.
             (exit, _, _) => exit,
         }
     }
@@ -106,8 +109,8 @@ impl Exit {
 }
 
 /// Creates a usage error. The message should say what is wrong and how to fix it.
-pub(crate) fn usage(why: impl Into<String>) -> anyhow::Error {
-    SetupError::Usage(why.into()).into()
+pub(crate) fn usage(why: impl std::fmt::Display) -> anyhow::Error {
+    SetupError::Usage(why.to_string()).into()
 }
 
 /// An expected violation, used as a positive control in CI. Written as `violation` or
@@ -118,22 +121,28 @@ pub(crate) struct Expectation {
     check: Option<String>,
 }
 
-impl std::str::FromStr for Expectation {
-    type Err = String;
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExpectationError {
+    #[error("expected `violation` or `violation:CHECK`, such as violation:vote-once")]
+    Syntax,
+    #[error("{}", unknown_check(check, known))]
+    UnknownCheck { check: String, known: Vec<String> },
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong =
-            || "expected `violation` or `violation:CHECK`, such as violation:vote-once".to_owned();
+impl std::str::FromStr for Expectation {
+    type Err = ExpectationError;
+
+    fn from_str(text: &str) -> Result<Self, ExpectationError> {
         match text.split_once(':') {
             None if text == "violation" => Ok(Self { check: None }),
             Some(("violation", check)) if !check.is_empty() => {
                 let known = whitewater_checker::check_names();
                 match known.iter().any(|name| name == check) {
                     true => Ok(Self { check: Some(check.to_owned()) }),
-                    false => Err(unknown_check(check, &known)),
+                    false => Err(ExpectationError::UnknownCheck { check: check.to_owned(), known }),
                 }
             }
-            _ => Err(wrong()),
+            _ => Err(ExpectationError::Syntax),
         }
     }
 }
@@ -173,8 +182,11 @@ impl Expectation {
             _ => format!("found by {}", broken.join(", ")),
         };
         match (is_found, verdict) {
+            // The control worked: the setup can find this bug.
             (true, _) => (Exit::Pass, format!("expected {self}: {by}")),
+            // The run could not execute, so it says nothing about the control.
             (false, Verdict::Error) => (Exit::Environment, format!("expected {self}: {by}")),
+            // A control that misses its bug shows that the setup tests too little.
             (false, _) => (Exit::Undecided, format!("expected {self}, but it was not found: {by}")),
         }
     }
@@ -229,12 +241,16 @@ mod tests {
         for wrong in ["", "pass", "violation:", "violations"] {
             assert!(wrong.parse::<Expectation>().is_err(), "{wrong}");
         }
-        let unknown = "violation:vote-onec".parse::<Expectation>().unwrap_err();
+        let unknown = "violation:vote-onec".parse::<Expectation>().unwrap_err().to_string();
         let meant =
             "unknown check `vote-onec` (did you mean vote-once?); valid checks: linearizability, ";
         assert!(unknown.starts_with(meant), "{unknown}");
         assert!(
-            "violation:zzz".parse::<Expectation>().unwrap_err().contains("`zzz`; valid checks")
+            "violation:zzz"
+                .parse::<Expectation>()
+                .unwrap_err()
+                .to_string()
+                .contains("`zzz`; valid checks")
         );
         // Every check name is accepted.
         for name in whitewater_checker::check_names() {

@@ -4,6 +4,7 @@ pub(crate) mod ci;
 pub(crate) mod exit;
 pub(crate) mod flags;
 pub(crate) mod invocation;
+pub(crate) mod plan_file;
 pub(crate) mod progress;
 pub(crate) mod run_options;
 pub(crate) mod scratch;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use whitewater_checker::run_folder::RunLine;
 use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
 
-use crate::campaign::child_run::read_plan;
 use crate::console::exit::{SetupError, usage};
 use crate::console::flags::{self, NO_FAULTS, PLAN_FLAGS, RunArguments, SERVER_FLAGS};
 use crate::console::invocation::program;
+use crate::console::plan_file::read_plan;
 use crate::console::progress::print_error;
 use crate::engine::error::reason;
 use crate::engine::nemesis::{Requirement, family};
@@ -41,12 +41,13 @@ pub(crate) fn run_config(arguments: &RunArguments) -> anyhow::Result<RunConfig> 
 /// start.
 pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<RunConfig> {
     let (target, plan) = target_and_plan(arguments)?;
+    // This compares two flags. Other targets that have no etcd client ignore `--etcd-reads`.
     if arguments.etcd_reads.is_some() && arguments.target == BUNDLED {
         return Err(usage(
             "--etcd-reads needs a target that uses [client.etcd], such as --target etcd",
         ));
     }
-    if arguments.journal && arguments.target != BUNDLED {
+    if arguments.journal && !target.capabilities().writes_journals {
         return Err(usage(format!(
             "--journal needs --target {BUNDLED}: no other server writes journals"
         )));

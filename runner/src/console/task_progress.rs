@@ -19,7 +19,7 @@ const EVERY: Duration = Duration::from_secs(15);
 const BAR_TICK: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct State {
+struct ProgressState {
     /// The activity, such as `checking`.
     activity: String,
     done: u64,
@@ -31,7 +31,7 @@ struct State {
     note: String,
 }
 
-impl State {
+impl ProgressState {
     /// Formats a line such as `checking, 120 of 10000 keys, 2 did not pass`.
     fn line(&self) -> String {
         let Self { activity, done, total, unit, note } = self;
@@ -54,7 +54,7 @@ pub(crate) struct TaskProgress {
 }
 
 struct Shared {
-    state: Mutex<State>,
+    state: Mutex<ProgressState>,
     bar: Option<ProgressBar>,
 }
 
@@ -71,7 +71,8 @@ impl TaskProgress {
         let shared = Arc::new(Shared { state: Mutex::default(), bar });
         let (end, is_over) = mpsc::channel();
         let thread = (!is_bar && !verbosity.quiet).then(|| {
-            let (shared, start) = (shared.clone(), Instant::now());
+            let shared = shared.clone();
+            let start = Instant::now();
             thread::spawn(move || {
                 let wait =
                     |pause| is_over.recv_timeout(pause) == Err(mpsc::RecvTimeoutError::Timeout);
@@ -106,7 +107,7 @@ impl TaskProgress {
 
     /// Counts one more item as done and updates the note.
     pub(crate) fn step(&self, note: &str) {
-        let State { activity, done, total, unit, .. } = {
+        let ProgressState { activity, done, total, unit, .. } = {
             let mut state = self.shared.state();
             note.clone_into(&mut state.note);
             state.clone()
@@ -137,7 +138,7 @@ impl Drop for TaskProgress {
 }
 
 impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ProgressState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -60,8 +60,8 @@ pub(crate) fn width() -> usize {
     const WIDTH_DEFAULT: usize = 100;
     let terminal = terminal_size::terminal_size_of(std::io::stdout())
         .map(|(terminal_size::Width(columns), _)| usize::from(columns));
-    let asked = || std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
-    terminal.or_else(asked).filter(|columns| *columns > 0).unwrap_or(WIDTH_DEFAULT)
+    let requested = || std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
+    terminal.or_else(requested).filter(|columns| *columns > 0).unwrap_or(WIDTH_DEFAULT)
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use super::{check, simulate, triggered};
 use crate::engine::machine::environment::cores;
 use crate::engine::nemesis::{CUSTOM, FAMILIES, Family, Requirement};
 use crate::engine::plan::timing::Timing;
-use crate::engine::plan::{Plan, PlanSettings, WorkloadPlan};
+use crate::engine::plan::{Plan, PlanError, PlanSettings, WorkloadPlan};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
@@ -95,7 +95,7 @@ impl Batch {
         given.or(self.nodes).unwrap_or_else(|| Conditions::nodes(seed))
     }
 
-    pub(crate) fn plan(&self, seed: u64) -> Result<Plan, String> {
+    pub(crate) fn plan(&self, seed: u64) -> Result<Plan, PlanError> {
         let mut plan = match &self.fixed_plan {
             Some(given) => Plan { seed, ..given.clone() },
             None => Plan::new(PlanSettings {
@@ -135,11 +135,15 @@ impl Batch {
 
     /// Simulates every seed. The callback receives each outcome as soon as it is ready, in no
     /// particular order.
-    pub(crate) fn run(&self, on_outcome: impl Fn(&SeedOutcome) + Sync) -> Result<Summary, String> {
+    pub(crate) fn run(
+        &self,
+        on_outcome: impl Fn(&SeedOutcome) + Sync,
+    ) -> Result<Summary, PlanError> {
         // Validate all plans before simulating any. Seeds differ in cluster size, so only some may
         // be invalid.
         self.seeds.clone().try_for_each(|seed| self.plan(seed).map(drop))?;
-        let (started, cpu_before) = (Instant::now(), cpu_time());
+        let started = Instant::now();
+        let cpu_before = cpu_time();
         let next = AtomicU64::new(*self.seeds.start());
         let outcomes = Mutex::new(Vec::new());
         let threads = self.threads.max(1);
@@ -201,7 +205,7 @@ pub(crate) fn outcome(
     plan: &Plan,
     seed: u64,
     mutant: Option<AnyMutant>,
-) -> Result<SeedOutcome, String> {
+) -> Result<SeedOutcome, PlanError> {
     let batch = Batch::from_plan(plan, seed, mutant);
     batch.plan(seed)?;
     Ok(batch.seed(seed))
@@ -211,7 +215,7 @@ pub(crate) fn outcome(
 ///
 /// # Errors
 /// See [`outcome`].
-pub(crate) fn effective_plan(plan: &Plan, seed: u64) -> Result<Plan, String> {
+pub(crate) fn effective_plan(plan: &Plan, seed: u64) -> Result<Plan, PlanError> {
     Batch::from_plan(plan, seed, None).plan(seed)
 }
 
@@ -265,8 +269,8 @@ impl Summary {
 }
 
 /// The number of threads to use. 0 means one per core.
-pub(crate) fn threads(asked: usize) -> usize {
-    if asked == 0 { cores() as usize } else { asked }
+pub(crate) fn threads(requested: usize) -> usize {
+    if requested == 0 { cores() as usize } else { requested }
 }
 
 /// A workload, adapted to the bundled server.

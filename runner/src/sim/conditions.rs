@@ -55,10 +55,10 @@ pub(super) struct Conditions {
 impl Conditions {
     /// The conditions under which a plan is executed.
     pub(super) fn for_plan(plan: &Plan) -> Self {
-        let weather = Self::for_seed(plan.seed);
-        let weather =
-            plan.server_settings.map_or(weather, |settings| weather.with_settings(settings));
-        if plan.is_calm { weather.without_faults() } else { weather }
+        let conditions = Self::for_seed(plan.seed);
+        let conditions =
+            plan.server_settings.map_or(conditions, |settings| conditions.with_settings(settings));
+        if plan.is_calm { conditions.without_faults() } else { conditions }
     }
 
     /// Applies the plan's server settings, because its faults are timed for those election
@@ -103,35 +103,35 @@ impl Conditions {
     }
 
     pub(super) fn for_seed(seed: u64) -> Self {
-        let mut weather = Self::new(&mut SimRng::new(seed, 0));
+        let mut conditions = Self::new(&mut SimRng::new(seed, 0));
         // Use a separate random stream, so that existing seeds keep the values from the first one.
-        weather.add_sessions(&mut SimRng::new(seed, 4));
+        conditions.add_sessions(&mut SimRng::new(seed, 4));
         // Some seeds take a snapshot every few entries, or after every entry. Snapshots are then
         // taken, sent and installed while the log is changing.
-        let chance = &mut SimRng::new(seed, 6);
-        if chance.below(8) == 0 {
-            weather.snapshot_entries = chance.between((1, 12));
+        let rng = &mut SimRng::new(seed, 6);
+        if rng.below(8) == 0 {
+            conditions.snapshot_entries = rng.between((1, 12));
         }
         // Chunk sizes range from a few values to a whole snapshot.
-        weather.chunk_bytes = 64 << SimRng::new(seed, 7).below(8);
+        conditions.chunk_bytes = 64 << SimRng::new(seed, 7).below(8);
         // In some seeds, disks occasionally fail a sync.
-        let chance = &mut SimRng::new(seed, 10);
-        if chance.below(4) == 0 {
-            weather.disks.failing_in_a_million = in_a_million(chance, (200, 2_000));
+        let rng = &mut SimRng::new(seed, 10);
+        if rng.below(4) == 0 {
+            conditions.disks.failing_in_a_million = in_a_million(rng, (200, 2_000));
         }
-        weather
+        conditions
     }
 
     /// Chooses session expiry, message loss on client links, and whether clocks tick in lockstep.
-    fn add_sessions(&mut self, chance: &mut SimRng) {
-        if chance.below(4) == 0 {
-            self.session_expiry_ms = chance.between((300, 2_000));
+    fn add_sessions(&mut self, rng: &mut SimRng) {
+        if rng.below(4) == 0 {
+            self.session_expiry_ms = rng.between((300, 2_000));
             self.doze_in_a_million = 10_000;
         }
-        if chance.below(3) == 0 {
-            self.links.client_lost_in_a_million = in_a_million(chance, (500, 5_000));
+        if rng.below(3) == 0 {
+            self.links.client_lost_in_a_million = in_a_million(rng, (500, 5_000));
         }
-        self.is_in_step = chance.below(6) == 0;
+        self.is_in_step = rng.below(6) == 0;
         if self.is_in_step {
             self.drift_in_a_thousand = 0;
         }
@@ -169,42 +169,42 @@ impl Conditions {
         LivenessBounds::from_settings(&settings).with_recovery_allowance(&settings)
     }
 
-    fn new(chance: &mut SimRng) -> Self {
-        let severity = chance.below(4);
-        let rarely = |chance: &mut SimRng, most: u64| in_a_million(chance, (0, most * severity));
-        let shortest = chance.between((50 * MICROSECOND, 500 * MICROSECOND));
-        let longest = shortest + chance.between((100 * MICROSECOND, 2 * MILLISECOND));
-        let (shortest_ticks, heartbeat_ticks) = match chance.below(3) {
+    fn new(rng: &mut SimRng) -> Self {
+        let severity = rng.below(4);
+        let rarely = |rng: &mut SimRng, most: u64| in_a_million(rng, (0, most * severity));
+        let shortest = rng.between((50 * MICROSECOND, 500 * MICROSECOND));
+        let longest = shortest + rng.between((100 * MICROSECOND, 2 * MILLISECOND));
+        let (shortest_ticks, heartbeat_ticks) = match rng.below(3) {
             0 => (10, 3),
             1 => (16, 4),
             _ => (30, 5),
         };
-        let spread_ticks = if chance.below(3) == 0 { 2 } else { shortest_ticks };
+        let spread_ticks = if rng.below(3) == 0 { 2 } else { shortest_ticks };
         Self {
             links: LinkProfile {
                 delay_ns: (shortest, longest),
-                late_in_a_million: rarely(chance, 4_000),
+                late_in_a_million: rarely(rng, 4_000),
                 late_ns: (10 * MILLISECOND, 200 * MILLISECOND * (severity + 1)),
-                lost_in_a_million: rarely(chance, 4_000),
-                doubled_in_a_million: rarely(chance, 8_000),
+                lost_in_a_million: rarely(rng, 4_000),
+                doubled_in_a_million: rarely(rng, 8_000),
                 client_lost_in_a_million: 0,
             },
             disks: DiskProfile {
-                sync_ns: (80 * MICROSECOND, chance.between((200 * MICROSECOND, 3 * MILLISECOND))),
-                slow_in_a_million: rarely(chance, 2_000),
+                sync_ns: (80 * MICROSECOND, rng.between((200 * MICROSECOND, 3 * MILLISECOND))),
+                slow_in_a_million: rarely(rng, 2_000),
                 slow_ns: (5 * MILLISECOND, 400 * MILLISECOND),
-                failing_in_a_million: rarely(chance, 20),
+                failing_in_a_million: rarely(rng, 20),
             },
             power_in_a_million: 500_000,
-            snapshot_entries: chance.between((20, 400)),
+            snapshot_entries: rng.between((20, 400)),
             chunk_bytes: 1 << 20,
-            segment_bytes: 4_096 << chance.below(4),
+            segment_bytes: 4_096 << rng.below(4),
             election_ticks: (shortest_ticks, shortest_ticks + spread_ticks),
             heartbeat_ticks,
-            pre_vote: chance.below(4) > 0,
+            pre_vote: rng.below(4) > 0,
             check_quorum: true,
-            disk_spread: 1 + chance.below(3) * chance.below(8),
-            drift_in_a_thousand: chance.below(4) * 10,
+            disk_spread: 1 + rng.below(3) * rng.below(8),
+            drift_in_a_thousand: rng.below(4) * 10,
             session_expiry_ms: SESSION_EXPIRY_MS,
             doze_in_a_million: 0,
             is_in_step: false,
@@ -212,6 +212,6 @@ impl Conditions {
     }
 }
 
-fn in_a_million(chance: &mut SimRng, range: (u64, u64)) -> u32 {
-    u32::try_from(chance.between(range)).expect("the range is below a million")
+fn in_a_million(rng: &mut SimRng, range: (u64, u64)) -> u32 {
+    u32::try_from(rng.between(range)).expect("the range is below a million")
 }

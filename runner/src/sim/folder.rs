@@ -40,7 +40,7 @@ pub(crate) struct Origin {
 }
 
 /// Returns why the simulator cannot inject a fault family, if it cannot.
-fn hindrance(family: &Family) -> Option<String> {
+fn unavailable_reason(family: &Family) -> Option<String> {
     let is_hindered = family.needs == Requirement::OtherBuild;
     is_hindered.then(|| "the simulator cannot run a second build of the server".to_owned())
 }
@@ -91,7 +91,7 @@ pub(crate) fn save(
         is_simulated: true,
         server: None,
         mutant: origin.mutant.clone(),
-        unavailable_reason: &hindrance,
+        unavailable_reason: &unavailable_reason,
         command: &origin.command,
         setup: Vec::new(),
         part: None,

@@ -34,7 +34,7 @@ use crate::engine::plan::Plan;
 pub(super) struct ServerSetup<'a> {
     pub(super) plan: &'a Plan,
     pub(super) mutant: Option<AnyMutant>,
-    pub(super) weather: Conditions,
+    pub(super) conditions: Conditions,
     /// The destination of the journals, if they are recorded.
     pub(super) journals: Option<Journals>,
 }
@@ -104,7 +104,9 @@ pub(super) enum StartError {
 
 impl Host {
     pub(super) fn new(node: u32, volume: MemoryVolume, tick_ns: u64) -> Self {
-        let (boot, process, found) = (0, None, None);
+        let boot = 0;
+        let process = None;
+        let found = None;
         let ended = "no start at all".into();
         Self { node, boot, volume, tick_ns, process, recovery: found, joins: false, ended }
     }
@@ -118,7 +120,7 @@ impl Host {
     pub(super) fn start(&mut self, now_ns: u64, build: &ServerSetup<'_>) -> u64 {
         self.boot += 1;
         self.volume.begin(now_ns);
-        let options = WalOptions::new(self.node.into(), build.weather.segment_bytes, true);
+        let options = WalOptions::new(self.node.into(), build.conditions.segment_bytes, true);
         let disk = FileDisk::on(Arc::new(self.volume.clone()), options);
         let mut disk = Mutant::disk(build.mutant.and_then(AnyMutant::general), disk);
         let recovered = disk.recover();
@@ -151,24 +153,27 @@ impl Host {
         let node = Node::new(self.setup(build), recovered, outbox);
         let node = node.map_err(|error| StartError::Refused(error.to_string()))?;
         let queued = VecDeque::new();
-        let (is_writing, is_paused, requests) = (false, false, None);
+        let is_writing = false;
+        let is_paused = false;
+        let requests = None;
         let transfers = Transfers::new(self.boot, build.mutant.and_then(AnyMutant::general));
         Ok(Process { node, disk, queued, is_writing, is_paused, requests, transfers })
     }
 
     fn setup(&self, build: &ServerSetup<'_>) -> Setup {
-        let ServerSetup { plan, mutant, weather, journals } = build;
-        let (id, mutant) = (NodeId::from(self.node), mutant.and_then(AnyMutant::general));
+        let ServerSetup { plan, mutant, conditions, journals } = build;
+        let id = NodeId::from(self.node);
+        let mutant = mutant.and_then(AnyMutant::general);
         let voters = if self.joins { [].into() } else { (1..=u64::from(plan.nodes)).collect() };
         let entries = plan.server_settings.map(|it| it.snapshot_entries(self.node));
         Setup {
             raft: Config {
                 id,
-                election_timeout_ticks_min: weather.election_ticks.0,
-                election_timeout_ticks_max: weather.election_ticks.1,
-                heartbeat_ticks: weather.heartbeat_ticks,
-                pre_vote: weather.pre_vote,
-                check_quorum: weather.check_quorum,
+                election_timeout_ticks_min: conditions.election_ticks.0,
+                election_timeout_ticks_max: conditions.election_ticks.1,
+                heartbeat_ticks: conditions.heartbeat_ticks,
+                pre_vote: conditions.pre_vote,
+                check_quorum: conditions.check_quorum,
                 read_mode: Mutant::read_mode(mutant, ReadMode::Index),
                 append_entries_max: 64,
                 append_bytes_max: 1 << 16,
@@ -185,7 +190,7 @@ impl Host {
             machine: AnyMutant::machine(build.mutant),
             intake: Mutant::intake(mutant),
             snapshots: SnapshotPolicy {
-                entries: entries.unwrap_or(weather.snapshot_entries),
+                entries: entries.unwrap_or(conditions.snapshot_entries),
                 bytes: 0,
             },
             waiting_max: 1_024,
@@ -214,7 +219,8 @@ impl Process {
         volume.begin(now_ns);
         let mut reports = Vec::new();
         let result = execute_batch(&mut *self.disk, self.queued.drain(..), |it| reports.push(it));
-        let (done_ns, failure) = (volume.now_ns(), result.err());
+        let done_ns = volume.now_ns();
+        let failure = result.err();
         Some(DiskBatch { done_ns, reports, failure })
     }
 
@@ -351,7 +357,7 @@ struct Transfers {
     sent: BTreeMap<NodeId, Transfer>,
     attempts: u64,
     incoming: Incoming,
-    parcels: Vec<ChunkMessage>,
+    envelopes: Vec<ChunkMessage>,
     receipts: Vec<ChunkAck>,
 }
 
@@ -379,8 +385,14 @@ impl Transfers {
         let Some(sent) = self.sent.get_mut(&peer) else { return };
         self.attempts += 1;
         sent.attempt = self.attempts;
-        let (message, chunk) = (sent.message.clone(), sent.outgoing.chunk());
-        self.parcels.push(ChunkMessage { message, chunk, attempt: self.attempts, boot: self.boot });
+        let message = sent.message.clone();
+        let chunk = sent.outgoing.chunk();
+        self.envelopes.push(ChunkMessage {
+            message,
+            chunk,
+            attempt: self.attempts,
+            boot: self.boot,
+        });
     }
 }
 
@@ -396,7 +408,7 @@ impl Process {
             self.note_request(message.request);
             self.transfers.begin(message, data, chunk_bytes);
         }
-        (mem::take(&mut self.transfers.parcels), mem::take(&mut self.transfers.receipts))
+        (mem::take(&mut self.transfers.envelopes), mem::take(&mut self.transfers.receipts))
     }
 
     /// Ends the transfer to a peer, because it was delivered or abandoned. Does nothing unless
@@ -409,8 +421,8 @@ impl Process {
     }
 
     /// Receives a chunk. After the last one, passes the complete snapshot to the Raft core.
-    pub(super) fn receive_chunk(&mut self, parcel: ChunkMessage) {
-        let ChunkMessage { message, chunk, attempt, boot } = parcel;
+    pub(super) fn receive_chunk(&mut self, envelope: ChunkMessage) {
+        let ChunkMessage { message, chunk, attempt, boot } = envelope;
         let Body::Snapshot { meta, .. } = &message.body else { return };
         let (from, term) = (message.from, message.term);
         // A rejected chunk gets no reply, so its sender times out.
@@ -460,11 +472,18 @@ impl Process {
     }
 }
 
+/// A panic of simulated server code.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct ServerPanic {
+    pub(super) message: String,
+}
+
 /// Runs simulated server code, and returns the message as an error if it panics.
 ///
 /// A mutant can break an invariant that the core asserts. On a real machine the process would exit
 /// and log the reason. The caller simulates that.
-pub(super) fn catch_panic<R>(work: impl FnOnce() -> R) -> Result<R, String> {
+pub(super) fn catch_panic<R>(work: impl FnOnce() -> R) -> Result<R, ServerPanic> {
     HOOK.call_once(|| {
         let usual = take_hook();
         set_hook(Box::new(move |info| {
@@ -483,7 +502,7 @@ pub(super) fn catch_panic<R>(work: impl FnOnce() -> R) -> Result<R, String> {
     PANIC_MESSAGE.set(Some(String::new()));
     let result = catch_unwind(AssertUnwindSafe(work));
     let message = PANIC_MESSAGE.take().unwrap_or_default();
-    result.map_err(|_| message)
+    result.map_err(|_| ServerPanic { message })
 }
 
 thread_local! {
@@ -573,8 +592,8 @@ mod tests {
             let volume = killed_before_a_sync(seed);
             let began_ns = volume.now_ns();
             recover(&volume);
-            let mut chance = SimRng::new(seed, 1);
-            let at_ns = chance.between((began_ns, volume.now_ns()));
+            let mut rng = SimRng::new(seed, 1);
+            let at_ns = rng.between((began_ns, volume.now_ns()));
             let crash = if seed % 4 == 0 { Crash::Process } else { Crash::Power };
             volume.crash(at_ns, crash);
             let (_, left) = recover(&volume);
@@ -646,7 +665,7 @@ mod tests {
     fn failed_syncs_never_lose_acknowledged_state() {
         let mut failures = 0;
         for seed in 0..400 {
-            let mut chance = SimRng::new(seed, 2);
+            let mut rng = SimRng::new(seed, 2);
             let volume = MemoryVolume::calm(seed);
             let mut durable = Durable::default();
             for boot in 0..12 {
@@ -668,13 +687,13 @@ mod tests {
                              found last {last}, snapshot {snapshot}, term {term}"
                         );
                         durable = Durable { last, snapshot, term };
-                        let mut jobs = (0..chance.below(20)).map(|_| chance.below(8));
+                        let mut jobs = (0..rng.below(20)).map(|_| rng.below(8));
                         let is_broken =
                             jobs.any(|kind| work(&mut disk, &mut durable, kind).is_err());
                         failures += u32::from(is_broken);
                     }
                 }
-                let crash = if chance.below(2) == 0 { Crash::Process } else { Crash::Power };
+                let crash = if rng.below(2) == 0 { Crash::Process } else { Crash::Power };
                 volume.crash(volume.now_ns(), crash);
             }
         }
@@ -684,7 +703,7 @@ mod tests {
     #[test]
     fn the_panic_message_of_a_simulated_server_is_captured() {
         assert_eq!(catch_panic(|| 7), Ok(7));
-        let message = catch_panic(|| assert_eq!(1, 2, "the log has a gap")).unwrap_err();
+        let message = catch_panic(|| assert_eq!(1, 2, "the log has a gap")).unwrap_err().message;
         assert!(message.contains("the log has a gap"), "{message}");
     }
 }

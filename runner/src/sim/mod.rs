@@ -74,8 +74,9 @@ pub(crate) fn simulate_with_journals(plan: &Plan, mutant: Option<AnyMutant>) -> 
 }
 
 fn run_world(plan: &Plan, mutant: Option<AnyMutant>, journals: Option<Journals>) -> Simulated {
-    let weather = Conditions::for_plan(plan);
-    let mut world = World::new(ServerSetup { plan, mutant, weather, journals: journals.clone() });
+    let conditions = Conditions::for_plan(plan);
+    let mut world =
+        World::new(ServerSetup { plan, mutant, conditions, journals: journals.clone() });
     let (ending, log) = world.run_to_end();
     let (simulated_ns, happened) = (world.now_ns, world.events);
     let recording = std::mem::take(&mut world.recording);

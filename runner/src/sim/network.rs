@@ -35,7 +35,7 @@ const CLIENT_DELAY_NS: (u64, u64) = (50_000, 500_000);
 #[derive(Debug, Default)]
 pub(super) struct Network {
     profile: LinkProfile,
-    chance: SimRng,
+    rng: SimRng,
     rules: BTreeMap<DirectedLink, Rule>,
     /// How many messages the rules have affected on each link since the start of the run.
     counters: BTreeMap<DirectedLink, TrafficCounters>,
@@ -44,8 +44,8 @@ pub(super) struct Network {
 }
 
 impl Network {
-    pub(super) fn new(habits: LinkProfile, chance: SimRng) -> Self {
-        Self { profile: habits, chance, ..Self::default() }
+    pub(super) fn new(habits: LinkProfile, rng: SimRng) -> Self {
+        Self { profile: habits, rng, ..Self::default() }
     }
 
     /// Returns the arrival times of a message sent now between two nodes. It arrives zero, one or
@@ -53,27 +53,27 @@ impl Network {
     pub(super) fn peer(&mut self, now_ns: u64, from: u32, to: u32, bytes: u64) -> [Option<u64>; 2] {
         let way = (Endpoint::Node(from), Endpoint::Node(to));
         let Some(late_ns) = self.apply_rule(now_ns, way, bytes) else { return [None, None] };
-        if self.chance.in_a_million(self.profile.lost_in_a_million) {
+        if self.rng.in_a_million(self.profile.lost_in_a_million) {
             return [None, None];
         }
         let first = now_ns + late_ns + self.delay_ns();
         let second =
-            self.is_duplicated(way) || self.chance.in_a_million(self.profile.doubled_in_a_million);
+            self.is_duplicated(way) || self.rng.in_a_million(self.profile.doubled_in_a_million);
         [Some(first), second.then(|| now_ns + late_ns + self.delay_ns())]
     }
 
     /// Returns the arrival time of a message to or from a client, or `None` if it is dropped.
     pub(super) fn client(&mut self, now_ns: u64, from: Endpoint, to: Endpoint) -> Option<u64> {
         let late_ns = self.apply_rule(now_ns, (from, to), 0)?;
-        if self.chance.in_a_million(self.profile.client_lost_in_a_million) {
+        if self.rng.in_a_million(self.profile.client_lost_in_a_million) {
             return None;
         }
-        Some(now_ns + late_ns + self.chance.between(CLIENT_DELAY_NS))
+        Some(now_ns + late_ns + self.rng.between(CLIENT_DELAY_NS))
     }
 
     fn delay_ns(&mut self) -> u64 {
-        let is_late = self.chance.in_a_million(self.profile.late_in_a_million);
-        self.chance.between(if is_late { self.profile.late_ns } else { self.profile.delay_ns })
+        let is_late = self.rng.in_a_million(self.profile.late_in_a_million);
+        self.rng.between(if is_late { self.profile.late_ns } else { self.profile.delay_ns })
     }
 
     /// Applies the link's rule to a message and counts the effect. Returns the extra delay, or
@@ -94,7 +94,7 @@ impl Network {
                 None
             }
             Rule::Unreliable { lost_percent, .. } => {
-                let is_lost = self.chance.below(100) < u64::from(lost_percent);
+                let is_lost = self.rng.below(100) < u64::from(lost_percent);
                 touched.blocked += u64::from(is_lost);
                 (!is_lost).then_some(0)
             }
@@ -102,7 +102,7 @@ impl Network {
                 touched.slowed += 1;
                 let mut late_ns = nanos(delay);
                 if jitter > Duration::ZERO {
-                    late_ns += self.chance.below(nanos(jitter) + 1);
+                    late_ns += self.rng.below(nanos(jitter) + 1);
                 }
                 let Some(bytes_per_s) = bytes_per_s else { return Some(late_ns) };
                 let takes_ns = bytes * 1_000_000_000 / bytes_per_s.max(1);
@@ -123,7 +123,7 @@ impl Network {
         let Some(Rule::Unreliable { doubled_percent, .. }) = self.rules.get(&way) else {
             return false;
         };
-        let is_doubled = self.chance.below(100) < u64::from(*doubled_percent);
+        let is_doubled = self.rng.below(100) < u64::from(*doubled_percent);
         self.counters.entry(way).or_default().duplicated += u64::from(is_doubled);
         is_doubled
     }

@@ -11,9 +11,9 @@ pub(super) struct SimRng(u64);
 impl SimRng {
     /// Creates an independent stream for this seed and purpose.
     pub(super) fn new(seed: u64, purpose: u64) -> Self {
-        let mut chance = Self(seed ^ purpose.wrapping_mul(0xD1B5_4A32_D192_ED03));
-        chance.next_u64();
-        chance
+        let mut rng = Self(seed ^ purpose.wrapping_mul(0xD1B5_4A32_D192_ED03));
+        rng.next_u64();
+        rng
     }
 
     pub(super) fn next_u64(&mut self) -> u64 {

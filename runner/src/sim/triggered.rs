@@ -36,21 +36,28 @@ const KINDS: [(&str, (u64, u64), TriggerKind); 11] = [
 
 /// Adds the triggered faults for the plan's seed. Each seed uses a random subset of the kinds.
 pub(super) fn add_to_plan(plan: &mut Plan) {
-    let dice = &mut SeededRng::new(plan.seed, PURPOSE);
+    let rng = &mut SeededRng::new(plan.seed, PURPOSE);
     let is_possible = |slug| find(slug).is_some_and(|(_, it)| it.nodes_min() <= plan.nodes);
-    let drawn = KINDS.into_iter().filter(|(slug, ..)| is_possible(slug) && !dice.one_in(3));
+    let drawn = KINDS.into_iter().filter(|(slug, ..)| is_possible(slug) && !rng.one_in(3));
     let drawn: Vec<_> = drawn.collect();
     let mut at_ms = 0;
     while !drawn.is_empty() {
-        at_ms += dice.between(INTERVAL_MS.0, INTERVAL_MS.1);
-        let (fault, lasts_ms, on) = drawn[dice.index(drawn.len())];
-        let (after_ms, within_ms) = (dice.below(DELAY_MS), dice.between(WITHIN_MS.0, WITHIN_MS.1));
+        at_ms += rng.between(INTERVAL_MS.0, INTERVAL_MS.1);
+        let (fault, lasts_ms, on) = drawn[rng.index(drawn.len())];
+        let after_ms = rng.below(DELAY_MS);
+        let within_ms = rng.between(WITHIN_MS.0, WITHIN_MS.1);
         let triggered = PlannedFault {
             fault: fault.to_owned(),
             at_ms,
-            duration_ms: dice.between(lasts_ms.0, lasts_ms.1),
-            pick: dice.next_u64(),
-            trigger: Some(Trigger { on, entries: None, after_ms, within_ms, strikes_anyway: true }),
+            duration_ms: rng.between(lasts_ms.0, lasts_ms.1),
+            pick: rng.next_u64(),
+            trigger: Some(Trigger {
+                on,
+                entries: None,
+                after_ms,
+                within_ms,
+                injects_on_timeout: true,
+            }),
             ..PlannedFault::default()
         };
         if triggered.end_ms() > plan.time_ms {

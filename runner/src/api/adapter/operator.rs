@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use whitewater_target::{AdminClient, AdminRequest, BoxFuture, Members, Rejoin};
 
-use super::thread::{Callback, Callbacks};
+use super::thread::{Callback, CallbackError, Callbacks};
 use crate::api::fault::Fault;
 use crate::api::node::{MembershipChange, Node};
 
@@ -25,7 +25,7 @@ impl AdminCode {
 }
 
 /// Looks up a node by its id.
-pub(super) type FindNode = Arc<dyn Fn(u32) -> Result<Node, String> + Send + Sync>;
+pub(super) type FindNode = Arc<dyn Fn(u32) -> Result<Node, CallbackError> + Send + Sync>;
 
 pub(super) struct Operator {
     pub(super) code: AdminCode,
@@ -35,8 +35,8 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    fn file(&self) -> Result<&dyn AdminClient, String> {
-        self.from_file.as_deref().ok_or_else(|| "the test has no such request".to_owned())
+    fn file(&self) -> Result<&dyn AdminClient, CallbackError> {
+        self.from_file.as_deref().ok_or(CallbackError::NoSuchRequest)
     }
 
     async fn change(
@@ -44,7 +44,7 @@ impl Operator {
         node: u32,
         request: AdminRequest,
         within: Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallbackError> {
         let find = &*self.node;
         let (callback, change) = match (request, &self.code.transfer, &self.code.membership) {
             (AdminRequest::Transfer(Some(to)), Some(transfer), _) => {
@@ -59,7 +59,13 @@ impl Operator {
             (AdminRequest::Remove(it), _, Some(code)) => {
                 (code, MembershipChange::Remove(find(it)?))
             }
-            _ => return self.file()?.ask(node, request, within).await,
+            _ => {
+                return self
+                    .file()?
+                    .ask(node, request, within)
+                    .await
+                    .map_err(CallbackError::TargetFile);
+            }
         };
         self.callbacks.call(callback, (find(node)?, change), within).await
     }
@@ -70,13 +76,21 @@ impl Operator {
         is_start: bool,
         node: u32,
         within: Duration,
-    ) -> Result<String, String> {
+    ) -> Result<String, CallbackError> {
         let own = self.code.faults.iter().find(|fault| fault.spec.name == name);
         match own.and_then(|fault| if is_start { Some(&fault.start) } else { fault.stop.as_ref() })
         {
             Some(callback) => self.callbacks.call(callback, (self.node)(node)?, within).await,
-            None if is_start => self.file()?.start_fault(&name, node, within).await,
-            None => self.file()?.stop_fault(&name, node, within).await,
+            None if is_start => self
+                .file()?
+                .start_fault(&name, node, within)
+                .await
+                .map_err(CallbackError::TargetFile),
+            None => self
+                .file()?
+                .stop_fault(&name, node, within)
+                .await
+                .map_err(CallbackError::TargetFile),
         }
     }
 }
@@ -88,7 +102,7 @@ impl AdminClient for Operator {
         request: AdminRequest,
         within: Duration,
     ) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(self.change(node, request, within))
+        Box::pin(async move { Ok(self.change(node, request, within).await?) })
     }
 
     fn supports(&self, request: AdminRequest) -> bool {
@@ -113,7 +127,8 @@ impl AdminClient for Operator {
         node: u32,
         within: Duration,
     ) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(self.fault(name.to_owned(), true, node, within))
+        let name = name.to_owned();
+        Box::pin(async move { Ok(self.fault(name, true, node, within).await?) })
     }
 
     fn stop_fault(
@@ -122,6 +137,7 @@ impl AdminClient for Operator {
         node: u32,
         within: Duration,
     ) -> BoxFuture<'_, Result<String, String>> {
-        Box::pin(self.fault(name.to_owned(), false, node, within))
+        let name = name.to_owned();
+        Box::pin(async move { Ok(self.fault(name, false, node, within).await?) })
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use whitewater_checker::internal::SourceProblem;
 use whitewater_checker::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::{Launch, Spawner};
+use whitewater_target::internal::Capabilities;
 use whitewater_target::{
     AdminClient, BoxFuture, Client, CustomFault, CustomFaultNodes, FaultPolicy, LeaderHint, Level,
     LogObserver, MessageChannel, MessageObserver, NodeSetup, NodeStatus, OperationKind,
@@ -18,7 +19,7 @@ use whitewater_target::{
 };
 
 use super::operator::{AdminCode, FindNode, Operator};
-use super::thread::{Callback, Callbacks, Failure};
+use super::thread::{Callback, CallbackError, Callbacks, Failure};
 use super::workloads::Workload;
 use crate::api::fault::Fault;
 use crate::api::node::{Node, Status};
@@ -70,9 +71,9 @@ impl TestTarget {
             (workload.is_some(), &["client", "errors", "consistency"][..], "its own client"),
             (admin.transfer.is_some(), &[TRANSFER.name], "`transfer_leadership`"),
         ] {
-            let placed = keys.iter().filter_map(|key| Some((key, self.inner.place_of(key)?)));
-            warnings.extend(placed.filter(|_| is_replaced).map(|(key, place)| {
-                format!("`{key}` has no effect, because the test has {part} ({place})")
+            let located = keys.iter().filter_map(|key| Some((key, self.inner.place_of(key)?)));
+            warnings.extend(located.filter(|_| is_replaced).map(|(key, location)| {
+                format!("`{key}` has no effect, because the test has {part} ({location})")
             }));
         }
         let is_aimed = |fault: &&Fault| fault.spec.nodes != CustomFaultNodes::Any;
@@ -90,7 +91,7 @@ impl TestTarget {
         let nodes = self.nodes.clone();
         Arc::new(move |id| {
             let setup = nodes.get().and_then(|nodes| nodes.get(&id));
-            setup.map(|it| Node::new(it, None)).ok_or_else(|| format!("there is no node n{id}"))
+            setup.map(|it| Node::new(it, None)).ok_or(CallbackError::NoSuchNode(id))
         })
     }
 }
@@ -126,7 +127,8 @@ impl Target for TestTarget {
     fn probe(&self, nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>> {
         self.nodes.get_or_init(|| nodes.clone());
         let Some(status) = self.parts.status.clone() else { return self.inner.probe(nodes) };
-        let (node, callbacks) = (self.find_node(), Callbacks::new(&self.failure));
+        let node = self.find_node();
+        let callbacks = Callbacks::new(&self.failure);
         Some(Arc::new(StatusProbe { status, node, callbacks }))
     }
 
@@ -143,11 +145,13 @@ impl Target for TestTarget {
     }
 
     fn operator(&self, addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {
-        let (from_file, code) = (self.inner.operator(addresses), self.parts.admin.clone());
+        let from_file = self.inner.operator(addresses);
+        let code = self.parts.admin.clone();
         if code.is_empty() {
             return from_file;
         }
-        let (node, callbacks) = (self.find_node(), Callbacks::new(&self.failure));
+        let node = self.find_node();
+        let callbacks = Callbacks::new(&self.failure);
         Some(Arc::new(Operator { code, from_file, node, callbacks }))
     }
 
@@ -159,6 +163,10 @@ impl Target for TestTarget {
     /// The target file's local reads may not see what the test's own client has written.
     fn local_reader(&self, nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>> {
         self.inner.local_reader(nodes).filter(|_| self.parts.workload.is_none())
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        self.inner.capabilities()
     }
 
     fn name(&self) -> &str {

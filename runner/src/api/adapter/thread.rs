@@ -133,6 +133,29 @@ impl<I: Send + 'static, O: Send + 'static> Callback<I, O> {
     }
 }
 
+/// Why a test's status, admin request or fault failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CallbackError {
+    #[error("the test has no such request")]
+    NoSuchRequest,
+    #[error("there is no node n{0}")]
+    NoSuchNode(u32),
+    #[error("no answer within {} ms", .0.as_millis())]
+    Timeout(Duration),
+    #[error("{0}")]
+    Failed(ClientError),
+    /// The message of the target file's own request.
+    #[error("{0}")]
+    TargetFile(String),
+}
+
+/// The traits of `whitewater-target` take errors as text.
+impl From<CallbackError> for String {
+    fn from(error: CallbackError) -> Self {
+        error.to_string()
+    }
+}
+
 /// The threads on which callbacks run.
 pub(super) struct Callbacks {
     idle: Mutex<Vec<UserThread<()>>>,
@@ -149,15 +172,15 @@ impl Callbacks {
         callback: &Callback<I, O>,
         input: I,
         within: Duration,
-    ) -> Result<O, String> {
+    ) -> Result<O, CallbackError> {
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let thread = idle().pop();
         let mut thread = thread.unwrap_or_else(|| UserThread::new(&self.failure));
         let function = callback.function.clone();
         let result = thread.run(within, async move |_: &mut ()| function(input).await).await;
         idle().push(thread);
-        let result = result.ok_or_else(|| format!("no answer within {} ms", within.as_millis()))?;
-        result.map_err(|error| error.to_string())
+        let result = result.ok_or(CallbackError::Timeout(within))?;
+        result.map_err(CallbackError::Failed)
     }
 }
 

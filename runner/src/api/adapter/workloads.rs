@@ -66,7 +66,8 @@ impl Workload {
         shared: SharedState,
         model: M,
     ) -> Self {
-        let (failure, progress) = (shared.failure.clone(), Mutex::new((0, HashMap::new())));
+        let failure = shared.failure.clone();
+        let progress = Mutex::new((0, HashMap::new()));
         let own = Arc::new(ModelWorkload::<C, M> { model, failure, progress, client: PhantomData });
         let (for_clients, for_check) = (own.clone(), own.clone());
         let connect =
@@ -147,8 +148,8 @@ impl<C: Transactions> EngineClient for TransactionClient<C> {
         within: Duration,
     ) -> BoxFuture<'_, Result<Committed, ClientError>> {
         let send = async move |client: &mut C| {
-            let (lists, reads) =
-                (client.transact(&transaction.steps).await?, transaction.read_keys().count());
+            let lists = client.transact(&transaction.steps).await?;
+            let reads = transaction.read_keys().count();
             let count = lists.len();
             assert!(
                 count == reads,

@@ -28,13 +28,14 @@ use whitewater_reports::{
     TerminalStyle, comparison_headline, comparison_line, comparison_text, write_comparison,
 };
 
-use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult, read_plan};
+use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::{
     self, ExplicitFlags, Flag, PLAN_FLAGS, RunArguments, StoreArguments, duration,
 };
 use crate::console::invocation::{command, program};
+use crate::console::plan_file::read_plan;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
 use crate::console::terminal;
 use crate::engine::plan::{Elections, Plan};
@@ -139,13 +140,17 @@ Examples:
   # A rolling upgrade and downgrade under load
   whitewater compare --a main --b HEAD --rolling";
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a percentage above 0% and below 100%, such as 10%")]
+struct InvalidPercentage;
+
 /// Parses a percentage such as `10%` or `2.5%` into a fraction.
-fn percent(text: &str) -> Result<f64, String> {
+fn percent(text: &str) -> Result<f64, InvalidPercentage> {
     let number = text.strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
     number
         .filter(|number| *number > 0.0 && *number < 100.0)
         .map(|number| number / 100.0)
-        .ok_or_else(|| "expected a percentage above 0% and below 100%, such as 10%".to_owned())
+        .ok_or(InvalidPercentage)
 }
 
 struct Comparison {
@@ -217,13 +222,13 @@ impl CompareArguments {
 
 pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
     let mut comparison = begin(arguments)?;
-    comparison.say(&format!(
+    comparison.report_line(&format!(
         "running up to {} pairs of runs; report: {}",
         comparison.record.pairs_wanted,
         relative_to_cwd(&comparison.page()).display()
     ));
     if comparison.swaps == 1 {
-        comparison.say(
+        comparison.report_line(
             "etcd cannot be downgraded to an older minor version, so nodes stay on B after \
                  the upgrade",
         );
@@ -401,7 +406,7 @@ impl Comparison {
         self.record.judgement = evaluate(&self.record);
         self.write()?;
         if let Some(line) = comparison_line(&self.record) {
-            self.say(&line);
+            self.report_line(&line);
         }
         Ok(())
     }
@@ -428,10 +433,15 @@ impl Comparison {
             return Ok(());
         };
         let budget = format_duration(Duration::from_secs(left.as_secs()));
-        self.say(&format!("B has a violation; searching for a smaller plan for up to {budget}"));
+        self.report_line(&format!(
+            "B has a violation; searching for a smaller plan for up to {budget}"
+        ));
         // The result is still reported if shrinking is interrupted.
         let looked = shrink::after_run(&folder, left, Verbosity::SILENT).await;
-        FollowUp::from_result(looked, "shrink").missing.iter().for_each(|why| self.say(why));
+        FollowUp::from_result(looked, "shrink")
+            .missing
+            .iter()
+            .for_each(|why| self.report_line(why));
         // If time ran out early, the smallest plan is still the original one.
         let size = |name| read_plan(&folder.join(name)).ok().map(|plan| plan.size());
         let [own, smallest] = [PLAN, SHRUNK_PLAN].map(size);
@@ -493,7 +503,7 @@ impl Comparison {
         self.start.elapsed() + self.longest * runs <= self.arguments.time_budget
     }
 
-    fn say(&self, text: &str) {
+    fn report_line(&self, text: &str) {
         if !self.arguments.quiet {
             print_error(&format!("[{:7.1}s] {text}", self.start.elapsed().as_secs_f64()));
         }

@@ -17,7 +17,7 @@ use crate::console::exit::SetupError;
 use crate::console::progress::Verbosity;
 use crate::console::run_options::{absolute_path, check_executable};
 use crate::console::task_progress::TaskProgress;
-use crate::engine::machine::environment::git;
+use crate::engine::machine::environment::{GitError, git};
 
 /// Enough for a cold build of the bundled server on a small machine.
 const BUILD_WITHIN: Duration = Duration::from_secs(3600);
@@ -52,6 +52,19 @@ pub(super) struct ResolvedSide {
 pub(super) enum BuildSource {
     Program(PathBuf),
     Revision(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum BuildError {
+    #[error(transparent)]
+    Git(#[from] GitError),
+    #[error("copy the target file into the worktree: {0}")]
+    CopyTargetFile(io::Error),
+    /// The message of the target's build step.
+    #[error("{0}")]
+    Command(String),
+    #[error("cache the executable: {0}")]
+    Cache(io::Error),
 }
 
 impl BuildCache {
@@ -172,7 +185,7 @@ impl BuildCache {
         )
     }
 
-    fn build(&self, folder: &Path, revision: &str, work_dir: &Path) -> Result<PathBuf, String> {
+    fn build(&self, folder: &Path, revision: &str, work_dir: &Path) -> Result<PathBuf, BuildError> {
         let source = folder.join(SOURCE);
         let shown = source.display().to_string();
         // Remove the remains of an interrupted build.
@@ -184,9 +197,11 @@ impl BuildCache {
             let name = Path::new(&self.target).file_name().unwrap_or_default();
             let described = fs::create_dir_all(work_dir)
                 .and_then(|()| fs::copy(&self.target, work_dir.join(name)))
-                .map_err(|error| format!("copy the target file into the worktree: {error}"));
+                .map_err(BuildError::CopyTargetFile);
             // Keep the worktree, because the executable may need other files in it.
-            return described.and_then(|_| build_in_folder(&self.spawner, &self.target, work_dir));
+            return described.and_then(|_| {
+                build_in_folder(&self.spawner, &self.target, work_dir).map_err(BuildError::Command)
+            });
         }
         // Builds share one Cargo target directory. Only the executables are cached.
         let shared = self.builds.join("target");
@@ -204,10 +219,10 @@ impl BuildCache {
         let made = shared.join(if profile() == "dev" { "debug" } else { profile() }).join(PROGRAM);
         let built =
             run_build(&self.spawner, &words.collect::<Vec<_>>(), &made, BUILD_WITHIN, &source)
+                .map_err(BuildError::Command)
                 .and_then(|made| {
                     let program = folder.join(PROGRAM);
-                    fs::copy(made, &program)
-                        .map_err(|error| format!("cache the executable: {error}"))?;
+                    fs::copy(made, &program).map_err(BuildError::Cache)?;
                     Ok(program)
                 });
         git(&self.here, &["worktree", "remove", "--force", &shown])?;

@@ -260,12 +260,15 @@ fn etcd_is_upgraded_but_not_downgraded() {
     };
     let swaps = |target: &str, a: &str, b: &str| {
         let cache = BuildCache::with_builds(target, folder.path().to_owned(), shell());
-        cache.swaps(&program(a), &program(b)).map_err(|refusal| refusal.to_string())
+        cache.swaps(&program(a), &program(b))
     };
     assert_eq!(swaps("etcd", "3.4.23", "3.5.9"), Ok(1));
     assert_eq!(swaps("etcd", "3.5.1", "3.5.9"), Ok(2));
     assert_eq!(swaps("nats", "3.4.23", "3.5.9"), Ok(2));
     assert!(
-        swaps("etcd", "3.5.9", "3.4.23").unwrap_err().contains("pass the older version as --a")
+        swaps("etcd", "3.5.9", "3.4.23")
+            .unwrap_err()
+            .to_string()
+            .contains("pass the older version as --a")
     );
 }

@@ -176,7 +176,8 @@ impl Reader<'_> {
         let is_here = |key: &str| key != "expect" || also.contains(&key);
         let mut settings = Settings::new();
         for (key, value) in table {
-            let (name, span) = (key.get_ref().as_str(), key.span());
+            let name = key.get_ref().as_str();
+            let span = key.span();
             let Some(flag) = flags::find(name).filter(|flag| is_here(&flag.key)) else {
                 let known = flags::configurable().map(|flag| flag.key.as_str());
                 let known = known.filter(|key| is_here(key)).chain(also.iter().copied());
@@ -186,7 +187,7 @@ impl Reader<'_> {
                 return Err(FileError::unknown((self.name, self.text, span), name, known));
             };
             let texts = flag.values_from_toml(value.get_ref());
-            let texts = texts.map_err(|message| self.flaw(value.span(), message))?;
+            let texts = texts.map_err(|error| self.flaw(value.span(), error.to_string()))?;
             if let Some((message, help)) = flag.validate(&texts) {
                 let flaw = self.flaw(value.span(), message);
                 return Err(help.into_iter().fold(flaw, FileError::with_help));
@@ -261,10 +262,9 @@ impl Reader<'_> {
             match (key.get_ref().as_str(), value.get_ref()) {
                 ("scenarios", _) => profile.scenarios = self.names(value, scenarios)?,
                 ("time_budget", Value::String(text)) => {
-                    profile.time_budget = Some(
-                        duration(text)
-                            .map_err(|message| wrong(message.trim_start_matches("expected ")))?,
-                    );
+                    profile.time_budget = Some(duration(text).map_err(|error| {
+                        wrong(error.to_string().trim_start_matches("expected "))
+                    })?);
                 }
                 ("time_budget", _) => return Err(wrong("a duration such as \"60m\"")),
                 ("seeds", _) => profile.seeds = count()?,

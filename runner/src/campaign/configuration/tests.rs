@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn read(text: &str) -> Result<Configuration, String> {
-    Configuration::parse(Path::new("ci/whitewater.toml"), text).map_err(|flaw| flaw.to_string())
+fn read(text: &str) -> Result<Configuration, FileError> {
+    Configuration::parse(Path::new("ci/whitewater.toml"), text)
 }
 
 fn scenarios(text: &str, profile: &str, variables: &[(&str, &str)]) -> Vec<Scenario> {
@@ -66,7 +66,7 @@ fn errors_show_the_line_a_caret_and_a_hint() {
         ),
     ];
     for (text, fragments) in cases {
-        let message = read(text).unwrap_err();
+        let message = read(text).unwrap_err().to_string();
         for word in fragments {
             assert!(message.contains(word), "`{word}` is not in\n{message}");
         }
@@ -76,14 +76,18 @@ fn errors_show_the_line_a_caret_and_a_hint() {
         read(&format!("[scenarios.a]\n[[known]]\n{known}\nexpires = {day}"))
             .map(|read| read.known[0].expires.clone())
     };
-    assert_eq!(dated("2027-01-31"), dated("'2027-01-31'"), "an unquoted TOML date is accepted");
+    assert_eq!(
+        dated("2027-01-31").unwrap(),
+        dated("'2027-01-31'").unwrap(),
+        "an unquoted TOML date is accepted"
+    );
     for wrong in ["20270131", "2027-01-31T00:00:00Z", "[2027]"] {
-        let message = dated(wrong).unwrap_err();
+        let message = dated(wrong).unwrap_err().to_string();
         assert!(message.contains("line 6") || message.contains("line 2"), "{message}");
         assert!(message.contains("2027-01-31"), "{message}");
     }
     let missing = read("[scenarios.a]\n[[known]]\nsignature = 'a/b'\nowner = 'o'\nlink = 'l'");
-    assert!(missing.unwrap_err().contains("the key `expires` is missing"));
+    assert!(missing.unwrap_err().to_string().contains("the key `expires` is missing"));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use whitewater_server::mutants::RunSettings;
 
 use super::detection::{Detection, real};
 use crate::campaign::child_run::{self, RunRequest};
-use crate::console::exit::{Exit, SetupError};
+use crate::console::exit::{Exit, usage};
 use crate::console::invocation::current_command;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
 use crate::console::run_options::format_duration;
@@ -160,7 +160,7 @@ impl Measurement {
             mutant: subject.mutant,
             threads: threads(self.threads),
         };
-        let summary = batch.run(|_| work.step(&subject.name)).map_err(SetupError::Usage)?;
+        let summary = batch.run(|_| work.step(&subject.name)).map_err(usage)?;
         Ok(Some(Detection::from(&summary)))
     }
 
@@ -176,8 +176,7 @@ impl Measurement {
             return Ok(Ok(run));
         }
         if let Some((path, text)) = self.plan(subject, seed) {
-            let plan =
-                Plan { seed, ..Plan::from_json(text.as_bytes()).map_err(anyhow::Error::msg)? };
+            let plan = Plan { seed, ..Plan::from_json(text.as_bytes())? };
             let written =
                 fs::create_dir_all(&self.runs_dir).and_then(|()| write_json(&path, &plan));
             written.with_context(|| format!("write {}", path.display()))?;

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use whitewater_server::AnyMutant;
+use whitewater_server::mutants::UnknownMutant;
 use whitewater_target::{BLACK_BOX, BUNDLED};
 
 use crate::console::exit::{Exit, usage};
@@ -110,18 +111,24 @@ const NONE: &str = "none";
 /// The name of the build that must have no violations.
 const GOOD: &str = "good";
 
-fn mutant(name: &str) -> Result<String, String> {
+#[derive(Debug, thiserror::Error)]
+#[error("{0}; also accepted: {ALL}, {NONE}, {CANARY}")]
+struct UnknownSubject(UnknownMutant);
+
+fn mutant(name: &str) -> Result<String, UnknownSubject> {
     match name.parse::<AnyMutant>() {
-        Err(error) if ![ALL, NONE, CANARY].contains(&name) => {
-            Err(format!("{error}; also accepted: {ALL}, {NONE}, {CANARY}"))
-        }
+        Err(error) if ![ALL, NONE, CANARY].contains(&name) => Err(UnknownSubject(error)),
         _ => Ok(name.to_owned()),
     }
 }
 
-fn build(text: &str) -> Result<(String, PathBuf), String> {
+#[derive(Debug, thiserror::Error)]
+#[error("expected a name and an executable, such as good=./server")]
+struct InvalidBuild;
+
+fn build(text: &str) -> Result<(String, PathBuf), InvalidBuild> {
     let parts = text.split_once('=').filter(|(name, path)| !name.is_empty() && !path.is_empty());
-    let (name, path) = parts.ok_or("expected a name and an executable, such as good=./server")?;
+    let (name, path) = parts.ok_or(InvalidBuild)?;
     Ok((name.to_owned(), path.into()))
 }
 

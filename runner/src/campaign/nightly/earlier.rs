@@ -114,8 +114,8 @@ pub(crate) fn since_last_pass(
 /// The commit of the newest campaign in which the scenario passed and never failed. If it did both,
 /// that commit may already have the bug.
 fn last_pass<'a>(earlier: &'a [ShardRecord], scenario: &str) -> Option<&'a str> {
-    let nights = group_by_key(earlier.iter().map(|record| (&record.night, record))).into_iter();
-    let passed = nights.filter_map(|(_, parts)| {
+    let campaigns = group_by_key(earlier.iter().map(|record| (&record.night, record))).into_iter();
+    let passed = campaigns.filter_map(|(_, parts)| {
         let began = parts.iter().map(|part| &part.started_at).max()?;
         let runs = parts.iter().flat_map(|part| &part.runs).filter(|run| run.scenario == scenario);
         let ended = runs.filter_map(|run| run.ended.as_ref());
@@ -198,7 +198,7 @@ mod tests {
         assert_eq!(parts, seeds, "each failure goes to exactly one shard");
     }
 
-    fn night(day: u32, runs: &[(&str, Verdict, &str)]) -> ShardRecord {
+    fn shard_record(day: u32, runs: &[(&str, Verdict, &str)]) -> ShardRecord {
         let run = |(scenario, verdict, revision): &(&str, Verdict, &str)| CampaignRun {
             scenario: (*scenario).into(),
             ended: Some(CampaignRunResult {
@@ -218,15 +218,15 @@ mod tests {
 
     #[test]
     fn a_campaign_with_a_failure_is_not_the_last_pass() {
-        let nights = [
-            night(3, &[("kills", Verdict::Pass, "c"), ("kills", Verdict::Violation, "c")]),
-            night(2, &[("kills", Verdict::Pass, "b"), ("cuts", Verdict::Violation, "b")]),
-            night(1, &[("kills", Verdict::Pass, "a"), ("cuts", Verdict::Pass, "a")]),
-            night(4, &[("kills", Verdict::Undecided, "d")]),
+        let campaigns = [
+            shard_record(3, &[("kills", Verdict::Pass, "c"), ("kills", Verdict::Violation, "c")]),
+            shard_record(2, &[("kills", Verdict::Pass, "b"), ("cuts", Verdict::Violation, "b")]),
+            shard_record(1, &[("kills", Verdict::Pass, "a"), ("cuts", Verdict::Pass, "a")]),
+            shard_record(4, &[("kills", Verdict::Undecided, "d")]),
         ];
-        assert_eq!(last_pass(&nights, "kills"), Some("b"));
-        assert_eq!(last_pass(&nights, "cuts"), Some("a"));
-        assert_eq!(last_pass(&nights, "pauses"), None);
+        assert_eq!(last_pass(&campaigns, "kills"), Some("b"));
+        assert_eq!(last_pass(&campaigns, "cuts"), Some("a"));
+        assert_eq!(last_pass(&campaigns, "pauses"), None);
     }
 
     #[test]
@@ -245,7 +245,7 @@ mod tests {
         let passed = commit("one").revision;
         commit("two");
         let now = commit("three");
-        let earlier = [night(1, &[("kills", Verdict::Pass, &passed)])];
+        let earlier = [shard_record(1, &[("kills", Verdict::Pass, &passed)])];
         let commits = since_last_pass(&earlier, "kills", &now);
         let subjects: Vec<_> = commits.iter().filter_map(|it| it.split(' ').nth(1)).collect();
         assert_eq!(subjects, ["three", "two"]);

@@ -19,7 +19,7 @@ use clap::{Args, FromArgMatches};
 use tokio::task::JoinSet;
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::violation_signatures;
-use whitewater_checker::run_folder::night::Campaign as Nights;
+use whitewater_checker::run_folder::night::Campaign as StoredCampaign;
 use whitewater_checker::run_folder::night::{
     CampaignRun, CampaignRunResult, Investigation, KnownFailure, SCHEMA_VERSION, Shard,
     ShardRecord, shards,
@@ -121,10 +121,10 @@ Examples:
 pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     let variable = |name: &str| std::env::var(name).ok();
     let this = shard::current_shard(typed_now.shard, typed_now.shards, &variable);
-    let this = this.map_err(SetupError::Usage)?;
+    let this = this.map_err(usage)?;
     let store = typed_now.store.open();
     let engine = shard::campaign_name_from_scheduler(&variable);
-    let (name, stored) = night(&store, this, typed_now, engine)?;
+    let (name, stored) = find_campaign(&store, this, typed_now, engine)?;
     let begun_by = match &stored {
         Some(record) => Some(resumed_arguments(&record.given, words())?),
         None => None,
@@ -202,15 +202,15 @@ fn now() -> String {
     jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-fn jobs(asked: u32, cores: u32) -> Result<usize, SetupError> {
+fn jobs(requested: u32, cores: u32) -> Result<usize, SetupError> {
     let room = (cores / CORES_PER_RUN).max(1);
-    if asked <= room {
-        return Ok(asked as usize);
+    if requested <= room {
+        return Ok(requested as usize);
     }
     Err(SetupError::Usage(format!(
-        "--jobs {asked} needs {} cores, but this machine has {cores}, and a cluster that is \
+        "--jobs {requested} needs {} cores, but this machine has {cores}, and a cluster that is \
          starved of CPU looks broken; use --jobs {room}, or --shard on several machines",
-        asked * CORES_PER_RUN
+        requested * CORES_PER_RUN
     )))
 }
 
@@ -240,7 +240,7 @@ fn scenarios(
     Ok(scenarios)
 }
 
-fn night(
+fn find_campaign(
     store: &Store,
     this: Shard,
     arguments: &NightlyArguments,
@@ -344,7 +344,8 @@ fn can_retry(failure: &Failure, agenda: &CampaignPlan, store: &Store) -> bool {
     }
     let held = run::validate(&words);
     if let Err(error) = &held {
-        let (seed, why) = (failure.seed, error_message::format_error(error));
+        let seed = failure.seed;
+        let why = error_message::format_error(error);
         print_error(&format!(
             "warning: not retrying failed seed {seed} of `{}`, because its plan is no longer \
              valid: {why}",
@@ -508,8 +509,8 @@ impl Driver<'_> {
             ended.examined = Some(examined);
         }
         self.write()?;
-        let night = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] };
-        let lines = night.examined(at);
+        let report = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] };
+        let lines = report.examined(at);
         self.work.suspend(|| print(&lines));
         Ok(None)
     }
@@ -630,8 +631,8 @@ fn stored_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
 
 /// The smallest plan found for a run, from its run folder or from its campaign's folder.
 fn smallest_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
-    let nights = Nights::names(runs_dir).into_iter().rev();
-    let shared = nights.map(|night| ShardRecord::plan_path(runs_dir, &night, run));
+    let campaigns = StoredCampaign::names(runs_dir).into_iter().rev();
+    let shared = campaigns.map(|name| ShardRecord::plan_path(runs_dir, &name, run));
     let mut paths = [runs_dir.join(run).join(SHRUNK_PLAN)].into_iter().chain(shared);
     paths.find(|path| path.is_file())
 }
@@ -665,11 +666,11 @@ pub(crate) fn report_campaign(
     runs_dir: &Path,
     missing: &[String],
 ) -> anyhow::Result<()> {
-    let night = Night { record, runs_dir, missing };
-    let summary = night.summary();
-    print(&night.terminal());
+    let report = Night { record, runs_dir, missing };
+    let summary = report.summary();
+    print(&report.terminal());
     let files =
-        [(record.summary_path(runs_dir), &summary), (record.junit_path(runs_dir), &night.junit())];
+        [(record.summary_path(runs_dir), &summary), (record.junit_path(runs_dir), &report.junit())];
     for (path, text) in files {
         write_whole(&path, text.as_bytes()).with_context(|| format!("write {}", path.display()))?;
     }
@@ -677,7 +678,7 @@ pub(crate) fn report_campaign(
     if let Err(error) = github.add(&summary) {
         print_error(&format!("warning: could not write the step summary: {error}"));
     }
-    print_raw(&github.annotations(&night.marks()));
+    print_raw(&github.annotations(&report.marks()));
     Ok(())
 }
 
@@ -701,7 +702,7 @@ mod tests {
 
     #[test]
     fn parallel_runs_need_enough_cores() {
-        for (asked, cores, allowed) in [
+        for (requested, cores, allowed) in [
             (1, 1, true),
             (1, 2, true),
             (2, 2, false),
@@ -710,7 +711,7 @@ mod tests {
             (3, 8, false),
             (4, 16, true),
         ] {
-            assert_eq!(jobs(asked, cores).is_ok(), allowed, "{asked} on {cores}");
+            assert_eq!(jobs(requested, cores).is_ok(), allowed, "{requested} on {cores}");
         }
         let message = jobs(3, 8).unwrap_err().to_string();
         assert!(

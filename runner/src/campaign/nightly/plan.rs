@@ -127,7 +127,8 @@ impl CampaignPlan {
     /// to the shards in rotation.
     fn new_runs(&self) -> impl Iterator<Item = (u32, CampaignRun)> + '_ {
         let ordinary: Vec<&str> = self.ordinary().collect();
-        let (count, of) = (ordinary.len() as u64, u64::from(self.shard.of));
+        let count = ordinary.len() as u64;
+        let of = u64::from(self.shard.of);
         let mine = u64::from(self.shard.index) - 1;
         // After this many runs, all shards have had the same number. The assignment then shifts by
         // one, or a shard would never get some of the scenarios.
@@ -354,15 +355,15 @@ pub(crate) fn campaign_exit(runs: &[CampaignRun]) -> (Exit, Vec<String>) {
 pub(crate) const LOCK: &str = "held";
 
 /// Prevents other processes from running this shard, until the file is dropped.
-pub(crate) fn lock(runs_dir: &Path, night: &str, shard: Shard) -> anyhow::Result<File> {
-    let path = ShardRecord::path(runs_dir, night, shard).with_extension(LOCK);
+pub(crate) fn lock(runs_dir: &Path, campaign: &str, shard: Shard) -> anyhow::Result<File> {
+    let path = ShardRecord::path(runs_dir, campaign, shard).with_extension(LOCK);
     let made = fs::create_dir_all(path.parent().unwrap_or(runs_dir))
         .and_then(|()| File::options().create(true).append(true).open(&path));
     let file = made.with_context(|| format!("write {}", path.display()))?;
     // If the file system has no locks, a second process cannot be detected.
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
         let text = format!(
-            "shard {shard} of campaign {night} is still running; wait for it or stop it first"
+            "shard {shard} of campaign {campaign} is still running; wait for it or stop it first"
         );
         return Err(SetupError::Usage(text).into());
     }
@@ -625,23 +626,23 @@ mod tests {
 
     #[test]
     fn missing_runs_are_listed_and_make_a_campaign_undecided() {
-        let night = |runs: &[CampaignRun]| {
+        let conclude = |runs: &[CampaignRun]| {
             let (exit, missing) = campaign_exit(runs);
             (exit.code(), missing.join("; "))
         };
         let canary = run("canary", Some("violation"), Some(0));
-        assert_eq!(night(&[]), (3, "no runs were executed".into()));
-        assert_eq!(night(&[run("kills", None, None)]), (3, "no runs were executed".into()));
+        assert_eq!(conclude(&[]), (3, "no runs were executed".into()));
+        assert_eq!(conclude(&[run("kills", None, None)]), (3, "no runs were executed".into()));
         let kills = run("kills", None, Some(0));
         assert_eq!(
-            night(&[canary.clone(), kills.clone(), run("kills", None, None)]),
+            conclude(&[canary.clone(), kills.clone(), run("kills", None, None)]),
             (0, "".into())
         );
         let cut = [canary, kills, run("cuts", None, None), run("mutant", Some("violation"), None)];
         let missing = "the scenario `cuts` did not run; the control `mutant` did not run";
-        assert_eq!(night(&cut), (3, missing.into()));
+        assert_eq!(conclude(&cut), (3, missing.into()));
         let failed = [run("kills", None, Some(1)), run("kills", None, Some(70))];
-        assert_eq!(night(&failed).0, 1);
+        assert_eq!(conclude(&failed).0, 1);
     }
 
     #[test]

@@ -8,15 +8,44 @@ use whitewater_checker::run_folder::night::Shard;
 
 pub(crate) type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-pub(crate) fn parse_shard(text: &str) -> Result<Shard, String> {
-    let wrong = || "expected a shard such as 2/4, from 1/4 to 4/4".to_owned();
-    let (index, of) = text.split_once('/').ok_or_else(wrong)?;
-    let shard =
-        Shard { index: index.parse().map_err(|_| wrong())?, of: of.parse().map_err(|_| wrong())? };
-    if (1..=shard.of).contains(&shard.index) { Ok(shard) } else { Err(wrong()) }
+#[derive(Debug, thiserror::Error)]
+#[error("expected a shard such as 2/4, from 1/4 to 4/4")]
+pub(crate) struct InvalidShard;
+
+pub(crate) fn parse_shard(text: &str) -> Result<Shard, InvalidShard> {
+    let (index, of) = text.split_once('/').ok_or(InvalidShard)?;
+    let shard = Shard {
+        index: index.parse().map_err(|_| InvalidShard)?,
+        of: of.parse().map_err(|_| InvalidShard)?,
+    };
+    if (1..=shard.of).contains(&shard.index) { Ok(shard) } else { Err(InvalidShard) }
 }
 
 type ShardSource = (&'static str, Shard);
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ShardError {
+    #[error(
+        "--shards {of} gives the number of shards, but not which one this is; use \
+                 --shard, as in --shard 1/{of}"
+    )]
+    NoIndex { of: u32 },
+    #[error("conflicting shards: {origin} says {shard}, but {other} says {theirs}")]
+    Conflict { origin: &'static str, shard: Shard, other: &'static str, theirs: Shard },
+    #[error("conflicting shards: --shards is {of}, but {origin} says {shard}")]
+    ConflictingTotal { of: u32, origin: &'static str, shard: Shard },
+    #[error("environment variable {name} is `{text}`; expected a whole number")]
+    NotANumber { name: &'static str, text: String },
+    #[error("{scheduler} provides the shard index but not the total; add --shards N")]
+    NoTotal { scheduler: &'static str },
+    #[error("{scheduler} sets {index} but not {count}; use --shard")]
+    NoCount { scheduler: &'static str, index: &'static str, count: &'static str },
+    #[error(
+        "the job index from {scheduler} is not one of {of} consecutive indexes; use \
+                 --shard, as in --shard 2/{of}"
+    )]
+    IndexOutOfRange { scheduler: &'static str, of: u32 },
+}
 
 /// This process's shard. `given` is `--shard`, and `shards` is `--shards`, for schedulers that do
 /// not provide the total.
@@ -24,27 +53,22 @@ pub(crate) fn current_shard(
     given: Option<Shard>,
     shards: Option<u32>,
     variable: Variable<'_>,
-) -> Result<Shard, String> {
+) -> Result<Shard, ShardError> {
     let schedulers = from_schedulers(shards.or(given.map(|shard| shard.of)), variable)?;
     let flag = given.map(|shard| ("--shard", shard));
     let sources: Vec<ShardSource> = flag.into_iter().chain(schedulers).collect();
     let Some((source, shard)) = sources.first().copied() else {
         return match shards {
             None | Some(1) => Ok(Shard::default()),
-            Some(of) => Err(format!(
-                "--shards {of} gives the number of shards, but not which one this is; use \
-                 --shard, as in --shard 1/{of}"
-            )),
+            Some(of) => Err(ShardError::NoIndex { of }),
         };
     };
     if let Some((other, theirs)) = sources.iter().find(|(_, theirs)| *theirs != shard) {
-        return Err(format!(
-            "conflicting shards: {source} says {shard}, but {other} says {theirs}"
-        ));
+        return Err(ShardError::Conflict { origin: source, shard, other, theirs: *theirs });
     }
     match shards {
         Some(of) if of != shard.of => {
-            Err(format!("conflicting shards: --shards is {of}, but {source} says {shard}"))
+            Err(ShardError::ConflictingTotal { of, origin: source, shard })
         }
         _ => Ok(shard),
     }
@@ -52,11 +76,13 @@ pub(crate) fn current_shard(
 
 /// The shard according to each scheduler's variables. `total` is used for a scheduler that does not
 /// provide it.
-fn from_schedulers(total: Option<u32>, variable: Variable<'_>) -> Result<Vec<ShardSource>, String> {
-    let number = |name: &str| {
+fn from_schedulers(
+    total: Option<u32>,
+    variable: Variable<'_>,
+) -> Result<Vec<ShardSource>, ShardError> {
+    let number = |name: &'static str| {
         let text = variable(name).filter(|text| !text.is_empty());
-        let wrong =
-            |text| format!("environment variable {name} is `{text}`; expected a whole number");
+        let wrong = |text| ShardError::NotANumber { name, text };
         text.map(|text| text.parse::<u32>().map_err(|_| wrong(text))).transpose()
     };
     // For each scheduler: its index variable, the first index and the step, and its count variable.
@@ -79,18 +105,14 @@ fn from_schedulers(total: Option<u32>, variable: Variable<'_>) -> Result<Vec<Sha
     for (scheduler, index, (first, step), count) in schedulers {
         let Some(at) = number(index)? else { continue };
         let of = if count.is_empty() { total } else { number(count)? };
-        let of = of.ok_or_else(|| match count {
-            "" => format!("{scheduler} provides the shard index but not the total; add --shards N"),
-            _ => format!("{scheduler} sets {index} but not {count}; use --shard"),
+        let of = of.ok_or(match count {
+            "" => ShardError::NoTotal { scheduler },
+            _ => ShardError::NoCount { scheduler, index, count },
         })?;
-        let (beyond, step) = (at.checked_sub(first.unwrap_or(0)), step.unwrap_or(1).max(1));
+        let beyond = at.checked_sub(first.unwrap_or(0));
+        let step = step.unwrap_or(1).max(1);
         let before = beyond.filter(|it| it % step == 0 && it / step < of).map(|it| it / step);
-        let before = before.ok_or_else(|| {
-            format!(
-                "the job index from {scheduler} is not one of {of} consecutive indexes; use \
-                 --shard, as in --shard 2/{of}"
-            )
-        })?;
+        let before = before.ok_or(ShardError::IndexOutOfRange { scheduler, of })?;
         sources.push((scheduler, Shard { index: before + 1, of }));
     }
     Ok(sources)
@@ -112,7 +134,11 @@ pub(crate) fn campaign_name_from_scheduler(variable: Variable<'_>) -> Option<Str
     NAMES.into_iter().find_map(named)
 }
 
-pub(crate) fn parse_campaign_name(text: &str) -> Result<String, String> {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected letters, digits, `-`, `_` and `.`, such as 2026-12-17")]
+pub(crate) struct InvalidCampaignName;
+
+pub(crate) fn parse_campaign_name(text: &str) -> Result<String, InvalidCampaignName> {
     const LETTERS_MAX: usize = 80;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     let is_name = text.starts_with(|c: char| c.is_ascii_alphanumeric())
@@ -120,7 +146,7 @@ pub(crate) fn parse_campaign_name(text: &str) -> Result<String, String> {
         && text.len() <= LETTERS_MAX;
     match is_name {
         true => Ok(text.to_owned()),
-        false => Err("expected letters, digits, `-`, `_` and `.`, such as 2026-12-17".into()),
+        false => Err(InvalidCampaignName),
     }
 }
 
@@ -133,7 +159,7 @@ mod tests {
     /// Flags, environment variables and the expected error.
     type Case<'a> = (Flags<'a>, &'a [(&'a str, &'a str)], &'a str);
 
-    fn of(flags: Flags<'_>, variables: &[(&str, &str)]) -> Result<String, String> {
+    fn of(flags: Flags<'_>, variables: &[(&str, &str)]) -> Result<String, ShardError> {
         let variable = |name: &str| {
             variables.iter().find(|(it, _)| *it == name).map(|(_, text)| (*text).to_owned())
         };
@@ -227,7 +253,7 @@ mod tests {
             ((None, None), &[(GITLAB[0], "two")], "CI_NODE_INDEX is `two`"),
         ];
         for (flags, variables, fragment) in cases {
-            let error = of(flags, variables).unwrap_err();
+            let error = of(flags, variables).unwrap_err().to_string();
             assert!(error.contains(fragment), "{error}");
         }
         for wrong in ["0/3", "4/3", "1", "1/0", "a/b", ""] {

@@ -25,7 +25,7 @@ use whitewater_server::AnyMutant;
 use crate::campaign::child_run::{self, FollowUp};
 use crate::campaign::replay::{OriginalRun, Reproduction};
 use crate::campaign::shrink::search::{Decided, MinHits, Next, Shrink};
-use crate::console::exit::{Exit, SetupError};
+use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::{SHRINK_BUDGET, StoreArguments, duration};
 use crate::console::invocation::command;
 use crate::console::progress::Verbosity;
@@ -177,7 +177,9 @@ struct OtherViolation {
 impl SearchState {
     fn new(original: &OriginalRun, wanted: MinHits) -> Self {
         let shrink = Shrink::new(original.plan.clone(), original.suspects(), wanted);
-        let (server, others, newest) = (String::new(), BTreeMap::new(), None);
+        let server = String::new();
+        let others = BTreeMap::new();
+        let newest = None;
         Self { signature: original.signature.clone(), server, others, newest, shrink }
     }
 
@@ -267,7 +269,7 @@ impl Search<'_> {
             self.longest = self.longest.max(begun.elapsed());
             for ((plan, _), outcome) in plans.iter().zip(outcomes) {
                 let outcome = outcome.map_err(|_| anyhow::anyhow!("the simulator failed"))?;
-                let outcome = outcome.map_err(SetupError::Usage)?;
+                let outcome = outcome.map_err(usage)?;
                 let shown = Reproduction::from_seed(&outcome, &self.original.signature);
                 self.record_result(plan, &shown)?;
                 if shown == Reproduction::Same {
@@ -359,10 +361,10 @@ impl Search<'_> {
     fn keep_simulated(&self, plan: &Plan, mutant: Option<AnyMutant>) -> anyhow::Result<PathBuf> {
         let mutant = mutant.map(|mutant| mutant.to_string());
         let origin = Origin { command: self.again(), mutant };
-        let carried_out = sim::effective_plan(plan, plan.seed).map_err(SetupError::Usage)?;
-        let run = sim::simulate(&carried_out, self.original.mutant()?);
+        let effective = sim::effective_plan(plan, plan.seed).map_err(usage)?;
+        let run = sim::simulate(&effective, self.original.mutant()?);
         let store = Store::new(self.runs_dir.clone());
-        Ok(sim::save(&store, &carried_out, &run, &origin)?.path)
+        Ok(sim::save(&store, &effective, &run, &origin)?.path)
     }
 
     fn again(&self) -> String {

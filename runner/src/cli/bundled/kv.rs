@@ -16,7 +16,7 @@ use whitewater_server::Tls;
 
 use crate::campaign::child_run;
 use crate::cli::bundled::server::{TlsArguments, parse_duration};
-use crate::console::exit::{Exit, SetupError};
+use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::invocation::command;
 use crate::console::progress::{print, print_error, print_json};
 use crate::engine::error as error_message;
@@ -143,16 +143,27 @@ enum Member {
     },
 }
 
-fn parse_endpoint(text: &str) -> Result<String, String> {
-    let wrong = || "expected a host and a port such as 127.0.0.1:7101".to_owned();
-    let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected a host and a port such as 127.0.0.1:7101")]
+struct InvalidEndpoint;
+
+fn parse_endpoint(text: &str) -> Result<String, InvalidEndpoint> {
+    let (host, port) = text.rsplit_once(':').ok_or(InvalidEndpoint)?;
     match port.parse::<u16>() {
         Ok(1..) if !host.is_empty() => Ok(text.to_owned()),
-        _ => Err(wrong()),
+        _ => Err(InvalidEndpoint),
     }
 }
 
-fn parse_steps(mut words: &[String]) -> Result<Vec<TransactionStep>, String> {
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    #[error("kv txn: cannot append `{element}`; use a whole number")]
+    Element { element: String },
+    #[error("kv txn: expected `get KEY` or `append KEY NUMBER` at `{found}`")]
+    Syntax { found: String },
+}
+
+fn parse_steps(mut words: &[String]) -> Result<Vec<TransactionStep>, StepError> {
     let mut steps = Vec::new();
     while !words.is_empty() {
         words = match words {
@@ -161,16 +172,14 @@ fn parse_steps(mut words: &[String]) -> Result<Vec<TransactionStep>, String> {
                 rest
             }
             [append, key, element, rest @ ..] if append == "append" => {
-                let wrong = |_| format!("kv txn: cannot append `{element}`; use a whole number");
+                let wrong = |_| StepError::Element { element: element.clone() };
                 let element = element.parse().map_err(wrong)?;
                 steps.push(TransactionStep::Append { key: key.clone(), element });
                 rest
             }
             _ => {
                 let found = words.join(" ");
-                return Err(format!(
-                    "kv txn: expected `get KEY` or `append KEY NUMBER` at `{found}`"
-                ));
+                return Err(StepError::Syntax { found });
             }
         };
     }
@@ -223,7 +232,7 @@ async fn execute(caller: &mut ClusterClient, request: Request) -> Result<Exit> {
             write(caller, &key, change).await
         }
         Request::Txn { steps } => {
-            let steps = parse_steps(&steps).map_err(SetupError::Usage)?;
+            let steps = parse_steps(&steps).map_err(usage)?;
             let reads = caller.transact(steps.clone()).await?;
             for (step, list) in steps.iter().filter(|it| it.element().is_none()).zip(reads) {
                 print(&format!("{} {list}\n", step.key()));

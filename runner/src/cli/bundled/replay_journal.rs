@@ -8,6 +8,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::json;
 use whitewater_server::journal::{JournalError, Replayed, UnderRules, replay};
+use whitewater_server::mutants::UnknownMutant;
 
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::StoreArguments;
@@ -46,13 +47,17 @@ Examples:
   # Find the step at which a mutant departs from the paper's rules
   whitewater replay-journal latest --mutant none";
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0}, none")]
+struct UnknownRules(UnknownMutant);
+
 /// Parses `none` (the paper's rules) or the name of a mutant.
-fn rules(name: &str) -> Result<UnderRules, String> {
+fn rules(name: &str) -> Result<UnderRules, UnknownRules> {
     if name == "none" {
         return Ok(UnderRules::Of(None));
     }
     let mutant = name.parse().map(whitewater_server::AnyMutant::general);
-    mutant.map(UnderRules::Of).map_err(|error| format!("{error}, none"))
+    mutant.map(UnderRules::Of).map_err(UnknownRules)
 }
 
 pub(crate) fn run(arguments: &ReplayJournalArguments) -> anyhow::Result<Exit> {
@@ -171,9 +176,9 @@ mod tests {
 
     #[test]
     fn rules_are_the_papers_or_a_mutants() {
-        assert_eq!(rules("none"), Ok(UnderRules::Of(None)));
-        assert_eq!(rules("no-dedupe"), Ok(UnderRules::Of(Some(Mutant::NoDedupe))));
-        let error = rules("nobody").unwrap_err();
+        assert_eq!(rules("none").unwrap(), UnderRules::Of(None));
+        assert_eq!(rules("no-dedupe").unwrap(), UnderRules::Of(Some(Mutant::NoDedupe)));
+        let error = rules("nobody").unwrap_err().to_string();
         assert!(error.contains("no-dedupe") && error.ends_with(", none"), "{error}");
     }
 }

@@ -21,6 +21,7 @@ use crate::console::flags::duration;
 use crate::console::progress::print_error;
 use crate::console::signals::Signals;
 use crate::engine::error as error_message;
+use crate::engine::plan::timing::DurationError;
 use crate::engine::plan::{ELECTIONS, Elections, SEGMENT_BYTES};
 
 #[derive(Debug, clap::Args)]
@@ -272,8 +273,20 @@ fn mutants_help() -> String {
     format!("{EXAMPLE}\n\nMutants, each of which breaks one rule:\n{}", lines.collect::<String>())
 }
 
-fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
-    let wrong = || format!("{text:?} is not of the form 2=HOST:PORT");
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidValue {
+    #[error("{text:?} is not of the form 2=HOST:PORT")]
+    Peer { text: String },
+    #[error("{text:?} is not a number of bytes above 0")]
+    Chunk { text: String },
+    #[error("expected a chunk size of at most 8 MiB")]
+    ChunkTooLarge,
+    #[error("{text:?} is not a duration: {why}")]
+    Duration { text: String, why: DurationError },
+}
+
+fn parse_peer(text: &str) -> Result<(NodeId, String), InvalidValue> {
+    let wrong = || InvalidValue::Peer { text: text.to_owned() };
     let (node, address) = text.split_once('=').ok_or_else(wrong)?;
     let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
     let node: NodeId = node.parse().map_err(|_| wrong())?;
@@ -284,22 +297,22 @@ fn parse_peer(text: &str) -> Result<(NodeId, String), String> {
     Ok((node, address.to_owned()))
 }
 
-fn parse_chunk(text: &str) -> Result<usize, String> {
+fn parse_chunk(text: &str) -> Result<usize, InvalidValue> {
     match text.parse() {
-        Ok(0) | Err(_) => Err(format!("{text:?} is not a number of bytes above 0")),
+        Ok(0) | Err(_) => Err(InvalidValue::Chunk { text: text.to_owned() }),
         // A chunk must fit in one protocol message.
-        Ok(bytes) if bytes > 8 << 20 => Err("expected a chunk size of at most 8 MiB".into()),
+        Ok(bytes) if bytes > 8 << 20 => Err(InvalidValue::ChunkTooLarge),
         Ok(bytes) => Ok(bytes),
     }
 }
 
-fn parse_range(text: &str) -> Result<(Duration, Duration), String> {
+fn parse_range(text: &str) -> Result<(Duration, Duration), InvalidValue> {
     let (min, max) = text.split_once('-').unwrap_or((text, text));
     Ok((parse_duration(min)?, parse_duration(max)?))
 }
 
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    duration(text).map_err(|why| format!("{text:?} is not a duration: {why}"))
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, InvalidValue> {
+    duration(text).map_err(|why| InvalidValue::Duration { text: text.to_owned(), why })
 }
 
 #[cfg(test)]

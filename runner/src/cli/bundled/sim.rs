@@ -14,12 +14,12 @@ use whitewater_checker::run_folder::REPORT;
 use whitewater_server::AnyMutant;
 use whitewater_target::{BUNDLED, ServerBuild};
 
-use crate::campaign::child_run::read_plan;
 use crate::campaign::mutation_test::detection::Detection;
-use crate::console::exit::{Exit, Expectation, SetupError, expected, usage};
+use crate::console::exit::{Exit, Expectation, expected, usage};
 use crate::console::flags::seeds;
 use crate::console::flags::{ExplicitFlags, Flag, StoreArguments};
 use crate::console::invocation::program;
+use crate::console::plan_file::read_plan;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
 use crate::console::run_options::load_target;
 use crate::console::task_progress::TaskProgress;
@@ -116,7 +116,7 @@ pub(crate) fn run(arguments: &SimArguments) -> anyhow::Result<Exit> {
         work.suspend(|| print_seed(arguments, outcome));
         work.step(&format!("{failed} did not pass"));
     };
-    let summary = batch.run(on_seed).map_err(SetupError::Usage)?;
+    let summary = batch.run(on_seed).map_err(usage)?;
     drop(work);
     let kept = keep_first(arguments, &batch, &summary)?;
     if arguments.json {
@@ -179,7 +179,7 @@ fn keep_first(
     let failed = summary.with_verdict(worst).next().filter(|_| worst != Verdict::Pass);
     let wanted = failed.or(summary.seeds.first().filter(|_| arguments.keep));
     let Some(outcome) = wanted else { return Ok(None) };
-    let plan = batch.plan(outcome.seed).map_err(SetupError::Usage)?;
+    let plan = batch.plan(outcome.seed).map_err(usage)?;
     let simulate = if arguments.journal { simulate_with_journals } else { simulate };
     let run = simulate(&plan, batch.mutant);
     let mutant = batch.mutant.map(|mutant| mutant.to_string());

@@ -156,24 +156,34 @@ pub(crate) enum Synthetic {
     Transactions(Transactions),
 }
 
-fn synthetic(text: &str) -> Result<Synthetic, String> {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum InvalidValue {
+    #[error("{text:?} is no amount of memory; write for example 512MiB or 4GiB")]
+    Memory { text: String },
+    #[error("{text:?} is more than 64 bits of bytes")]
+    MemoryOverflow { text: String },
+    /// The message of the generator's own parser.
+    #[error("{0}")]
+    Generator(String),
+}
+
+fn synthetic(text: &str) -> Result<Synthetic, InvalidValue> {
     match text.split(',').any(|setting| setting.starts_with("transactions=")) {
-        true => text.parse().map(Synthetic::Transactions),
-        false => text.parse().map(Synthetic::Operations),
+        true => text.parse().map(Synthetic::Transactions).map_err(InvalidValue::Generator),
+        false => text.parse().map(Synthetic::Operations).map_err(InvalidValue::Generator),
     }
 }
 
 /// Reads an amount of memory: `512MiB`, `4GiB`, or plain bytes.
-fn bytes(text: &str) -> Result<u64, String> {
+fn bytes(text: &str) -> Result<u64, InvalidValue> {
     let units = [("GiB", 1u64 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("", 1)];
     let (number, unit) = units
         .iter()
         .find_map(|(name, unit)| Some((text.strip_suffix(name)?, *unit)))
         .unwrap_or((text, 1));
-    let number: u64 = number.trim().parse().map_err(|_| {
-        format!("{text:?} is no amount of memory; write for example 512MiB or 4GiB")
-    })?;
-    number.checked_mul(unit).ok_or_else(|| format!("{text:?} is more than 64 bits of bytes"))
+    let number: u64 =
+        number.trim().parse().map_err(|_| InvalidValue::Memory { text: text.to_owned() })?;
+    number.checked_mul(unit).ok_or_else(|| InvalidValue::MemoryOverflow { text: text.to_owned() })
 }
 
 impl CheckArguments {

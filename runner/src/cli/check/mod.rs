@@ -98,21 +98,21 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     }
     let work = Arc::new(TaskProgress::start("reading", Verbosity::new(arguments.json)));
     let options = Options { progress: Some(sink(work.clone())), ..arguments.options() };
-    let judged = match is_history {
+    let outcome = match is_history {
         true => check_history_file(arguments, path, &options)?,
         false => check_stored_run(arguments, &options, &work)?,
     };
     drop((options, work));
-    Ok(print_outcome(arguments, &judged))
+    Ok(print_outcome(arguments, &outcome))
 }
 
 /// Prints the verdict, and then any errors from writing output files. Those errors never hide a
 /// violation.
-fn print_outcome(arguments: &CheckArguments, judged: &Outcome) -> Exit {
-    let Outcome { analysis, objectives, unwritten, .. } = judged;
+fn print_outcome(arguments: &CheckArguments, outcome: &Outcome) -> Exit {
+    let Outcome { analysis, objectives, unwritten, .. } = outcome;
     match arguments.json {
-        true => print_json(&judged.json()),
-        false => print(&judged.text(arguments.verbose)),
+        true => print_json(&outcome.json()),
+        false => print(&outcome.text(arguments.verbose)),
     }
     let (exit, line) =
         expected(arguments.expect.as_ref(), analysis.verdict, &analysis.broken(), objectives);

@@ -108,13 +108,14 @@ fn findings(analysis: &Analysis, is_verbose: bool) -> String {
     let (ordered, consequences): (Vec<_>, Vec<_>) = ordered.partition(is_own);
     let kinds =
         group_by_key(ordered.into_iter().map(|found| (ranking::full_signature(found), found)));
-    let (mut text, mut hidden) = (String::new(), 0);
-    for (place, (_, kind)) in kinds.iter().enumerate() {
+    let mut text = String::new();
+    let mut hidden = 0;
+    for (rank, (_, kind)) in kinds.iter().enumerate() {
         if is_verbose {
             text.extend(kind.iter().map(|found| in_full(*found, true) + "\n"));
             continue;
         }
-        let is_shown_in_full = place < KINDS_MAX;
+        let is_shown_in_full = rank < KINDS_MAX;
         text += &if is_shown_in_full { in_full(kind[0], false) } else { headline(kind[0]) };
         let is_cause = |it: Found<'_>| kind.iter().any(|own| std::ptr::eq(own.1, it.1));
         let follow =
@@ -144,8 +145,8 @@ fn in_full((check, finding): Found<'_>, has_evidence: bool) -> String {
     let evidence = recorded_lines(finding).iter().filter(|_| has_evidence).map(String::as_str);
     text.extend(finding.explanation.lines().chain(evidence).map(|line| format!("  {line}\n")));
     for operation in finding.witness.iter().flat_map(|witness| &witness.operations) {
-        let place = location(finding, operation);
-        text += &format!("    {}  {}{place}\n", operation.label, operation.text);
+        let position = location(finding, operation);
+        text += &format!("    {}  {}{position}\n", operation.label, operation.text);
     }
     text.extend(isolation_lines(finding).iter().map(|line| format!("  {line}\n")));
     text
@@ -230,18 +231,18 @@ fn line(check: &CheckResult) -> String {
 
 /// An operation's client and key, and its line and index in the file.
 fn location(finding: &Finding, operation: &WitnessOperation) -> String {
-    let mut place = format!("  (client {}", operation.process);
+    let mut position = format!("  (client {}", operation.process);
     // The text of a transaction names its keys.
     if let Some(key) = finding.key.as_ref().filter(|_| operation.f != "txn") {
-        place += &format!(", key {key:?}");
+        position += &format!(", key {key:?}");
     }
     if let Some(line) = operation.line {
-        place += &format!(", line {line}");
+        position += &format!(", line {line}");
     }
     if let Some(index) = operation.index {
-        place += &format!(", :index {index}");
+        position += &format!(", :index {index}");
     }
-    place + ")"
+    position + ")"
 }
 
 #[cfg(test)]

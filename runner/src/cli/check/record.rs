@@ -76,16 +76,16 @@ pub(super) fn must_keep(recorded: Verdict, now: &Analysis) -> bool {
     is_lost && is_partial(now)
 }
 
-fn described(judged: Option<&CheckedBy>) -> String {
-    let Some(judged) = judged else { return "by an unknown build".to_owned() };
-    let commit = match judged.tool_commit.is_empty() {
+fn described(checker: Option<&CheckedBy>) -> String {
+    let Some(checker) = checker else { return "by an unknown build".to_owned() };
+    let commit = match checker.tool_commit.is_empty() {
         true => String::new(),
-        false => format!(" ({})", judged.tool_commit),
+        false => format!(" ({})", checker.tool_commit),
     };
     format!(
         "by whitewater {}{commit}, budget {:.1} s and {} MiB",
-        judged.tool_version,
-        judged.budget_ms as f64 / 1e3,
-        judged.memory_bytes >> 20
+        checker.tool_version,
+        checker.budget_ms as f64 / 1e3,
+        checker.memory_bytes >> 20
     )
 }

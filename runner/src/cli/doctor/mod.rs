@@ -7,6 +7,7 @@
 mod admin;
 mod network;
 
+use std::fmt::Display;
 use std::fs;
 use std::process::{Command, Output};
 use std::time::Instant;
@@ -25,7 +26,7 @@ use crate::console::progress::{print, print_json};
 use crate::console::run_options::load_target;
 use crate::console::scratch::Scratch;
 use crate::engine::machine::environment;
-use crate::engine::machine::self_test::{SelfTest, SelfTestResult};
+use crate::engine::machine::self_test::{SelfTest, SelfTestError, SelfTestResult};
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis::{
     FAMILIES, Family, REPLACE, Requirement, Targeting, replacement_omitted_reason,
@@ -77,7 +78,7 @@ pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
         Tier::Namespaces.acquire_privileges()?;
         Tier::Namespaces.leave_host_network()?;
         let seen = child_run::block_on(async { Ok(partition(EchoServer::isolated()).await) })?;
-        print(&seen.map_err(SetupError::Environment)?);
+        print(&seen.map_err(SetupError::from)?);
         return Ok(Exit::Pass);
     }
     let mut findings = vec![
@@ -87,8 +88,8 @@ pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
         ("runs folder".to_owned(), None, runs_folder(arguments)),
     ];
     let folder = Scratch::new("doctor")?;
-    let bench = SelfTest::new(folder.path()).map_err(SetupError::Environment)?;
-    let tried = async { Ok((tiers(&bench).await, families(&bench).await)) };
+    let self_test = SelfTest::new(folder.path()).map_err(SetupError::from)?;
+    let tried = async { Ok((tiers(&self_test).await, families(&self_test).await)) };
     let (tiers, families) = child_run::block_on(tried)?;
     findings.extend(tiers.map(|(tier, finding)| (format!("tier {tier}"), None, finding)));
     findings.extend(
@@ -118,8 +119,8 @@ pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
     Ok(if is_able { Exit::Pass } else { Exit::Environment })
 }
 
-async fn tiers(bench: &SelfTest<'_>) -> [(&'static str, Diagnosis); 3] {
-    let redirect = match bench.redirect().await {
+async fn tiers(self_test: &SelfTest<'_>) -> [(&'static str, Diagnosis); 3] {
+    let redirect = match self_test.redirect().await {
         Ok(seen) => Diagnosis::Works(seen),
         Err(why) => Diagnosis::Limited(format!(
             "{why}; servers that accept an address for each peer will use the proxy tier, and \
@@ -127,17 +128,18 @@ async fn tiers(bench: &SelfTest<'_>) -> [(&'static str, Diagnosis); 3] {
         )),
     };
     let proxy = Diagnosis::Works("works if `fault partition` below works".into());
-    let namespaces = namespaces().map_or_else(Diagnosis::Limited, Diagnosis::Works);
+    let namespaces =
+        namespaces().map_or_else(|error| Diagnosis::Limited(error.to_string()), Diagnosis::Works);
     [("redirect", redirect), ("proxy", proxy), ("namespaces", namespaces)]
 }
 
 /// Tests network namespaces in a child process.
 fn namespaces() -> SelfTestResult {
     let tried = Command::new(OWN_PROGRAM).args(["doctor", "--namespaces"]).output();
-    let Output { status, stdout, stderr } = tried.map_err(|error| error.to_string())?;
+    let Output { status, stdout, stderr } = tried?;
     let text = String::from_utf8_lossy(if status.success() { &stdout } else { &stderr });
     let text = text.trim().trim_start_matches("error: ").to_owned();
-    if status.success() { Ok(text) } else { Err(text) }
+    if status.success() { Ok(text) } else { Err(SelfTestError::Child(text)) }
 }
 
 fn machine() -> Diagnosis {
@@ -213,52 +215,57 @@ fn runs_folder(arguments: &DoctorArguments) -> Diagnosis {
     }
 }
 
-async fn families(bench: &SelfTest<'_>) -> Vec<(&'static str, Diagnosis)> {
+async fn families(self_test: &SelfTest<'_>) -> Vec<(&'static str, Diagnosis)> {
     let mut found = Vec::new();
     // One cluster serves all the families that send admin requests.
-    let mut trio = TestCluster::start(bench).await;
+    let mut cluster = TestCluster::start(self_test).await;
     for family in FAMILIES {
-        if let Some(seen) = test_optional(family.needs, bench).await {
+        if let Some(seen) = test_optional(family.needs, self_test).await {
             // This family is optional, so a failure is only a limitation.
             let limited = |problem| Diagnosis::Limited(format!("{problem}; {}", fix(family.needs)));
             found.push((family.name, seen.map_or_else(limited, Diagnosis::Works)));
             continue;
         }
-        let seen = match (&mut trio, family.scope) {
-            _ if family.needs == Requirement::OtherBuild => {
-                Ok("not tested separately: works if `kill` works; needs --other-server".to_owned())
+        let needs = family.needs;
+        let untested = |reason| Diagnosis::Works(format!("not tested separately: {reason}"));
+        let diagnosis = match (&mut cluster, family.scope) {
+            _ if needs == Requirement::OtherBuild => {
+                untested("works if `kill` works; needs --other-server")
             }
-            (_, Scope::Other) => {
-                Ok("not tested separately: these faults are defined in the target file".to_owned())
-            }
-            (_, Scope::Disk) => {
-                Ok("not tested separately: works if `kill` works and files are writable".to_owned())
-            }
-            (_, Scope::ProcessDown) => bench.kill().await,
-            (_, Scope::ProcessPaused) => bench.pause().await,
-            (_, Scope::LinksCut) => partition(EchoServer::open()).await,
-            (_, Scope::LinksDegraded) => link().await,
-            (Ok(trio), Scope::Members) => trio.membership().await,
-            (Ok(trio), Scope::Leadership) => trio.transfer().await,
-            (Err(error), _) => Err(error.clone()),
-            _ => Err("there is no self-test for this family".to_owned()),
+            (_, Scope::Other) => untested("these faults are defined in the target file"),
+            (_, Scope::Disk) => untested("works if `kill` works and files are writable"),
+            (_, Scope::ProcessDown) => diagnose(self_test.kill().await, needs),
+            (_, Scope::ProcessPaused) => diagnose(self_test.pause().await, needs),
+            (_, Scope::LinksCut) => diagnose(partition(EchoServer::open()).await, needs),
+            (_, Scope::LinksDegraded) => diagnose(link().await, needs),
+            (Ok(cluster), Scope::Members) => diagnose(cluster.membership().await, needs),
+            (Ok(cluster), Scope::Leadership) => diagnose(cluster.transfer().await, needs),
+            (Err(error), _) => broken(error, needs),
+            _ => broken("there is no self-test for this family", needs),
         };
-        let broken = |problem| Diagnosis::Broken { problem, fix: fix(family.needs).to_owned() };
-        found.push((family.name, seen.map_or_else(broken, Diagnosis::Works)));
+        found.push((family.name, diagnosis));
     }
-    if let Ok(trio) = trio {
-        trio.stop().await;
+    if let Ok(cluster) = cluster {
+        cluster.stop().await;
     }
     found
 }
 
+fn diagnose(result: Result<String, impl Display>, needs: Requirement) -> Diagnosis {
+    result.map_or_else(|error| broken(error, needs), Diagnosis::Works)
+}
+
+fn broken(problem: impl Display, needs: Requirement) -> Diagnosis {
+    Diagnosis::Broken { problem: problem.to_string(), fix: fix(needs).to_owned() }
+}
+
 /// Tests a capability that some machines lack. Returns `None` for other kinds of requirement.
-async fn test_optional(needs: Requirement, bench: &SelfTest<'_>) -> Option<SelfTestResult> {
+async fn test_optional(needs: Requirement, self_test: &SelfTest<'_>) -> Option<SelfTestResult> {
     Some(match needs {
         Requirement::Messages => namespaces().map(|_| "available with --tier namespaces".into()),
-        Requirement::Disks => bench.power().await,
-        Requirement::Syncs => bench.syncs().await,
-        Requirement::Clocks => bench.clocks().await,
+        Requirement::Disks => self_test.power().await,
+        Requirement::Syncs => self_test.syncs().await,
+        Requirement::Clocks => self_test.clocks().await,
         Requirement::Signals
         | Requirement::Proxies
         | Requirement::Requests
@@ -269,8 +276,8 @@ async fn test_optional(needs: Requirement, bench: &SelfTest<'_>) -> Option<SelfT
 /// Why this machine cannot inject a family with these requirements, if it cannot.
 fn lacking_here(needs: Requirement) -> anyhow::Result<Option<String>> {
     let folder = Scratch::new("faults")?;
-    let bench = SelfTest::new(folder.path()).map_err(SetupError::Environment)?;
-    let tried = child_run::block_on(async { Ok(test_optional(needs, &bench).await) })?;
+    let self_test = SelfTest::new(folder.path()).map_err(SetupError::from)?;
+    let tried = child_run::block_on(async { Ok(test_optional(needs, &self_test).await) })?;
     Ok(tried.and_then(Result::err).map(|problem| format!("{problem}; {}", fix(needs))))
 }
 

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use whitewater_processes::{PORT_DEFAULT, Ports, Reservation, create_networks, enter};
 
-use crate::engine::machine::self_test::{DEADLINE, SelfTestResult};
+use crate::engine::machine::self_test::{DEADLINE, SelfTestError, SelfTestResult};
 use crate::engine::proxy::{Endpoint, Network, Rule};
 use crate::engine::rng::SeededRng;
 
@@ -39,7 +39,8 @@ impl EchoServer {
     pub(super) async fn isolated() -> io::Result<Self> {
         let block = Reservation::alone(Ports::same(PORT_DEFAULT)).block;
         let mut wired = create_networks(&[block.proxies(), block.node(1)])?;
-        let (own, address) = (wired.networks.remove(1), (block.node(1), PORT_DEFAULT).into());
+        let own = wired.networks.remove(1);
+        let address = (block.node(1), PORT_DEFAULT).into();
         let bound = thread::spawn(move || {
             enter(&own)?;
             std::net::TcpListener::bind(address)
@@ -110,7 +111,7 @@ pub(super) async fn partition(
             "{blocked} {unit} were blocked; after healing, a round trip took {healed:.1} ms"
         ))
     };
-    attempt.await.map_err(|error| error.to_string())
+    attempt.await.map_err(SelfTestError::Io)
 }
 
 pub(super) async fn link() -> SelfTestResult {
@@ -123,8 +124,10 @@ pub(super) async fn link() -> SelfTestResult {
             return Err(io::Error::other("the slow link did not delay any data"));
         }
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
-        let (plain, slow, delay) = (ms(plain), ms(slow), DELAY.as_millis());
+        let plain = ms(plain);
+        let slow = ms(slow);
+        let delay = DELAY.as_millis();
         Ok(format!("a round trip took {plain:.1} ms, and {slow:.1} ms with a {delay} ms delay"))
     };
-    attempt.await.map_err(|error| error.to_string())
+    attempt.await.map_err(SelfTestError::Io)
 }

@@ -35,12 +35,14 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
         Err(error) if has_failed => print_error(&format!("error: {error:#}")),
         reports => reports?,
     }
+    // A signal outranks the verdict, so that a calling script or campaign stops too.
     match ending {
         Ending::Interrupted(CancelReason::Terminated) => return Ok(Exit::Terminated),
         Ending::Interrupted(_) => return Ok(Exit::Interrupted),
         Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => {}
     }
-    let (expect, broken) = (arguments.expect.as_ref(), record.analysis.broken());
+    let expect = arguments.expect.as_ref();
+    let broken = record.analysis.broken();
     let (exit, line) = expected(expect, record.verdict, &broken, &record.objectives);
     line.iter().for_each(|line| print_error(line));
     let Some(budget) = arguments.shrink.filter(|_| has_failed) else { return Ok(exit) };
@@ -62,7 +64,8 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
             conformance::write(folder, &conformance::replay_all(folder, work))
         }));
     }
-    let (shown, cancellation) = (display.clone(), Cancellation::default());
+    let shown = display.clone();
+    let cancellation = Cancellation::default();
     let _interrupt = Interrupt::listen(cancellation.clone())?;
     let sink = Arc::new(move |event: &RunEvent<'_>| locked(&shown).show(event));
     let result = run::execute(config, sink, cancellation);

@@ -178,11 +178,38 @@ pub(crate) fn unpack(path: &Path, into: &Path) -> anyhow::Result<PathBuf> {
         .map_err(|reason| SetupError::Usage(format!("{}: {reason}", path.display())).into())
 }
 
-/// Unpacks at most `bytes_max` bytes. The error describes the problem with the archive.
-fn unpack_from(input: impl BufRead, into: &Path, bytes_max: u64) -> Result<PathBuf, String> {
-    let damaged = |error: io::Error| format!("the archive is damaged or truncated: {error}");
+#[derive(Debug, thiserror::Error)]
+enum ArchiveError {
+    #[error("the archive is damaged or truncated: {0}")]
+    Damaged(io::Error),
+    #[error("the archive must have a single folder, but also contains {name:?}")]
+    SecondFolder { name: String },
+    #[error("the archive has more than {FILES_MAX} files, which is too many for a run")]
+    TooManyFiles,
+    #[error("the archive contains the compressed file {name:?}, which is not allowed")]
+    Compressed { name: String },
+    #[error("the archive unpacks to more than the limit of {limit} MiB")]
+    TooLarge { limit: u64 },
+    #[error("the archive is empty")]
+    Empty,
+    #[error("the archive contains the link {name:?}, which is not allowed")]
+    Link { name: String },
+    #[error("the archive contains {name:?}, which points outside its folder")]
+    Outside { name: String },
+    #[error(
+        "the archive contains {name:?}, which is not a file of a run; create archives \
+                 with `whitewater export`"
+    )]
+    ForeignFile { name: String },
+}
+
+/// Unpacks at most `bytes_max` bytes.
+fn unpack_from(input: impl BufRead, into: &Path, bytes_max: u64) -> Result<PathBuf, ArchiveError> {
+    let damaged = ArchiveError::Damaged;
     let mut archive = Archive::new(GzDecoder::new(input));
-    let (mut run, mut bytes, mut files) = (None, 0, 0);
+    let mut run = None;
+    let mut bytes = 0;
+    let mut files = 0;
     // In raw mode, long names and long link names are separate entries, which are then rejected.
     for entry in archive.entries().map_err(damaged)?.raw(true) {
         let mut entry = entry.map_err(damaged)?;
@@ -190,15 +217,11 @@ fn unpack_from(input: impl BufRead, into: &Path, bytes_max: u64) -> Result<PathB
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let (id, inside) = split_entry(&name, kind)?;
         if run.get_or_insert_with(|| id.to_owned()) != id {
-            return Err(format!(
-                "the archive must have a single folder, but also contains {name:?}"
-            ));
+            return Err(ArchiveError::SecondFolder { name });
         }
         files += 1;
         if files > FILES_MAX {
-            return Err(format!(
-                "the archive has more than {FILES_MAX} files, which is too many for a run"
-            ));
+            return Err(ArchiveError::TooManyFiles);
         }
         let target = into.join(id).join(inside);
         let mut write = |left: u64| {
@@ -208,16 +231,14 @@ fn unpack_from(input: impl BufRead, into: &Path, bytes_max: u64) -> Result<PathB
         };
         bytes += write(bytes_max - bytes).map_err(damaged)?;
         if starts_with_gzip(&target).map_err(damaged)? {
-            return Err(format!(
-                "the archive contains the compressed file {name:?}, which is not allowed"
-            ));
+            return Err(ArchiveError::Compressed { name });
         }
         if bytes > bytes_max {
             let limit = bytes_max >> 20;
-            return Err(format!("the archive unpacks to more than the limit of {limit} MiB"));
+            return Err(ArchiveError::TooLarge { limit });
         }
     }
-    run.map(|id| into.join(id)).ok_or_else(|| "the archive is empty".to_owned())
+    run.map(|id| into.join(id)).ok_or(ArchiveError::Empty)
 }
 
 /// Readers decompress any file with gzip content, whatever its name, which would bypass the size
@@ -229,20 +250,17 @@ fn starts_with_gzip(path: &Path) -> io::Result<bool> {
 }
 
 /// Validates an entry and splits its name into the run folder and the path inside it.
-fn split_entry(name: &str, kind: EntryType) -> Result<(&str, &str), String> {
+fn split_entry(name: &str, kind: EntryType) -> Result<(&str, &str), ArchiveError> {
     if kind.is_symlink() || kind.is_hard_link() {
-        return Err(format!("the archive contains the link {name:?}, which is not allowed"));
+        return Err(ArchiveError::Link { name: name.to_owned() });
     }
     let is_plain = |part: Component| matches!(part, Component::Normal(_));
     if !Path::new(name).components().all(is_plain) {
-        return Err(format!("the archive contains {name:?}, which points outside its folder"));
+        return Err(ArchiveError::Outside { name: name.to_owned() });
     }
     match name.split_once('/') {
         Some((id, inside)) if kind.is_file() && is_listed(inside) => Ok((id, inside)),
-        _ => Err(format!(
-            "the archive contains {name:?}, which is not a file of a run; create archives \
-                 with `whitewater export`"
-        )),
+        _ => Err(ArchiveError::ForeignFile { name: name.to_owned() }),
     }
 }
 
@@ -273,7 +291,7 @@ mod tests {
     fn refused(bytes: &[u8]) -> String {
         let folder = tempfile::tempdir().unwrap();
         let inside = folder.path().join("inside");
-        let reason = unpack_from(bytes, &inside, 1 << 20).unwrap_err();
+        let reason = unpack_from(bytes, &inside, 1 << 20).unwrap_err().to_string();
         let beside: Vec<_> =
             folder.path().read_dir().unwrap().map(|it| it.unwrap().path()).collect();
         assert!(beside.iter().all(|path| *path == inside), "{beside:?}");

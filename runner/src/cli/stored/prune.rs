@@ -101,7 +101,7 @@ pub(crate) fn run(arguments: &PruneArguments) -> anyhow::Result<Exit> {
                 // deleted.
                 if !arguments.dry_run && !store.remove(folder)? {
                     protected += 1;
-                    print(&format!("keep    {}  {}\n", folder.id, RUNNING));
+                    print(&format!("keep    {}  {}\n", folder.id, NoVerdict::Running));
                     continue;
                 }
                 (bytes, removed) = (bytes + own, removed + 1);
@@ -122,22 +122,28 @@ pub(crate) fn run(arguments: &PruneArguments) -> anyhow::Result<Exit> {
 }
 
 /// Reasons for keeping a run whose verdict is not available.
-const RUNNING: &str = "still running, or being replayed";
-const UNCHECKED: &str = "never checked; run `check RUN --write`";
-const UNREADABLE: &str = "its record is unreadable; run `show RUN` for details";
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+enum NoVerdict {
+    #[error("still running, or being replayed")]
+    Running,
+    #[error("never checked; run `check RUN --write`")]
+    Unchecked,
+    #[error("its record is unreadable; run `show RUN` for details")]
+    Unreadable,
+}
 
 /// A run's verdict and failure signature, or the reason why it has none.
-type Checked = Result<(Verdict, Option<String>), &'static str>;
+type Checked = Result<(Verdict, Option<String>), NoVerdict>;
 
 fn checked(folder: &RunFolder) -> Checked {
     if folder.is_in_use() {
-        return Err(RUNNING);
+        return Err(NoVerdict::Running);
     }
     match read_record(folder) {
-        Ok(None) => Err(UNCHECKED),
+        Ok(None) => Err(NoVerdict::Unchecked),
         // A record with a different id was copied from another run.
         Ok(Some(record)) if record.id == folder.id => Ok((record.verdict, failure(&record))),
-        Ok(Some(_)) | Err(_) => Err(UNREADABLE),
+        Ok(Some(_)) | Err(_) => Err(NoVerdict::Unreadable),
     }
 }
 
@@ -160,8 +166,8 @@ fn failure(record: &RunRecord) -> Option<String> {
 fn known(root: &Path, now: Timestamp) -> anyhow::Result<Known> {
     let today = now.strftime("%Y-%m-%d").to_string();
     let mut known = Known::default();
-    let nights = night::shards(root).context("list the campaigns")?.into_iter();
-    let nights = nights.map(|path| {
+    let campaigns = night::shards(root).context("list the campaigns")?.into_iter();
+    let campaigns = campaigns.map(|path| {
         let record = night::ShardRecord::read(&path).map_err(|error| error.to_string());
         record.map(|record| record.map(|record| record.known).unwrap_or_default())
     });
@@ -170,7 +176,7 @@ fn known(root: &Path, now: Timestamp) -> anyhow::Result<Known> {
         let configuration = Configuration::read(file).map_err(|refusal| refusal.to_string());
         configuration.map(|configuration| configuration.known)
     });
-    for list in nights.chain(own) {
+    for list in campaigns.chain(own) {
         match list {
             Ok(list) => {
                 let valid = list.into_iter().filter(|known| known.expires >= today);
@@ -208,10 +214,14 @@ pub(crate) enum Keep {
     Newest(usize),
 }
 
-impl FromStr for Keep {
-    type Err = String;
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected an age such as 30d, `failed`, or a number of runs")]
+pub(crate) struct InvalidKeep;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Keep {
+    type Err = InvalidKeep;
+
+    fn from_str(text: &str) -> Result<Self, InvalidKeep> {
         if text == "failed" {
             return Ok(Keep::Failed);
         }
@@ -220,9 +230,7 @@ impl FromStr for Keep {
         }
         let age = text.parse::<Span>().ok();
         let age = age.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
-        age.filter(SignedDuration::is_positive)
-            .map(Keep::Younger)
-            .ok_or_else(|| "expected an age such as 30d, `failed`, or a number of runs".to_owned())
+        age.filter(SignedDuration::is_positive).map(Keep::Younger).ok_or(InvalidKeep)
     }
 }
 
@@ -265,7 +273,7 @@ fn decisions(runs: &[Candidate], keep: &[Keep], known: &Known, now: Timestamp) -
             Keep::Failed => !matches!(run.checked, Ok((Verdict::Pass, _))),
         });
         let reason = match (&run.checked, failure) {
-            (Err(why), _) => Some((*why).to_owned()),
+            (Err(why), _) => Some(why.to_string()),
             (_, Some(failure))
                 if known
                     .signatures
@@ -359,9 +367,9 @@ mod tests {
         let mut last = run(9, pass());
         last.linked = Some("latest");
         let runs = [
-            run(1, Err(RUNNING)),
-            run(2, Err(UNCHECKED)),
-            run(3, Err(UNREADABLE)),
+            run(1, Err(NoVerdict::Running)),
+            run(2, Err(NoVerdict::Unchecked)),
+            run(3, Err(NoVerdict::Unreadable)),
             stale(4),
             stale(5),
             split(6),
@@ -371,9 +379,9 @@ mod tests {
             last,
         ];
         let expected = [
-            protected(RUNNING),
-            protected(UNCHECKED),
-            protected(UNREADABLE),
+            protected(&NoVerdict::Running.to_string()),
+            protected(&NoVerdict::Unchecked.to_string()),
+            protected(&NoVerdict::Unreadable.to_string()),
             protected("the first run with linearizability/stale-read"),
             Decision::Remove,
             protected("vote-once is a known failure"),

@@ -68,12 +68,12 @@ fn merged(arguments: &ReportArguments, store: &Store) -> anyhow::Result<Exit> {
     let overview = whitewater_reports::write_index(store.root()).context("write the index")?;
     drop(work);
     // Use the campaign that was merged, not another one already in the destination.
-    let night = match &arguments.night {
+    let campaign = match &arguments.night {
         Some(name) => Campaign::read(store.root(), name),
         None => Campaign::newest_of(store.root(), merged.campaigns.iter().cloned()),
     };
     let mut text = format!("{}\n", overview.size);
-    let none = night.is_none().then(|| match &arguments.night {
+    let none = campaign.is_none().then(|| match &arguments.night {
         Some(name) => {
             format!("campaign {name} is not in these folders; none of its shards started")
         }
@@ -88,11 +88,13 @@ fn merged(arguments: &ReportArguments, store: &Store) -> anyhow::Result<Exit> {
     print(&text);
     let missing = merged.missing.iter().chain(&none).map(|_| Exit::Undecided);
     let left_out = merged.left_out.iter().flat_map(exits_of);
-    let exit = Exit::worst(night.iter().flat_map(exits).chain(left_out).chain(missing));
-    if let Some((night, joined)) = night.as_ref().and_then(|night| Some((night, night.joined()?))) {
+    let exit = Exit::worst(campaign.iter().flat_map(exits).chain(left_out).chain(missing));
+    if let Some((campaign, joined)) =
+        campaign.as_ref().and_then(|campaign| Some((campaign, campaign.joined()?)))
+    {
         // Write a combined summary and JUnit file in addition to those of each shard.
         let not_made = campaign_exit(&joined.runs).1;
-        let missing = [night.gaps(), merged.missing.clone(), not_made].concat();
+        let missing = [campaign.gaps(), merged.missing.clone(), not_made].concat();
         report_campaign(
             &ShardRecord { exit: Some(exit.code()), ..joined },
             store.root(),
@@ -103,12 +105,12 @@ fn merged(arguments: &ReportArguments, store: &Store) -> anyhow::Result<Exit> {
 }
 
 /// The exit statuses of a campaign's shards. A shard that did not finish is never a pass.
-fn exits(night: &Campaign) -> Vec<Exit> {
+fn exits(campaign: &Campaign) -> Vec<Exit> {
     let of_shard = |file: &ShardFile| match file {
         ShardFile::Read(record) => exits_of(record),
         ShardFile::Unreadable(_) | ShardFile::Missing => vec![Exit::Undecided],
     };
-    night.shards.iter().flat_map(|(_, file)| of_shard(file)).collect()
+    campaign.shards.iter().flat_map(|(_, file)| of_shard(file)).collect()
 }
 
 fn exits_of(record: &ShardRecord) -> Vec<Exit> {
@@ -146,8 +148,8 @@ mod tests {
             let shard = Shard { index, of };
             (shard, Ok(record(shard, *exit)))
         };
-        let night = Campaign::from_shards("n", (1..).zip(shards).map(record).collect()).unwrap();
-        Exit::worst(exits(&night)).code()
+        let campaign = Campaign::from_shards("n", (1..).zip(shards).map(record).collect()).unwrap();
+        Exit::worst(exits(&campaign)).code()
     }
 
     /// A shard's folder contains earlier campaigns, even if the shard died before writing anything.
@@ -160,16 +162,16 @@ mod tests {
         let of_run = RunRecord { id: run.id.clone(), ..RunRecord::default() };
         run.write_json(RUN, &of_run).unwrap();
         let store = Store::new(runs_dir.clone());
-        for (night, exit) in
+        for (campaign, exit) in
             [(None, Exit::Pass), (Some("n"), Exit::Pass), (Some("m"), Exit::Undecided)]
         {
             let arguments = ReportArguments {
                 run: None,
                 merge: vec![part.clone()],
-                night: night.map(str::to_owned),
+                night: campaign.map(str::to_owned),
                 store: StoreArguments { runs_dir: runs_dir.clone() },
             };
-            assert_eq!(merged(&arguments, &store).unwrap(), exit, "{night:?}");
+            assert_eq!(merged(&arguments, &store).unwrap(), exit, "{campaign:?}");
         }
     }
 

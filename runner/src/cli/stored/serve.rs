@@ -86,8 +86,12 @@ pub(crate) fn run(arguments: &ServeArguments) -> anyhow::Result<Exit> {
     })
 }
 
-fn address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_| "expected an IP address such as 0.0.0.0 or ::1".to_owned())
+#[derive(Debug, thiserror::Error)]
+#[error("expected an IP address such as 0.0.0.0 or ::1")]
+struct InvalidAddress;
+
+fn address(text: &str) -> Result<IpAddr, InvalidAddress> {
+    text.parse().map_err(|_| InvalidAddress)
 }
 
 /// Returns an error message if this combination of address and token is unsafe.

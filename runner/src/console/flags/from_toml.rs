@@ -24,15 +24,23 @@ pub(crate) fn find(key: &str) -> Option<&'static Flag> {
     configurable().find(|flag| flag.key == key)
 }
 
+/// A TOML value has the wrong type for its flag.
+#[derive(Debug, thiserror::Error)]
+#[error("`{key}` must be {expected}")]
+pub(crate) struct WrongType {
+    key: String,
+    expected: &'static str,
+}
+
 impl Flag {
     /// Converts a TOML value to this flag's values.
-    pub(crate) fn values_from_toml(&self, value: &Value) -> Result<Vec<String>, String> {
+    pub(crate) fn values_from_toml(&self, value: &Value) -> Result<Vec<String>, WrongType> {
         let expected = match self.takes {
             Arity::Nothing => "true or false",
             Arity::One => "a string or a number",
             Arity::Joined(_) | Arity::Repeated => "a string or an array of strings",
         };
-        let wrong = || format!("`{}` must be {expected}", self.key);
+        let wrong = || WrongType { key: self.key.to_string(), expected };
         let one = |value: &Value| match value {
             Value::String(text) => Ok(text.clone()),
             Value::Integer(number) => Ok(number.to_string()),
@@ -120,7 +128,7 @@ mod tests {
         let repeated = words("server_arg", "['--a=1', 'b']").unwrap();
         assert_eq!(repeated, "--server-arg=--a=1 --server-arg=b");
         for (key, wrong) in [("journal", "'yes'"), ("nodes", "[1]"), ("time", "{ s = 1 }")] {
-            assert!(words(key, wrong).unwrap_err().contains("must be"), "{key}");
+            assert!(words(key, wrong).unwrap_err().to_string().contains("must be"), "{key}");
         }
         assert!(find("seed").is_none() && find("quiet").is_none(), "the campaign sets these");
     }

@@ -58,13 +58,21 @@ pub(crate) fn reword_parse_error(text: &str) -> String {
     REASONS.iter().fold(text.to_owned(), |result, (theirs, ours)| result.replace(theirs, ours))
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SeedsError {
+    #[error("expected a seed such as 17, or a range such as 1..200")]
+    Syntax,
+    #[error("the range {text} is empty; put the lower seed first")]
+    Empty { text: String },
+}
+
 /// Parses a seed or a range of seeds.
-pub(crate) fn seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let wrong = |_| "expected a seed such as 17, or a range such as 1..200".to_owned();
+pub(crate) fn seeds(text: &str) -> Result<RangeInclusive<u64>, SeedsError> {
+    let wrong = |_| SeedsError::Syntax;
     let (from, to) = text.split_once("..").unwrap_or((text, text));
     let (from, to) = (from.parse().map_err(wrong)?, to.parse().map_err(wrong)?);
     if from > to {
-        return Err(format!("the range {text} is empty; put the lower seed first"));
+        return Err(SeedsError::Empty { text: text.to_owned() });
     }
     Ok(from..=to)
 }

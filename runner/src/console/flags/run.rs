@@ -21,7 +21,7 @@ use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis;
 use crate::engine::plan::for_target::NO_FAULTS;
 use crate::engine::plan::for_target::PlanOptions;
-use crate::engine::plan::timing::parse_duration as duration;
+use crate::engine::plan::timing::{DurationError, parse_duration as duration};
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX};
 use crate::engine::run::{ANY, CANARY};
 use crate::engine::run::{KeepData, RunOptions};
@@ -219,22 +219,30 @@ impl RunArguments {
     }
 }
 
-fn signature(text: &str) -> Result<String, String> {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum SignatureError {
+    #[error("expected a violation signature, such as vote-once/two-votes")]
+    Syntax,
+    #[error(
+        "there is no check `{check}`; expected a violation signature, such as vote-once/two-votes"
+    )]
+    UnknownCheck { check: String },
+}
+
+fn signature(text: &str) -> Result<String, SignatureError> {
     let is_signature = |(check, anomaly): (&str, &str)| !check.is_empty() && !anomaly.is_empty();
     match text == ANY || text.split_once('/').is_some_and(is_signature) {
         true => Ok(text.to_owned()),
-        false => Err("expected a violation signature, such as vote-once/two-votes".into()),
+        false => Err(SignatureError::Syntax),
     }
 }
 
-fn known_signature(text: &str) -> Result<String, String> {
+fn known_signature(text: &str) -> Result<String, SignatureError> {
     let check = text.split(['/', '=']).next().unwrap_or_default();
     let is_users = check.starts_with(whitewater_checker::custom::CHECK_PREFIX);
     match is_users || whitewater_checker::check_names().iter().any(|name| name == check) {
         true => Ok(text.to_owned()),
-        false => Err(format!(
-            "there is no check `{check}`; expected a violation signature, such as vote-once/two-votes"
-        )),
+        false => Err(SignatureError::UnknownCheck { check: check.to_owned() }),
     }
 }
 
@@ -262,7 +270,7 @@ fn mutant_names() -> Vec<PossibleValue> {
 /// The default time limit for `shrink`.
 pub(crate) const SHRINK_BUDGET: &str = "10m";
 
-fn shrink_time(text: &str) -> Result<Duration, String> {
+fn shrink_time(text: &str) -> Result<Duration, DurationError> {
     duration(if text == "auto" { SHRINK_BUDGET } else { text })
 }
 

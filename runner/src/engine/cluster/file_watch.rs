@@ -74,7 +74,8 @@ impl FileWatcher {
         if poll(&mut ready, timeout).ok()? == 0 {
             return Some(Vec::new());
         }
-        let (events, at_ns) = (self.inotify.read_events().ok()?, monotonic_ns());
+        let events = self.inotify.read_events().ok()?;
+        let at_ns = monotonic_ns();
         Some(events.into_iter().filter_map(|event| self.decode(at_ns, event)).collect())
     }
 

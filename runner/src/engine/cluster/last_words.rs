@@ -43,7 +43,8 @@ fn explaining_lines(text: &str, is_expected: bool) -> Vec<&str> {
     if !is_expected && !lines.iter().any(|line| is_crash(line)) {
         return last_errors(&lines);
     }
-    let (mut found, mut at) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut at = 0;
     while let Some(line) = lines.get(at) {
         let end = (at + lines_of_panic(&lines[at..])).min(lines.len());
         let lower = line.to_lowercase();
@@ -133,7 +134,8 @@ fn messages<'a>(lines: &[&'a str]) -> Vec<Message<'a>> {
     let mut messages: Vec<Message<'a>> = Vec::new();
     let mut is_in_traceback = false;
     for line in lines.iter().copied().filter(|line| !line.trim().is_empty()) {
-        let (text, stated) = (line.trim_start(), stated_level(line));
+        let text = line.trim_start();
+        let stated = stated_level(line);
         let is_indented = text.len() < line.len();
         let is_frame = is_indented && (text.starts_with("at ") || text.starts_with("... "));
         let continues = EXCEPTION.is_match(line.as_bytes()) || is_indented && stated.is_none();

@@ -3,6 +3,7 @@
 //! Methods that send a signal return immediately. Callers poll [`Cluster::process`] until the
 //! signal has taken effect. The nemesis decides which node gets a fault, and when.
 
+mod control_error;
 mod crash_point;
 mod disk;
 mod excuses;
@@ -29,16 +30,17 @@ use whitewater_checker::internal::Exit;
 use whitewater_checker::observation::ProcessChange;
 use whitewater_disk::{Disks, LossKind};
 
+pub(crate) use control_error::ControlError;
 use crash_point::Trap;
 use disk::NodeDisk;
-pub(crate) use disk::mentions_errno;
+pub(crate) use disk::{DiskEffect, NoDiskEffect, mentions_errno};
 use excuses::Excuses;
 pub(crate) use file_watch::{FileChange, FileEvent};
 use output::NodeOutput;
 pub(crate) use output::{open_log, trace_link};
 pub(crate) use power::mount_disks;
 use preparation::AfterStartState;
-pub(crate) use preparation::command_line;
+pub(crate) use preparation::{NotReady, command_line};
 use requests::RequestResults;
 
 use crate::engine::error::target_file_hint;
@@ -61,8 +63,20 @@ const POWER_LOSS_WRITES: [u32; 4] = [1, 2, 1, 3];
 /// How often the file watcher checks whether its receiver still exists.
 const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The other build has an older minor version than the first.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "--other-server: version {}.{} cannot join a cluster of version {}.{}; pass the newer build as \
+     --other-server",
+    other.0, other.1, first.0, first.1
+)]
+pub(crate) struct Downgrade {
+    first: (u32, u32),
+    other: (u32, u32),
+}
+
 pub(crate) struct Cluster {
-    nodes: BTreeMap<u32, Node>,
+    nodes: BTreeMap<u32, ClusterNode>,
     spawner: Spawner,
     /// The spawners of nodes that have their own network namespace.
     isolated: BTreeMap<u32, Spawner>,
@@ -93,7 +107,7 @@ pub(crate) struct Cluster {
     kills: AtomicUsize,
 }
 
-struct Node {
+struct ClusterNode {
     setup: Mutex<NodeSetup>,
     child: Mutex<Option<Child>>,
     /// Counts pauses and resumptions, so it is odd while a fault has paused the node.
@@ -115,7 +129,7 @@ struct Node {
     settled: tokio::sync::Mutex<AfterStartState>,
 }
 
-impl Node {
+impl ClusterNode {
     fn new(setup: NodeSetup, target: &dyn Target, recorder: Recorder) -> Self {
         let output = NodeOutput::new(&setup, target, recorder);
         let excuses = Arc::new(Excuses::new(setup.log.clone()));
@@ -160,7 +174,8 @@ impl Cluster {
         target: Arc<dyn Target>,
         recorder: Recorder,
     ) -> Self {
-        let node = |setup: NodeSetup| (setup.number, Node::new(setup, &*target, recorder.clone()));
+        let node =
+            |setup: NodeSetup| (setup.number, ClusterNode::new(setup, &*target, recorder.clone()));
         Self {
             nodes: setups.into_iter().map(node).collect(),
             folder: None,
@@ -222,7 +237,7 @@ impl Cluster {
     }
 
     /// Injects a disk fault into a running node.
-    pub(crate) fn fail_disk(&self, number: u32, fault: DiskFault) -> Result<(), String> {
+    pub(crate) fn fail_disk(&self, number: u32, fault: DiskFault) -> Result<(), ControlError> {
         let child = self.running(number)?;
         let kill = move || {
             child.expect_exit();
@@ -249,17 +264,13 @@ impl Cluster {
     }
 
     /// Sets the other server build, so that nodes can be swapped to it.
-    pub(crate) fn set_other_build(&mut self, program: PathBuf) -> Result<(), String> {
+    pub(crate) fn set_other_build(&mut self, program: PathBuf) -> Result<(), Downgrade> {
         let first =
             self.nodes.values().next().map(|node| self.target.launch(&node.setup()).program);
         let version = |program: &Path| self.target.minor_version(&self.spawner, program);
         if let (Some(first), Some(other)) = (first.and_then(|it| version(&it)), version(&program)) {
             if other < first {
-                return Err(format!(
-                    "--other-server: version {}.{} cannot join a cluster of version {}.{}; pass \
-                     the newer build as --other-server",
-                    other.0, other.1, first.0, first.1
-                ));
+                return Err(Downgrade { first, other });
             }
             self.is_upgrade = first < other;
         }
@@ -267,16 +278,14 @@ impl Cluster {
         Ok(())
     }
 
-    fn is_swapped(&self, node: &Node) -> bool {
+    fn is_swapped(&self, node: &ClusterNode) -> bool {
         let swaps = node.swaps.load(Ordering::SeqCst);
         if self.is_upgrade { swaps > 0 } else { swaps % 2 == 1 }
     }
 
     /// Switches a node to the other build, or back to the first one, from its next start on.
-    pub(crate) fn swap(&self, number: u32) -> Result<(), String> {
-        self.other
-            .as_ref()
-            .ok_or("only one server build was given; pass a second one with --other-server")?;
+    pub(crate) fn swap(&self, number: u32) -> Result<(), ControlError> {
+        self.other.as_ref().ok_or(ControlError::NoOtherBuild)?;
         self.node(number).swaps.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
@@ -284,7 +293,8 @@ impl Cluster {
     /// The first of the nodes that were swapped least often, or `None` if there is only one build.
     pub(crate) fn next_to_swap(&self) -> Option<u32> {
         self.other.as_ref()?;
-        let swaps = |(number, node): (&u32, &Node)| (node.swaps.load(Ordering::SeqCst), *number);
+        let swaps =
+            |(number, node): (&u32, &ClusterNode)| (node.swaps.load(Ordering::SeqCst), *number);
         self.nodes.iter().map(swaps).min().map(|(_, number)| number)
     }
 
@@ -375,7 +385,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the callback that applies a pending power loss and records the exit of the process that is about to start. It waits for `pid`, which is sent once the start is recorded, so that an exit is never recorded before its start.
+    /// Returns the callback that applies a pending power loss and records the exit of the process
+    /// that is about to start. It waits for `pid`, which is sent once the start is recorded, so that
+    /// an exit is never recorded before its start.
     fn exit_handler(
         &self,
         number: u32,
@@ -383,8 +395,9 @@ impl Cluster {
         pid: std::sync::mpsc::Receiver<u32>,
     ) -> impl FnOnce(&str, bool) + Send + 'static {
         let log_start = fs::metadata(&log).map_or(0, |log| log.len());
-        let (recorder, power, name) =
-            (self.recorder.clone(), self.power.clone(), node_name(number));
+        let recorder = self.recorder.clone();
+        let power = self.power.clone();
+        let name = node_name(number);
         let (disk, excuses) = (self.node(number).disk.clone(), self.node(number).excuses.clone());
         let (failure, allowed_by) =
             (self.node(number).failure.clone(), self.node(number).exit_allowed_by.clone());
@@ -394,12 +407,16 @@ impl Cluster {
                     let reason = format!("could not simulate the power loss of {name}: {error}");
                     recorder.event(Fact::Incomplete { reason }.event());
                 }
+                // The node has an excuse only if a sync really failed before the power was cut.
                 excuses.decide(
                     folder.last_loss().is_some_and(|loss| loss.left == LossKind::FailedSync),
                 );
             }
+            // An exit is no violation in two cases: we caused it (`is_expected`), or the node had
+            // an excuse, which is an injected disk error or a custom fault that may crash it.
             let excused_from = excuses.current_start();
             let expected = is_expected || excused_from.is_some();
+            // A panic that was logged before the excuse began is still reported.
             let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
             let last_words = last_words::last_words(&log, unexcused, expected);
             disk.ended(how);
@@ -412,8 +429,16 @@ impl Cluster {
                 (true, None) => format!("an injected disk error ({how})"),
                 (false, _) => how.to_owned(),
             };
-            // A failpoint can fire after its fault has ended, when no fault would restart the node.
-            if !expected || !is_expected && locked(&allowed_by).is_some() {
+            let needs_restart = match (is_expected, expected) {
+                // We killed or stopped the node, and whatever did that also restarts it.
+                (true, _) => false,
+                // The node crashed without an excuse. That is recorded, and the run goes on.
+                (false, false) => true,
+                // A disk fault restarts the node when it heals. A failpoint can fire after its
+                // fault has ended, when no fault would restart the node.
+                (false, true) => locked(&allowed_by).is_some(),
+            };
+            if needs_restart {
                 locked(&failure).get_or_insert_with(|| format!("exited with {how}"));
             }
             let exited = ProcessChange::Exited { how, expected, last_words };
@@ -432,14 +457,19 @@ impl Cluster {
         number: u32,
         probe: Option<&dyn Probe>,
         deadline: Duration,
-    ) -> Result<NodeStatus, String> {
+    ) -> Result<NodeStatus, NotReady> {
         if self.is_formed.load(Ordering::SeqCst) {
             self.try_after_start(number).await?;
         }
         match (probe, &self.router) {
-            (Some(probe), _) => return probe.status(number, deadline).await,
+            (Some(probe), _) => {
+                return probe.status(number, deadline).await.map_err(NotReady::Probe);
+            }
             (None, Some(router)) => router.check_ready(number)?,
-            (None, None) => Readiness::Listens.check(&self.node(number).setup()).await?,
+            (None, None) => Readiness::Listens
+                .check(&self.node(number).setup())
+                .await
+                .map_err(NotReady::Check)?,
         }
         Ok(NodeStatus { node: number, ..NodeStatus::default() })
     }
@@ -483,24 +513,26 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn kill_at_once(&self, number: u32) -> Result<(), String> {
+    pub(crate) fn kill_at_once(&self, number: u32) -> Result<(), ControlError> {
         let child = self.running(number)?;
         child.expect_exit();
         send(&child, Signal::SIGKILL)
     }
 
     /// Sends SIGKILL to a node at its next [crash point](crash_point), or after a short timeout.
-    pub(crate) fn kill(&self, number: u32) -> Result<(), String> {
+    pub(crate) fn kill(&self, number: u32) -> Result<(), ControlError> {
         self.kill_at_crash_point(number, false)
     }
 
-    fn kill_at_crash_point(&self, number: u32, loses_power: bool) -> Result<(), String> {
+    fn kill_at_crash_point(&self, number: u32, loses_power: bool) -> Result<(), ControlError> {
         let child = self.running(number)?;
         child.expect_exit();
         let node = self.node(number);
         let turn = self.kills.fetch_add(1, Ordering::SeqCst);
-        let (folder, wrote) = (node.setup().data_dir, node.wrote.clone());
-        let (power, excuses) = (self.power.clone(), node.excuses.clone());
+        let folder = node.setup().data_dir;
+        let wrote = node.wrote.clone();
+        let power = self.power.clone();
+        let excuses = node.excuses.clone();
         let kill = move || {
             let writes = POWER_LOSS_WRITES[turn % POWER_LOSS_WRITES.len()];
             let power_cut =
@@ -530,15 +562,12 @@ impl Cluster {
             power.iter().for_each(|power| power.folder(number).killed());
         };
         let thread = thread::Builder::new().spawn(kill);
-        thread.map(drop).map_err(|error| format!("could not start a thread: {error}"))
+        thread.map(drop).map_err(ControlError::Thread)
     }
 
     /// Kills a node and simulates a power loss on its disk.
-    pub(crate) fn cut_power(&self, number: u32, left: LossKind) -> Result<(), String> {
-        let power = self
-            .power
-            .as_ref()
-            .ok_or("the node is not on an emulated disk that supports power losses")?;
+    pub(crate) fn cut_power(&self, number: u32, left: LossKind) -> Result<(), ControlError> {
+        let power = self.power.as_ref().ok_or(ControlError::NoEmulatedDisk)?;
         // The server may exit by itself when its sync fails.
         self.running(number)?.expect_exit();
         if left == LossKind::FailedSync {
@@ -569,7 +598,7 @@ impl Cluster {
 
     /// Deletes all data of a stopped node. From then on the node is started as a joining member,
     /// and learns its membership from the Raft log.
-    pub(crate) fn wipe(&self, number: u32) -> Result<(), String> {
+    pub(crate) fn wipe(&self, number: u32) -> Result<(), ControlError> {
         let mut setup = locked(&self.node(number).setup);
         (setup.joins, setup.is_first_start) = (true, true);
         // The boot counter was on the wiped disk, so the journal needs a new name to avoid
@@ -578,16 +607,16 @@ impl Cluster {
         let wiped = power::empty(&setup.data_dir);
         let wiped = wiped
             .and_then(|()| self.power.iter().try_for_each(|it| it.folder(number).mark_durable()));
-        wiped.map_err(|error| format!("could not empty {}: {error}", setup.data_dir.display()))
+        wiped.map_err(|error| ControlError::Wipe { folder: setup.data_dir.clone(), error })
     }
 
-    pub(crate) fn pause(&self, number: u32) -> Result<(), String> {
+    pub(crate) fn pause(&self, number: u32) -> Result<(), ControlError> {
         let child = self.running(number)?;
         self.node(number).pauses.fetch_or(1, Ordering::SeqCst);
         send(&child, Signal::SIGSTOP)
     }
 
-    pub(crate) fn resume(&self, number: u32) -> Result<(), String> {
+    pub(crate) fn resume(&self, number: u32) -> Result<(), ControlError> {
         let child = self.running(number)?;
         let node = self.node(number);
         node.is_resuming.store(node.pauses.load(Ordering::SeqCst) % 2 == 1, Ordering::SeqCst);
@@ -599,8 +628,8 @@ impl Cluster {
         &self,
         number: u32,
         warp: ClockChange,
-    ) -> Result<Option<ClockReading>, String> {
-        self.running(number)?.change_clocks(warp)
+    ) -> Result<Option<ClockReading>, ControlError> {
+        self.running(number)?.change_clocks(warp).map_err(ControlError::Clock)
     }
 
     /// Whether something other than a fault has stopped the node's process (state `T`). Returns
@@ -630,7 +659,7 @@ impl Cluster {
     /// Stops all nodes with the target's stop signal. Nodes that do not exit in time are killed,
     /// and their numbers are returned.
     pub(crate) async fn stop(&self) -> Vec<u32> {
-        let manner = self.target.profile().manner;
+        let lifecycle = self.target.profile().manner;
         let running: Vec<(u32, Child)> = self
             .numbers()
             .filter_map(|number| Some((number, self.child(number)?)))
@@ -639,9 +668,9 @@ impl Cluster {
         for (_, child) in &running {
             child.expect_exit();
             let _ = child.signal(Signal::SIGCONT);
-            let _ = child.signal(manner.stop);
+            let _ = child.signal(lifecycle.stop);
         }
-        let end = Instant::now() + manner.stop_within;
+        let end = Instant::now() + lifecycle.stop_within;
         let mut killed = Vec::new();
         for (number, child) in running {
             let left = end.saturating_duration_since(Instant::now());
@@ -686,15 +715,15 @@ impl Cluster {
         last_words::last_line(&self.node(number).setup().log)
     }
 
-    fn node(&self, number: u32) -> &Node {
+    fn node(&self, number: u32) -> &ClusterNode {
         self.nodes.get(&number).expect("node numbers come from this cluster")
     }
 
-    fn running(&self, number: u32) -> Result<Child, String> {
-        let child = self.child(number).ok_or_else(|| format!("n{number} was never started"))?;
+    fn running(&self, number: u32) -> Result<Child, ControlError> {
+        let child = self.child(number).ok_or(ControlError::NeverStarted { node: number })?;
         match child.exit() {
             None => Ok(child),
-            Some(how) => Err(format!("n{number} had already ended with {how}")),
+            Some(status) => Err(ControlError::NotRunning { node: number, status }),
         }
     }
 }
@@ -707,11 +736,11 @@ fn journal_after_wipe(journal: &Path) -> PathBuf {
     journal.with_file_name(stem).with_extension(extension)
 }
 
-fn send(child: &Child, signal: Signal) -> Result<(), String> {
+fn send(child: &Child, signal: Signal) -> Result<(), ControlError> {
     match child.signal(signal) {
         Ok(true) => Ok(()),
-        Ok(false) => Err(format!("process {} has already ended", child.pid())),
-        Err(error) => Err(format!("could not send {signal} to process {}: {error}", child.pid())),
+        Ok(false) => Err(ControlError::JustExited { pid: child.pid() }),
+        Err(error) => Err(ControlError::Signal { signal, pid: child.pid(), error }),
     }
 }
 

@@ -14,6 +14,7 @@ use whitewater_target::{Preparation, SetupStep};
 
 use super::{Cluster, last_words, node_name};
 use crate::engine::error::{reword, target_file_hint};
+use crate::engine::proxy::NotInitialized;
 
 /// The timeout for a setup command. Initializing a database usually takes under a second, but a
 /// loaded machine may need longer.
@@ -21,6 +22,21 @@ const COMMAND_WITHIN: Duration = Duration::from_secs(30);
 /// The pause between readiness checks, and between attempts at a command that may depend on other
 /// nodes.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Why a node is not ready, or has no status.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotReady {
+    /// The message of the target's readiness check.
+    #[error("{0}")]
+    Check(String),
+    /// The message of the target's status probe.
+    #[error("{0}")]
+    Probe(String),
+    #[error(transparent)]
+    Init(#[from] NotInitialized),
+    #[error("{0}")]
+    AfterStart(io::Error),
+}
 
 /// Tracks whether the `after_start` commands have succeeded for a node's current process.
 #[derive(Debug, Default)]
@@ -72,7 +88,7 @@ impl Cluster {
 
     /// Makes one attempt at the node's `after_start` commands, unless they have already succeeded
     /// for its current process.
-    pub(super) async fn try_after_start(&self, number: u32) -> Result<(), String> {
+    pub(super) async fn try_after_start(&self, number: u32) -> Result<(), NotReady> {
         let Some(child) = self.child(number).filter(Child::is_alive) else { return Ok(()) };
         let node = self.node(number);
         let mut settled = node.settled.lock().await;
@@ -87,34 +103,33 @@ impl Cluster {
         if !commands.is_empty() {
             self.check_ready(number).await?;
             if let Err(error) = self.run(SetupStep::AfterStart, number, commands).await {
-                let reason = error.to_string();
                 // If the node was killed meanwhile, the commands run again after its next start.
                 let is_late = settled.report_at.is_some_and(|at| Instant::now() >= at);
                 if is_late && child.is_alive() {
                     settled.report_at = None;
-                    self.recorder.event(Fact::Incomplete { reason: reason.clone() }.event());
+                    self.recorder.event(Fact::Incomplete { reason: error.to_string() }.event());
                 }
-                return Err(reason);
+                return Err(NotReady::AfterStart(error));
             }
         }
         settled.is_done = true;
         Ok(())
     }
 
-    pub(crate) async fn ready(&self, number: u32) -> Result<(), String> {
+    pub(crate) async fn ready(&self, number: u32) -> Result<(), NotReady> {
         self.retry_until_timeout(|| self.check_ready(number)).await
     }
 
     /// Retries the node's `after_start` commands until they succeed or time runs out.
-    pub(crate) async fn finish_after_start(&self, number: u32) -> Result<(), String> {
+    pub(crate) async fn finish_after_start(&self, number: u32) -> Result<(), NotReady> {
         self.retry_until_timeout(|| self.try_after_start(number)).await
     }
 
     /// Retries until the attempt succeeds or the target's restart timeout has passed.
     async fn retry_until_timeout(
         &self,
-        attempt: impl AsyncFn() -> Result<(), String>,
-    ) -> Result<(), String> {
+        attempt: impl AsyncFn() -> Result<(), NotReady>,
+    ) -> Result<(), NotReady> {
         let end = Instant::now() + self.ready_within();
         loop {
             match attempt().await {
@@ -125,10 +140,13 @@ impl Cluster {
     }
 
     /// Runs the target's readiness check once.
-    async fn check_ready(&self, number: u32) -> Result<(), String> {
+    async fn check_ready(&self, number: u32) -> Result<(), NotReady> {
         match &self.router {
-            Some(router) => router.check_ready(number),
-            None => self.target.profile().manner.ready.check(&self.node(number).setup()).await,
+            Some(router) => Ok(router.check_ready(number)?),
+            None => {
+                let readiness = self.target.profile().manner.ready;
+                readiness.check(&self.node(number).setup()).await.map_err(NotReady::Check)
+            }
         }
     }
 
@@ -137,25 +155,28 @@ impl Cluster {
     pub(crate) async fn explain_not_ready(&self) -> Option<String> {
         for number in self.numbers() {
             let Some(child) = self.child(number).filter(Child::is_alive) else { continue };
-            let Err(seen) = self.check_ready(number).await else { continue };
+            let Err(error) = self.check_ready(number).await else { continue };
+            let error = reword(&error.to_string());
             let within_s = self.ready_within().as_secs();
-            let place = self.node(number).setup().address().clone();
+            let declared = self.node(number).setup().address().clone();
             let listening = listening_in(child.pid()).unwrap_or_default();
             let is_elsewhere =
-                listening.iter().all(|it| place.client_address().port() != it.port());
+                listening.iter().all(|it| declared.client_address().port() != it.port());
             let elsewhere = listening.first().filter(|_| is_elsewhere);
             let seen = match elsewhere {
-                Some(address) => format!("{}, but the process listens on {address}", reword(&seen)),
-                None => reword(&seen),
+                Some(address) => format!("{error}, but the process listens on {address}"),
+                None => error,
             };
             let command = target_file_hint(
                 self.target.place_of("command"),
                 "command",
                 "where it listens must match {host} and the declared ports",
             );
-            let place = self.target.place_of("times").map_or("".into(), |place| place + ", ");
-            let restart =
-                format!("; {place}`[times] restart`: increase it if the server is still starting");
+            let location =
+                self.target.place_of("times").map_or("".into(), |location| location + ", ");
+            let restart = format!(
+                "; {location}`[times] restart`: increase it if the server is still starting"
+            );
             let advice = match elsewhere {
                 // The bundled server has no target file to give advice about.
                 _ if command.is_empty() => command,

@@ -1,6 +1,7 @@
 //! Remembers which of the requests that observe a node have never succeeded.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use whitewater_checker::internal::{ProbeRequest, SourceProblem};
@@ -20,13 +21,19 @@ struct UsualError {
 pub(crate) struct RequestResults(Mutex<Errors>);
 
 impl RequestResults {
-    pub(crate) fn note<T>(&self, node: u32, request: ProbeRequest, result: &Result<T, String>) {
+    pub(crate) fn note<T>(
+        &self,
+        node: u32,
+        request: ProbeRequest,
+        result: &Result<T, impl Display>,
+    ) {
+        let result = result.as_ref().map_err(ToString::to_string);
         let mut errors = self.errors();
         let known = errors.entry((node, request)).or_insert(Some(UsualError::default()));
         match (known.as_mut(), result) {
-            (Some(usual), Err(error)) if usual.text == *error => usual.lead += 1,
+            (Some(usual), Err(error)) if usual.text == error => usual.lead += 1,
             (Some(usual), Err(_)) if usual.lead > 0 => usual.lead -= 1,
-            (Some(usual), Err(error)) => *usual = UsualError { text: error.clone(), lead: 1 },
+            (Some(usual), Err(error)) => *usual = UsualError { text: error, lead: 1 },
             _ => *known = None,
         }
     }
@@ -55,10 +62,10 @@ mod tests {
     fn one_success_is_enough_and_otherwise_the_usual_error_is_kept() {
         let (results, request) = (RequestResults::default(), ProbeRequest::Status);
         for result in [Err("starting"), Ok(()), Err("stopping")] {
-            results.note(1, request, &result.map_err(str::to_owned));
+            results.note(1, request, &result);
         }
         for error in ["starting", "404", "404", "404", "stopping"] {
-            results.note::<()>(2, request, &Err(error.to_owned()));
+            results.note(2, request, &Err::<(), _>(error));
         }
         let error = "404".to_owned();
         assert_eq!(results.failures(), [(2, SourceProblem::FailedRequest { request, error })]);

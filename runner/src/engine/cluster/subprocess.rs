@@ -91,7 +91,8 @@ struct ExecNode {
 
 impl ExecNode {
     fn parse(arguments: &[&OsStr]) -> anyhow::Result<Self> {
-        let (mut parsed, mut rest) = (Self::default(), arguments.iter());
+        let mut parsed = Self::default();
+        let mut rest = arguments.iter();
         while let Some(flag) = rest.next() {
             let mut value = || rest.next().context("a flag of exec-node has no value");
             match flag.as_bytes() {

@@ -39,14 +39,25 @@ pub(crate) fn host() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum GitError {
+    #[error("start git: {0}")]
+    Start(std::io::Error),
+    #[error("git {arguments}: {stderr}")]
+    Failed { arguments: String, stderr: String },
+}
+
 /// Runs git in a repository and returns its output or error.
-pub(crate) fn git(repository: &Path, words: &[&str]) -> Result<String, String> {
+pub(crate) fn git(repository: &Path, words: &[&str]) -> Result<String, GitError> {
     let mut command = Command::new("git");
     let output = command.arg("-C").arg(repository).args(words).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("start git: {error}"))?;
+    let output = output.map_err(GitError::Start)?;
     if !output.status.success() {
         let message = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("git {}: {}", words.join(" "), message.trim()));
+        return Err(GitError::Failed {
+            arguments: words.join(" "),
+            stderr: message.trim().to_owned(),
+        });
     }
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -15,7 +15,7 @@ use nix::sys::signal::Signal;
 use tokio::net::TcpListener;
 use whitewater_checker::internal::Exit;
 use whitewater_disk::{LossKind, MetadataRules};
-use whitewater_processes::{Child, ClockChange, Launch, OWN_PROGRAM, Spawner};
+use whitewater_processes::{Child, ClockChange, Launch, OWN_PROGRAM, SetupError, Spawner};
 use whitewater_redirect::{Answer, Answers, Dial, Dials, Syncs};
 
 use crate::engine::cluster::{mentions_errno, mount_disks};
@@ -25,8 +25,67 @@ use crate::engine::cluster::{mentions_errno, mount_disks};
 pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
 const HOUR_MS: i64 = 3_600_000;
 
-/// A description of a self-test's observation, or of its failure.
-pub(crate) type SelfTestResult = Result<String, String>;
+/// Why a self-test failed. `how` and `status` are exit statuses.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SelfTestError {
+    #[error("start a thread: {0}")]
+    Thread(io::Error),
+    #[error("start a process: {0}")]
+    Spawn(io::Error),
+    #[error("accept: {0}")]
+    Accept(io::Error),
+    #[error("cannot change the clocks of a process: {0}")]
+    Clocks(String),
+    #[error("the test process was not running")]
+    NotRunning,
+    #[error(
+        "a process did not report the injected fsync error (exit status: {status}; last output: \
+         “{output}”)"
+    )]
+    SyncErrorNotSeen { status: String, output: String },
+    #[error("the connection was not redirected")]
+    NotRedirected,
+    #[error("the test process exited with {how}")]
+    Exited { how: String },
+    #[error("the test process printed “{output}” and exited with {how}")]
+    ExitedWithOutput { how: String, output: String },
+    #[error("the redirected connection did not arrive")]
+    NoConnection,
+    #[error("a process did not die from SIGKILL (exit status: {status})")]
+    NotKilled { status: String },
+    #[error("a process on the simulated disk exited with {how:?}: {output}")]
+    DiskWrite { how: Option<String>, output: String },
+    #[error(
+        "wrong files after a simulated power loss (synced file exists: {kept}, unsynced \
+                 file exists: {left})"
+    )]
+    WrongFiles { kept: bool, left: bool },
+    #[error("a process did not stop after SIGSTOP (never in state T in /proc)")]
+    NotStopped,
+    #[error("a process did not resume after SIGCONT")]
+    NotResumed,
+    #[error("send {signal}: {error}")]
+    Signal { signal: Signal, error: io::Error },
+    #[error("listen: {0}")]
+    Listen(io::Error),
+    /// The reason that the seccomp handler gave.
+    #[error("{0}")]
+    Interception(String),
+    /// The error output of a test that runs in its own process.
+    #[error("{0}")]
+    Child(String),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl From<SelfTestError> for SetupError {
+    fn from(error: SelfTestError) -> Self {
+        Self::Environment(error.to_string())
+    }
+}
+
+/// A description of a self-test's observation, or its failure.
+pub(crate) type SelfTestResult = Result<String, SelfTestError>;
 
 pub(crate) fn millis(since: Instant) -> String {
     format!("{:.1} ms", since.elapsed().as_secs_f64() * 1000.0)
@@ -39,8 +98,8 @@ pub(crate) struct SelfTest<'a> {
 }
 
 impl<'a> SelfTest<'a> {
-    pub(crate) fn new(folder: &'a Path) -> Result<Self, String> {
-        let spawner = Spawner::new().map_err(|error| format!("start a thread: {error}"))?;
+    pub(crate) fn new(folder: &'a Path) -> Result<Self, SelfTestError> {
+        let spawner = Spawner::new().map_err(SelfTestError::Thread)?;
         Ok(Self { spawner, folder })
     }
 
@@ -50,11 +109,11 @@ impl<'a> SelfTest<'a> {
         program: &str,
         arguments: Vec<OsString>,
         answers: Answers,
-    ) -> Result<Child, String> {
+    ) -> Result<Child, SelfTestError> {
         let log = self.folder.join(format!("{name}.log"));
         let launch = Launch { program: program.into(), arguments, ..Launch::into_log(&log) };
         let child = self.spawner.spawn_answered(&launch, answers, |_, _| {});
-        child.map_err(|error| format!("start a process: {error}"))
+        child.map_err(SelfTestError::Spawn)
     }
 
     /// The last non-empty line of a process's log.
@@ -64,7 +123,7 @@ impl<'a> SelfTest<'a> {
     }
 
     /// Starts `sleep`, which exists on every machine, as a process to send signals to.
-    fn sleeper(&self) -> Result<Child, String> {
+    fn sleeper(&self) -> Result<Child, SelfTestError> {
         self.start("sleep", "sleep", vec!["60".into()], Answers::default())
     }
 
@@ -73,11 +132,8 @@ impl<'a> SelfTest<'a> {
         let child = self.sleeper()?;
         let reading = child.change_clocks(ClockChange::Jump(-HOUR_MS));
         end(&child).await;
-        let reading =
-            reading.map_err(|why| format!("cannot change the clocks of a process: {why}"))?;
-        reading
-            .map(|reading| format!("a process {reading}"))
-            .ok_or_else(|| "the test process was not running".into())
+        let reading = reading.map_err(SelfTestError::Clocks)?;
+        reading.map(|reading| format!("a process {reading}")).ok_or(SelfTestError::NotRunning)
     }
 
     /// Fails a process's fsync and checks that the process gets the error.
@@ -94,20 +150,20 @@ impl<'a> SelfTest<'a> {
                 "a process got the injected fsync error (EIO) and exited with {how} after {}",
                 millis(start)
             )),
-            how => Err(format!(
-                "a process did not report the injected fsync error (exit status: {}; last output: \
-                 “{output}”)",
-                how.as_deref().unwrap_or("still running")
-            )),
+            how => Err(SelfTestError::SyncErrorNotSeen {
+                status: how.unwrap_or("still running".into()),
+                output,
+            }),
         }
     }
 
     /// Checks that a connection to one listener is redirected to another.
     pub(crate) async fn redirect(&self) -> SelfTestResult {
-        let words = |error: io::Error| format!("listen: {error}");
+        let listen_error = SelfTestError::Listen;
         let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-        let (real, proxy) = (listen().await.map_err(words)?, listen().await.map_err(words)?);
-        let address = |listener: &TcpListener| listener.local_addr().map_err(words);
+        let (real, proxy) =
+            (listen().await.map_err(listen_error)?, listen().await.map_err(listen_error)?);
+        let address = |listener: &TcpListener| listener.local_addr().map_err(listen_error);
         let route = (address(&real)?, address(&proxy)?);
         let dials = Arc::new(Route { route, trouble: Mutex::default() });
         let arguments = vec!["test-connect".into(), route.0.to_string().into()];
@@ -115,19 +171,19 @@ impl<'a> SelfTest<'a> {
         let child = self.start("dial", OWN_PROGRAM, arguments, dials.clone().into())?;
         let seen = tokio::select! {
             biased;
-            accepted = proxy.accept() => accepted.map(drop).map_err(|error| format!("accept: {error}")),
-            _ = real.accept() => Err("the connection was not redirected".to_owned()),
+            accepted = proxy.accept() => accepted.map(drop).map_err(SelfTestError::Accept),
+            _ = real.accept() => Err(SelfTestError::NotRedirected),
             how = failure(&child) => Err(match (how, self.last_log_line("dial")) {
-                (Some(how), output) if output.is_empty() => format!("the test process exited with {how}"),
-                (Some(how), output) => format!("the test process printed “{output}” and exited with {how}"),
-                (None, _) => "the redirected connection did not arrive".to_owned(),
+                (Some(how), output) if output.is_empty() => SelfTestError::Exited { how},
+                (Some(how), output) => SelfTestError::ExitedWithOutput { how, output},
+                (None, _) => SelfTestError::NoConnection,
             }),
         };
         let took = millis(start);
         end(&child).await;
         let trouble = dials.trouble.lock().unwrap_or_else(PoisonError::into_inner).take();
         seen.map(|()| format!("a connection was redirected {took} after the process started"))
-            .map_err(|seen| trouble.unwrap_or(seen))
+            .map_err(|error| trouble.map_or(error, SelfTestError::Interception))
     }
 
     pub(crate) async fn kill(&self) -> SelfTestResult {
@@ -138,41 +194,32 @@ impl<'a> SelfTest<'a> {
             Some("signal 9") => {
                 Ok(format!("a process was killed by signal 9 after {}", millis(start)))
             }
-            how => Err(format!(
-                "a process did not die from SIGKILL (exit status: {})",
-                how.unwrap_or("still running")
-            )),
+            how => {
+                Err(SelfTestError::NotKilled { status: how.unwrap_or("still running").to_owned() })
+            }
         }
     }
 
     /// Writes two files, syncs one, and checks that a power loss removes only the other.
     pub(crate) async fn power(&self) -> SelfTestResult {
         let folder = self.folder.join("powerless");
-        let words = |error: io::Error| error.to_string();
-        let power = mount_disks(&BTreeMap::from([(1, folder.clone())]), MetadataRules::Journaled)
-            .map_err(words)?;
+        let power = mount_disks(&BTreeMap::from([(1, folder.clone())]), MetadataRules::Journaled)?;
         let log = self.folder.join("power.log");
         let script =
             format!("cd {} && echo 1 > synced && sync synced && echo 2 > other", folder.display());
         let arguments = vec!["-c".into(), script.into()];
         let launch = Launch { program: "sh".into(), arguments, ..Launch::into_log(&log) };
         let spawner = self.spawner.inside(power.namespaces());
-        let child = spawner.spawn(&launch, |_, _| {}).map_err(words)?;
+        let child = spawner.spawn(&launch, |_, _| {})?;
         let how = child.wait_exit(DEADLINE).await;
         if how.as_deref() != Some("exit code 0") {
             let output = fs::read_to_string(&log).unwrap_or_default();
-            return Err(format!(
-                "a process on the simulated disk exited with {how:?}: {}",
-                output.trim()
-            ));
+            return Err(SelfTestError::DiskWrite { how, output: output.trim().to_owned() });
         }
-        let loss = power.folder(1).lose_power(LossKind::Nothing).map_err(words)?;
+        let loss = power.folder(1).lose_power(LossKind::Nothing)?;
         match (folder.join("synced").exists(), folder.join("other").exists()) {
             (true, false) => Ok(format!("after a simulated power loss, a process {loss}")),
-            (kept, left) => Err(format!(
-                "wrong files after a simulated power loss (synced file exists: {kept}, unsynced \
-                 file exists: {left})"
-            )),
+            (kept, left) => Err(SelfTestError::WrongFiles { kept, left }),
         }
     }
 
@@ -192,10 +239,8 @@ impl<'a> SelfTest<'a> {
                 "a process stopped (state T in /proc) after {stopped} and resumed after \
                  {continued}"
             )),
-            (false, _) => {
-                Err("a process did not stop after SIGSTOP (never in state T in /proc)".into())
-            }
-            (true, false) => Err("a process did not resume after SIGCONT".into()),
+            (false, _) => Err(SelfTestError::NotStopped),
+            (true, false) => Err(SelfTestError::NotResumed),
         }
     }
 }
@@ -243,6 +288,6 @@ impl Dials for Route {
     }
 }
 
-fn send(child: &Child, signal: Signal) -> Result<(), String> {
-    child.signal(signal).map(drop).map_err(|error| format!("send {signal}: {error}"))
+fn send(child: &Child, signal: Signal) -> Result<(), SelfTestError> {
+    child.signal(signal).map(drop).map_err(|error| SelfTestError::Signal { signal, error })
 }

@@ -67,7 +67,8 @@ impl StarvationMonitor {
         let (asleep, woken) = mpsc::channel();
         let work = move || {
             let mut gauge = Detector::new(monotonic_ns(), waited_us());
-            let (mut noted, mut pace) = (Vec::new(), Calibration::new());
+            let mut noted = Vec::new();
+            let mut pace = Calibration::new();
             let before = CpuTimes::now();
             while woken.recv_timeout(SLEEP) == Err(RecvTimeoutError::Timeout) {
                 for fact in gauge.look(monotonic_ns(), waited_us) {

@@ -50,11 +50,11 @@ const ROUTER: &str = "router: the runner forwards messages between the nodes' st
      duplicated or dropped at random";
 
 /// The tier description for nodes that communicate over stdin and stdout. They support only `auto`.
-pub(crate) fn router(asked: Tier) -> Result<&'static str, SetupError> {
-    match asked {
+pub(crate) fn router(requested: Tier) -> Result<&'static str, SetupError> {
+    match requested {
         Tier::Auto => Ok(ROUTER),
         Tier::Redirect | Tier::Proxy | Tier::Namespaces => Err(SetupError::Usage(format!(
-            "--tier {asked} is for servers that connect to each other, but nodes of kind = \
+            "--tier {requested} is for servers that connect to each other, but nodes of kind = \
              \"maelstrom\" use stdin and stdout; remove --tier"
         ))),
     }

@@ -13,7 +13,7 @@ use whitewater_target::CustomFault;
 /// A directed link, from the first party to the second.
 pub(crate) type DirectedLink = (Endpoint, Endpoint);
 
-/// One primitive operation on the cluster. [`super::action`] executes and undoes it.
+/// One primitive operation on the cluster. [`super::execution`] executes and undoes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Act {
     /// SIGKILL; undone by a restart.
@@ -249,65 +249,73 @@ mod tests {
 
     #[test]
     fn a_link_is_blocked_until_its_last_block_ends() {
-        let mut in_force = ActiveActs::default();
+        let mut active_acts = ActiveActs::default();
         let (block, late) = (Act::block(vec![WAY]), Act::Rule(vec![WAY], LATE));
-        in_force.add(1, &block);
-        in_force.add(2, &late);
-        in_force.add(3, &block);
-        assert_eq!(in_force.rule(WAY), Rule::Block);
-        in_force.remove(1, &block);
-        assert_eq!(in_force.rule(WAY), Rule::Block);
-        in_force.remove(3, &block);
-        assert_eq!(in_force.rule(WAY), LATE);
-        in_force.remove(2, &late);
-        assert_eq!(in_force.rule(WAY), Rule::Pass);
-        assert_eq!(in_force.rule((WAY.1, WAY.0)), Rule::Pass);
+        active_acts.add(1, &block);
+        active_acts.add(2, &late);
+        active_acts.add(3, &block);
+        assert_eq!(active_acts.rule(WAY), Rule::Block);
+        active_acts.remove(1, &block);
+        assert_eq!(active_acts.rule(WAY), Rule::Block);
+        active_acts.remove(3, &block);
+        assert_eq!(active_acts.rule(WAY), LATE);
+        active_acts.remove(2, &late);
+        assert_eq!(active_acts.rule(WAY), Rule::Pass);
+        assert_eq!(active_acts.rule((WAY.1, WAY.0)), Rule::Pass);
     }
 
     #[test]
     fn the_newest_active_clock_fault_wins() {
-        let mut in_force = ActiveActs::default();
+        let mut active_acts = ActiveActs::default();
         let acts = [ClockChange::Jump(9), ClockChange::Speed(50), ClockChange::Leap(7)]
             .map(|it| Act::Clock(1, it));
-        acts.iter().zip(1..).for_each(|(act, fault)| in_force.add(fault, act));
+        acts.iter().zip(1..).for_each(|(act, fault)| active_acts.add(fault, act));
         assert_eq!(
-            (in_force.warp(1), in_force.warp(2)),
+            (active_acts.warp(1), active_acts.warp(2)),
             (ClockChange::Speed(50), ClockChange::Right)
         );
-        in_force.remove(2, &acts[1]);
-        assert_eq!(in_force.warp(1), ClockChange::Jump(9));
-        in_force.remove(1, &acts[0]);
-        assert_eq!(in_force.warp(1), ClockChange::Right, "a leap does not affect the wall clock");
+        active_acts.remove(2, &acts[1]);
+        assert_eq!(active_acts.warp(1), ClockChange::Jump(9));
+        active_acts.remove(1, &acts[0]);
+        assert_eq!(
+            active_acts.warp(1),
+            ClockChange::Right,
+            "a leap does not affect the wall clock"
+        );
     }
 
     #[test]
     fn slow_rules_combine_and_end_independently() {
-        let mut in_force = ActiveActs::default();
+        let mut active_acts = ActiveActs::default();
         let (late, narrow) = (Act::Rule(vec![WAY], LATE), Act::Rule(vec![WAY], NARROW));
-        in_force.add(1, &late);
-        in_force.add(2, &narrow);
-        assert_eq!(in_force.rule(WAY), LATE.and(NARROW));
-        in_force.remove(1, &late);
-        assert_eq!(in_force.rule(WAY), NARROW);
+        active_acts.add(1, &late);
+        active_acts.add(2, &narrow);
+        assert_eq!(active_acts.rule(WAY), LATE.and(NARROW));
+        active_acts.remove(1, &late);
+        assert_eq!(active_acts.rule(WAY), NARROW);
     }
 
     #[test]
     fn a_node_stays_down_or_stopped_while_any_fault_requires_it() {
-        let mut in_force = ActiveActs::default();
+        let mut active_acts = ActiveActs::default();
         for (fault, act) in [(1, Act::Pause(1)), (2, Act::Kill(1)), (3, Act::Kill(1))] {
-            in_force.add(fault, &act);
+            active_acts.add(fault, &act);
         }
-        in_force.remove(2, &Act::Kill(1));
-        assert_eq!(in_force.desired_state(1), DesiredState::Down, "another fault still holds it");
-        in_force.remove(3, &Act::Kill(1));
-        assert_eq!(in_force.desired_state(1), DesiredState::Stopped);
-        in_force.remove(3, &Act::Pause(1));
+        active_acts.remove(2, &Act::Kill(1));
         assert_eq!(
-            in_force.desired_state(1),
+            active_acts.desired_state(1),
+            DesiredState::Down,
+            "another fault still holds it"
+        );
+        active_acts.remove(3, &Act::Kill(1));
+        assert_eq!(active_acts.desired_state(1), DesiredState::Stopped);
+        active_acts.remove(3, &Act::Pause(1));
+        assert_eq!(
+            active_acts.desired_state(1),
             DesiredState::Stopped,
             "a fault cannot end another fault's pause"
         );
-        in_force.remove(1, &Act::Pause(1));
-        assert_eq!(in_force.desired_state(1), DesiredState::Up);
+        active_acts.remove(1, &Act::Pause(1));
+        assert_eq!(active_acts.desired_state(1), DesiredState::Up);
     }
 }

@@ -7,10 +7,9 @@ use whitewater_checker::event::{Event, EventType, Process};
 use whitewater_checker::fault::{FaultRecord, FaultStatus};
 
 use super::act::{Act, ActiveActs, DesiredState, ProcessState};
-use super::action::Action;
 use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
-use super::context::Context;
+use super::execution::{Context, Execution};
 use super::trigger::{PlannedFault, UntilFailover};
 use crate::engine::plan::timing::Samples;
 
@@ -28,7 +27,7 @@ pub(super) struct ActiveFault {
     pub(super) nodes: Vec<u32>,
     pub(super) record: FaultRecord,
     acts: Vec<Act>,
-    actions: Vec<Action>,
+    executions: Vec<Execution>,
     watch: LinkWatch,
     stage: Stage,
     /// When to undo the fault, provided that injection has finished. Afterwards, when it was undone.
@@ -68,7 +67,7 @@ impl ActiveFault {
             record,
             watch: LinkWatch::start(&resolved.acts, backend),
             acts: resolved.acts,
-            actions: Vec::new(),
+            executions: Vec::new(),
             stage: Stage::Installing,
             until_ns: backend.now_ns() + planned.duration_ms * MILLISECOND,
             awaited: planned.until_failover,
@@ -93,7 +92,7 @@ impl ActiveFault {
     /// Ends the fault at the next step, even if it is still being injected.
     pub(super) fn cut_short(&mut self) {
         if self.stage == Stage::Installing {
-            self.actions.iter_mut().for_each(Action::give_up);
+            self.executions.iter_mut().for_each(Execution::give_up);
         }
         self.end_soon();
     }
@@ -122,11 +121,11 @@ impl ActiveFault {
     pub(super) fn step(
         &mut self,
         backend: &mut dyn FaultBackend,
-        in_force: &mut ActiveActs,
+        active_acts: &mut ActiveActs,
         notes: &mut Vec<FaultUpdate>,
     ) -> Option<u64> {
         let mut context =
-            Context { backend, active: in_force, fault: self.number, at_once: self.at_once };
+            Context { backend, active: active_acts, fault: self.number, at_once: self.at_once };
         loop {
             let stage = self.stage;
             self.watch.poll(context.backend);
@@ -134,7 +133,7 @@ impl ActiveFault {
                 Stage::Installing => self.install(&mut context),
                 Stage::Active => self.hold(&mut context, notes),
                 Stage::Healing => {
-                    let again_ns = step_all(&mut self.actions, &mut context);
+                    let again_ns = step_all(&mut self.executions, &mut context);
                     if again_ns.is_none() {
                         self.close(context.backend, notes);
                     }
@@ -154,10 +153,10 @@ impl ActiveFault {
         // Admin requests are always last in the list.
         let others = self.acts.iter().filter(|act| !act.is_request()).count();
         for end in [others, self.acts.len()] {
-            for act in self.acts[..end].iter().skip(self.actions.len()) {
-                self.actions.push(Action::execute(act, context));
+            for act in self.acts[..end].iter().skip(self.executions.len()) {
+                self.executions.push(Execution::execute(act, context));
             }
-            let again_ns = step_all(&mut self.actions, context);
+            let again_ns = step_all(&mut self.executions, context);
             if again_ns.is_some() {
                 return again_ns;
             }
@@ -170,13 +169,16 @@ impl ActiveFault {
     fn note_effects(&mut self) {
         let has_request = self.acts.iter().any(Act::is_request);
         let mut missing = 0;
-        for (act, action) in self.acts.iter().zip(&self.actions) {
-            let Some(seen) = action.observation() else { continue };
+        for (act, execution) in self.acts.iter().zip(&self.executions) {
+            let Some(seen) = execution.observation() else { continue };
             self.record.effects.extend(seen.effects.iter().cloned());
             match seen.at_ns {
                 // The effect of a link rule is read from its counters.
                 Some(_) if !act.links().is_empty() => {}
+                // This act only prepares for an admin request, whose outcome alone counts.
                 Some(_) if has_request && !act.is_request() => {}
+                // The fault is in effect from its last act on. A majority, for example, is down
+                // only when its last node is.
                 Some(at_ns) => {
                     let effective_at_ns = &mut self.record.effective_at_ns;
                     *effective_at_ns = (*effective_at_ns).max(Some(at_ns));
@@ -185,6 +187,7 @@ impl ActiveFault {
             }
         }
         self.record.effective = self.record.effective_at_ns.is_some();
+        // A fault that worked only in part is not the one that was planned.
         if missing > 0 {
             let reason = format!("{missing} of {} actions had no effect", self.acts.len());
             self.record.status = FaultStatus::Indeterminate { reason };
@@ -206,7 +209,7 @@ impl ActiveFault {
         if now_ns >= self.until_ns {
             self.until_ns = now_ns;
             self.verify_pauses(context);
-            self.actions = self.acts.iter().map(|act| Action::undo(act, context)).collect();
+            self.executions = self.acts.iter().map(|act| Execution::undo(act, context)).collect();
             self.stage = Stage::Healing;
             return None;
         }
@@ -236,6 +239,8 @@ impl ActiveFault {
 
     /// For a link fault, updates the record's effect from the counters.
     fn note_link_effect(&mut self) {
+        // A rule on a link without traffic tests nothing, so it counts only from the first data
+        // that it affects.
         if !self.watch.is_idle() && !self.acts.iter().any(Act::is_request) {
             self.record.effective_at_ns = self.watch.first_ns;
             self.record.effective = self.watch.first_ns.is_some();
@@ -244,16 +249,19 @@ impl ActiveFault {
 
     /// Detects pauses that did not last, for example because something else resumed the process.
     fn verify_pauses(&mut self, context: &Context<'_>) {
-        let in_force = &context.active;
+        let active_acts = &context.active;
         for act in &self.acts {
             let Act::Pause(node) = act else { continue };
-            let is_killed = in_force.deferred_restarts.contains(node)
-                || in_force.desired_state(*node) == DesiredState::Down;
+            let is_killed = active_acts.deferred_restarts.contains(node)
+                || active_acts.desired_state(*node) == DesiredState::Down;
             let state = match context.backend.process(*node) {
                 ProcessState::Stopped => continue,
                 // Another fault killed the process while it was stopped.
                 ProcessState::Down(_) if is_killed => continue,
+                // The process was stopped for a while, so the effect stands, but its end is
+                // unknown.
                 ProcessState::Down(how) => format!("down ({how})"),
+                // The process may have been resumed at once, so the pause does not count.
                 ProcessState::Runs(state) => {
                     (self.record.effective, self.record.effective_at_ns) = (false, None);
                     format!("in state {state}")
@@ -270,13 +278,15 @@ impl ActiveFault {
         self.record.effects.extend(self.watch.report(backend));
         for act in &self.acts {
             if let Act::Disk(node, _) = act
-                && let Ok((_, seen)) = backend.disk_effect(*node)
+                && let Ok(effect) = backend.disk_effect(*node)
             {
-                self.record.effects.push(format!("n{node}: {seen}"));
+                self.record.effects.push(format!("n{node}: {}", effect.description));
             }
         }
+        // The fault counts as healed only if the undoing of every act was observed. Otherwise the
+        // checks must assume that it is still active.
         let mut is_healed = true;
-        for seen in self.actions.iter().filter_map(Action::observation) {
+        for seen in self.executions.iter().filter_map(Execution::observation) {
             self.record.effects.extend(seen.effects.iter().cloned());
             is_healed &= seen.at_ns.is_some();
         }
@@ -297,9 +307,9 @@ impl ActiveFault {
     }
 }
 
-/// Steps every action. Returns the time of the next step, or `None` if all are done.
-fn step_all(actions: &mut [Action], context: &mut Context<'_>) -> Option<u64> {
-    actions.iter_mut().filter_map(|action| action.step(context)).min()
+/// Steps every execution. Returns the time of the next step, or `None` if all are done.
+fn step_all(executions: &mut [Execution], context: &mut Context<'_>) -> Option<u64> {
+    executions.iter_mut().filter_map(|execution| execution.step(context)).min()
 }
 
 pub(super) fn sooner(one: Option<u64>, other: Option<u64>) -> Option<u64> {

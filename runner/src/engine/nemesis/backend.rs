@@ -4,16 +4,51 @@
 //! effect: sending a signal proves nothing.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use tokio::sync::oneshot;
 use whitewater_disk::LossKind;
 
 use super::act::{Act, DirectedLink, DiskFault, ProcessState};
+use crate::engine::cluster::{ControlError, DiskEffect, NoDiskEffect};
 use crate::engine::observe::{ClusterView, LeaderChange};
 use crate::engine::plan::timing::Timing;
 use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
 use whitewater_processes::{ClockChange, ClockReading};
 use whitewater_target::{AdminRequest, CustomFault, Members, Rejoin};
+
+/// Why a backend did not accept a command. The command then has no effect.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackendError {
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    /// The node's process could not be started.
+    #[error("{0}")]
+    Start(io::Error),
+    #[error("the node is still starting")]
+    StillStarting,
+    #[error("the nodes have no simulated disks")]
+    NoPowerLosses,
+    #[error("there is only one server build")]
+    NoOtherBuild,
+    #[error("disk faults are not supported here")]
+    NoDiskFaults,
+}
+
+/// Why an admin request was not confirmed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AdminError {
+    #[error("this target does not support admin requests")]
+    Unsupported,
+    #[error("the request was not sent")]
+    NotSent,
+    /// The message of the server or of the target's client. The request may still have taken effect.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// The pending response to an admin request. It may never arrive.
+pub(crate) type AdminResponse<T> = oneshot::Receiver<Result<T, AdminError>>;
 
 pub(crate) trait FaultBackend {
     fn now_ns(&self) -> u64;
@@ -39,28 +74,28 @@ pub(crate) trait FaultBackend {
     fn expect_exit(&mut self, _: u32) {}
 
     /// Kills a process, either immediately or at its next disk write if that comes soon.
-    fn kill(&mut self, node: u32, at_once: bool) -> Result<(), String>;
+    fn kill(&mut self, node: u32, at_once: bool) -> Result<(), BackendError>;
 
     /// Kills a process and discards its unsynced writes.
-    fn cut_power(&mut self, _: u32, _: LossKind) -> Result<(), String> {
-        Err("the nodes have no simulated disks".into())
+    fn cut_power(&mut self, _: u32, _: LossKind) -> Result<(), BackendError> {
+        Err(BackendError::NoPowerLosses)
     }
 
     /// Starts a node, unless it is already running.
-    fn start(&mut self, node: u32) -> Result<(), String>;
+    fn start(&mut self, node: u32) -> Result<(), BackendError>;
 
     /// How long nodes take to start and to elect a leader.
     fn timing(&self) -> Timing {
         Timing::default()
     }
 
-    fn pause(&mut self, node: u32) -> Result<(), String>;
+    fn pause(&mut self, node: u32) -> Result<(), BackendError>;
 
-    fn resume(&mut self, node: u32) -> Result<(), String>;
+    fn resume(&mut self, node: u32) -> Result<(), BackendError>;
 
     /// Switches a node to the other server build, from its next start.
-    fn swap(&mut self, _: u32) -> Result<(), String> {
-        Err("there is only one server build".into())
+    fn swap(&mut self, _: u32) -> Result<(), BackendError> {
+        Err(BackendError::NoOtherBuild)
     }
 
     /// The first of the nodes that have been swapped least often. `None` if there is only one
@@ -76,13 +111,13 @@ pub(crate) trait FaultBackend {
 
     /// Changes a node's clocks and returns its next reading. Returns `None` if the clocks were
     /// already correct and stay so.
-    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String>;
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, BackendError>;
 
     /// Deletes all data of a node that is down. It then starts as a joining node.
-    fn wipe(&mut self, node: u32) -> Result<(), String>;
+    fn wipe(&mut self, node: u32) -> Result<(), BackendError>;
 
-    fn fail_disk(&mut self, _: u32, _: DiskFault) -> Result<(), String> {
-        Err("disk faults are not supported here".into())
+    fn fail_disk(&mut self, _: u32, _: DiskFault) -> Result<(), BackendError> {
+        Err(BackendError::NoDiskFaults)
     }
 
     /// Ends a disk fault. Returns false if writes were lost, in which case the node must be
@@ -102,9 +137,9 @@ pub(crate) trait FaultBackend {
         true
     }
 
-    /// When and how a disk fault took effect on a node, or the reason why it has not.
-    fn disk_effect(&self, _: u32) -> Result<(u64, String), String> {
-        Err("the disk was not monitored".into())
+    /// How a disk fault took effect on a node, or the reason why it has not.
+    fn disk_effect(&self, _: u32) -> Result<DiskEffect, NoDiskEffect> {
+        Err(NoDiskEffect::NotMonitored)
     }
 
     /// Applies a rule to a link. Once this returns, no traffic that the rule blocks gets through.
@@ -118,14 +153,10 @@ pub(crate) trait FaultBackend {
 
     /// Sends an admin request to a node. The result is an error unless the node confirms it, and
     /// may never arrive.
-    fn send_admin_request(
-        &mut self,
-        node: u32,
-        request: AdminRequest,
-    ) -> oneshot::Receiver<Result<(), String>>;
+    fn send_admin_request(&mut self, node: u32, request: AdminRequest) -> AdminResponse<()>;
 
     /// Asks any node for the members that it knows of. The result may never arrive.
-    fn request_members(&mut self, _node: u32) -> oneshot::Receiver<Result<Members, String>> {
+    fn request_members(&mut self, _node: u32) -> AdminResponse<Members> {
         oneshot::channel().1
     }
 
@@ -145,7 +176,7 @@ pub(crate) trait FaultBackend {
         _node: u32,
         _: &CustomFault,
         _is_start: bool,
-    ) -> oneshot::Receiver<Result<String, String>> {
+    ) -> AdminResponse<String> {
         oneshot::channel().1
     }
 }

@@ -9,7 +9,7 @@ use whitewater_checker::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
 use super::act::{ActiveActs, ProcessState};
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
-use super::catalogue::{Fault, ResolvedFault, Roster, Targeting, find};
+use super::catalogue::{Fault, ResolvedFault, Roster, SkipReason, Targeting, find};
 use super::trigger::{PlannedFault, TriggerKind};
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::cluster::node_name;
@@ -98,18 +98,18 @@ impl Injector {
 
     /// Handles a cluster event. Returns true if it fired a trigger, in which case the next step is
     /// due.
-    pub(crate) fn on_event(&mut self, now_ns: u64, moment: &TriggerEvent) -> bool {
+    pub(crate) fn on_event(&mut self, now_ns: u64, trigger_event: &TriggerEvent) -> bool {
         let over_ns = self.over_ns;
         let is_met = |it: &&mut PendingFault| {
             let trigger = it.planned.trigger.filter(|_| it.is_armed());
             // Clients succeed all the time. Only the first success after a fault that ended during
             // the wait counts.
-            let is_again = || it.armed_ns < Some(over_ns) && over_ns < moment.at_ns;
-            trigger.is_some_and(|trigger| trigger.is_fired_by(moment))
-                && (moment.kind != TriggerEventKind::Served || is_again())
+            let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;
+            trigger.is_some_and(|trigger| trigger.is_fired_by(trigger_event))
+                && (trigger_event.kind != TriggerEventKind::Served || is_again())
         };
         let met = self.waiting.iter_mut().find(is_met);
-        met.map(|it| it.fired = Some((now_ns, moment.clone()))).is_some()
+        met.map(|it| it.fired = Some((now_ns, trigger_event.clone()))).is_some()
     }
 
     /// Cancels the remaining faults. Active ones are healed in the next step.
@@ -144,10 +144,10 @@ impl Injector {
     pub(crate) fn step(
         &mut self,
         backend: &mut dyn FaultBackend,
-        in_force: &mut ActiveActs,
+        active_acts: &mut ActiveActs,
     ) -> Option<u64> {
         self.keep_to_time(backend.now_ns());
-        let mut again_ns = self.advance(backend, in_force);
+        let mut again_ns = self.advance(backend, active_acts);
         // A fault that just ended may have been blocking the next one.
         let mut index = 0;
         while index < self.waiting.len() {
@@ -164,7 +164,7 @@ impl Injector {
                 When::Now => {
                     let waiting = self.waiting.remove(index);
                     self.inject(&waiting, backend);
-                    let then_ns = self.advance(backend, in_force);
+                    let then_ns = self.advance(backend, active_acts);
                     again_ns = sooner(again_ns, then_ns);
                 }
                 // Evaluate this fault again, now that its wait has a deadline.
@@ -187,11 +187,11 @@ impl Injector {
     fn advance(
         &mut self,
         backend: &mut dyn FaultBackend,
-        in_force: &mut ActiveActs,
+        active_acts: &mut ActiveActs,
     ) -> Option<u64> {
         let mut again_ns = None;
         for live in &mut self.live {
-            again_ns = sooner(again_ns, live.step(backend, in_force, &mut self.notes));
+            again_ns = sooner(again_ns, live.step(backend, active_acts, &mut self.notes));
         }
         for over in self.live.extract_if(.., |live| live.is_over()) {
             over.add_samples(&mut self.samples, backend);
@@ -211,7 +211,7 @@ impl Injector {
                 self.given_up.extend(silent.map(|node| (node, self.over_ns)));
             }
         }
-        for (at_ns, node) in mem::take(&mut in_force.started) {
+        for (at_ns, node) in mem::take(&mut active_acts.started) {
             let now_ns = backend.now_ns();
             if self.on_event(now_ns, &TriggerEvent::new(at_ns, node, TriggerEventKind::Restarted)) {
                 again_ns = Some(now_ns);
@@ -248,10 +248,15 @@ impl Injector {
         if let Some(trigger) = planned.trigger {
             let end_ns = |armed_ns| armed_ns + trigger.within_ms * MILLISECOND;
             match (&it.fired, it.armed_ns.map(end_ns)) {
+                // The trigger has fired.
                 (Some((seen_ns, _)), _) => at_ns = seen_ns + trigger.after_ms * MILLISECOND,
+                // It may still fire.
                 (None, Some(end_ns)) if now_ns < end_ns => return When::At(end_ns),
-                (None, Some(_)) if !trigger.strikes_anyway => return When::Never,
+                // The wait has timed out. The fault is recorded as skipped, unless the plan wants
+                // it even without its trigger.
+                (None, Some(_)) if !trigger.injects_on_timeout => return When::Never,
                 (None, Some(end_ns)) => at_ns = end_ns,
+                // The wait has not begun.
                 (None, None) if now_ns >= at_ns => return When::Armed,
                 (None, None) => return When::At(at_ns),
             }
@@ -283,9 +288,9 @@ impl Injector {
             let record = self.skipped(waiting, "unknown fault".into());
             return self.notes.push(FaultUpdate::Over(record));
         };
-        let moment = waiting.fired.as_ref().map(|(_, moment)| moment);
-        let mut roster = self.roster(moment, backend);
-        if planned.strikes_again {
+        let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
+        let mut roster = self.roster(trigger_event, backend);
+        if planned.hits_same_node {
             roster.subject = self.last_hit.or(roster.subject);
         }
         roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
@@ -293,7 +298,7 @@ impl Injector {
         let resolved = match resolved.and_then(|resolved| self.if_recoverable(resolved, backend)) {
             Ok(resolved) => resolved,
             Err(reason) => {
-                let record = self.skipped(waiting, reason);
+                let record = self.skipped(waiting, reason.to_string());
                 return self.notes.push(FaultUpdate::Over(record));
             }
         };
@@ -311,8 +316,9 @@ impl Injector {
         self.injected += 1;
         let mut active = ActiveFault::new(self.injected, planned, resolved, record, backend);
         // The node is already writing its files.
-        active.at_once =
-            moment.is_some_and(|moment| matches!(moment.kind, TriggerEventKind::FileChanged(..)));
+        active.at_once = trigger_event.is_some_and(|trigger_event| {
+            matches!(trigger_event.kind, TriggerEventKind::FileChanged(..))
+        });
         self.live.push(active);
     }
 
@@ -322,7 +328,7 @@ impl Injector {
         &self,
         resolved: ResolvedFault,
         backend: &dyn FaultBackend,
-    ) -> Result<ResolvedFault, String> {
+    ) -> Result<ResolvedFault, SkipReason> {
         let answers = backend.view().answers;
         let is_missing = |node: &u32| {
             let answered_ns = answers.get(node).map_or(0, |(time_ns, _)| *time_ns);
@@ -331,16 +337,16 @@ impl Injector {
             matches!(backend.process(*node), ProcessState::Runs(_)) && since.count() > 1
         };
         match resolved.nodes.iter().all(is_missing) {
-            true => Err(format!("{} did not recover from earlier faults", resolved.detail)),
+            true => Err(SkipReason::NotRecovered { nodes: resolved.detail }),
             false => Ok(resolved),
         }
     }
 
-    fn roster(&self, moment: Option<&TriggerEvent>, backend: &dyn FaultBackend) -> Roster {
+    fn roster(&self, trigger_event: Option<&TriggerEvent>, backend: &dyn FaultBackend) -> Roster {
         let view = backend.view();
         // A leader that was just elected may not appear in the polled status yet.
-        let new_leader = moment.and_then(|moment| match moment.kind {
-            TriggerEventKind::Led { term } => Some((moment.node, term)),
+        let new_leader = trigger_event.and_then(|trigger_event| match trigger_event.kind {
+            TriggerEventKind::Led { term } => Some((trigger_event.node, term)),
             _ => None,
         });
         let leader = self.leader(backend).into_iter().chain(new_leader).max_by_key(|it| it.1);
@@ -351,16 +357,17 @@ impl Injector {
             _ => backend.nodes(),
         };
         let is_faulted = |node: &u32| self.live.iter().any(|live| live.nodes.contains(node));
-        let struck = nodes.iter().copied().filter(is_faulted).collect();
-        let subject = moment.map(|moment| moment.node);
-        let (size, clients) = (backend.nodes().len() as u32, self.clients);
+        let faulted = nodes.iter().copied().filter(is_faulted).collect();
+        let subject = trigger_event.map(|trigger_event| trigger_event.node);
+        let size = backend.nodes().len() as u32;
+        let clients = self.clients;
         Roster {
             nodes,
             size,
             clients,
             leader,
             subject,
-            faulted: struck,
+            faulted,
             next_swap: backend.next_swap(),
             custom: None,
         }
@@ -415,9 +422,10 @@ impl PendingFault {
         let trigger = self.planned.trigger?;
         Some(match &self.fired {
             None => format!("injected without its trigger: {}", trigger.timeout_message()),
-            Some((_, moment)) => {
-                let late_ms = now_ns.saturating_sub(moment.at_ns) as f64 / MILLISECOND as f64;
-                format!("injected {late_ms:.1} ms after {}", moment.describe())
+            Some((_, trigger_event)) => {
+                let late_ms =
+                    now_ns.saturating_sub(trigger_event.at_ns) as f64 / MILLISECOND as f64;
+                format!("injected {late_ms:.1} ms after {}", trigger_event.describe())
             }
         })
     }

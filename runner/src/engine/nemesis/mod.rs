@@ -2,7 +2,7 @@
 //!
 //! A plan names faults from the [`catalogue`]. Each is *resolved* at injection time, by a pure
 //! function from the cluster's state (such as the current leader) to a list of acts. The
-//! [`Injector`] executes the plan and records the effects, and an [`action`] executes or undoes
+//! [`Injector`] executes the plan and records the effects, and an [`execution`] applies or undoes
 //! each act. [`ActiveActs`] tracks the active acts, so that faults can overlap and everything can be
 //! undone at any time.
 //!
@@ -10,15 +10,12 @@
 //! processes and proxies, or the simulator.
 
 mod act;
-mod action;
 mod active_fault;
-mod admin;
 mod backend;
 mod catalogue;
-mod context;
+mod execution;
 mod injector;
 mod real;
-mod removal;
 mod supervisor;
 #[cfg(test)]
 mod tests;
@@ -26,9 +23,8 @@ mod trigger;
 mod trigger_event;
 
 pub(crate) use act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
-pub(crate) use action::Healer;
 pub(crate) use active_fault::FaultUpdate;
-pub(crate) use backend::FaultBackend;
+pub(crate) use backend::{AdminError, AdminResponse, BackendError, FaultBackend};
 pub(crate) use catalogue::{
     AdminSupport, CUSTOM, FAMILIES, Family, Fault, PARTITION, POWER_STRICT, REPLACE, Requirement,
     SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families, families_by_default,
@@ -37,7 +33,8 @@ pub(crate) use catalogue::{
 };
 #[cfg(test)]
 pub(crate) use catalogue::{KILL, MEMBERSHIP};
+pub(crate) use execution::Healer;
 pub(crate) use injector::Injector;
 pub(crate) use real::RealBackend;
-pub(crate) use trigger::{PlannedFault, Trigger, TriggerKind, UntilFailover};
+pub(crate) use trigger::{PlannedFault, Trigger, TriggerError, TriggerKind, UntilFailover};
 pub(crate) use trigger_event::{BurstDetector, TriggerEvent, TriggerEventKind};

@@ -41,9 +41,11 @@ impl Supervisor {
     ) -> Vec<(u32, String)> {
         let mut restarted = Vec::new();
         for node in backend.nodes() {
-            let (own, now_ns) = (self.nodes.entry(node).or_default(), backend.now_ns());
+            let own = self.nodes.entry(node).or_default();
+            let now_ns = backend.now_ns();
             let is_held = active.desired_state(node) != DesiredState::Up
                 || active.deferred_restarts.contains(&node);
+            // A node that a fault keeps down or stopped is left to that fault.
             let Some(failure) = backend.failure(node).filter(|_| !is_held) else {
                 own.due_ns = None;
                 match active.given_up.contains(&node) {

@@ -21,7 +21,7 @@ const MS: u64 = 1_000_000;
 pub(super) struct FakeBackend {
     now_ns: u64,
     /// The status poll interval, or 0 for continuous polling.
-    asked_every_ms: u64,
+    poll_every_ms: u64,
     /// How long a node takes to respond after it is started.
     starts_ms: u64,
     down: BTreeMap<u32, String>,
@@ -103,7 +103,7 @@ impl FaultBackend for FakeBackend {
             let role = if *node == 1 { "leader" } else { "follower" };
             let mut status = NodeStatus { role: role.into(), term: 1, ..NodeStatus::default() };
             self.membership.iter().for_each(|it| it.add_to(&mut status, *node, self.now_ns));
-            let every_ns = self.asked_every_ms.max(1) * MS;
+            let every_ns = self.poll_every_ms.max(1) * MS;
             (*node, (self.now_ns / every_ns * every_ns, status))
         };
         // A paused node's last status stays valid for a while.
@@ -113,7 +113,7 @@ impl FaultBackend for FakeBackend {
         };
         let is_up = |node: &u32| !self.down.contains_key(node) && !is_starting(node);
         let reported = [1, 2, 3].into_iter().filter(is_up);
-        let pace = match self.asked_every_ms {
+        let pace = match self.poll_every_ms {
             0 => PollInterval::default(),
             every_ms => PollInterval::every(Duration::from_millis(every_ms)),
         };
@@ -142,35 +142,35 @@ impl FaultBackend for FakeBackend {
         }
     }
 
-    fn kill(&mut self, node: u32, _at_once: bool) -> Result<(), String> {
+    fn kill(&mut self, node: u32, _at_once: bool) -> Result<(), BackendError> {
         self.stopped.remove(&node);
         self.down.insert(node, "signal 9".into());
         Ok(())
     }
 
-    fn start(&mut self, node: u32) -> Result<(), String> {
+    fn start(&mut self, node: u32) -> Result<(), BackendError> {
         if self.down.remove(&node).is_some() {
             self.starts.push((self.now_ns / MS, node));
         }
         Ok(())
     }
 
-    fn pause(&mut self, node: u32) -> Result<(), String> {
+    fn pause(&mut self, node: u32) -> Result<(), BackendError> {
         self.stopped.insert(node, ());
         Ok(())
     }
 
-    fn resume(&mut self, node: u32) -> Result<(), String> {
+    fn resume(&mut self, node: u32) -> Result<(), BackendError> {
         self.stopped.remove(&node);
         Ok(())
     }
 
-    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String> {
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, BackendError> {
         self.warps.push((node, warp));
         Ok(Some(ClockReading { ahead_ns: 0, after_ns: 0 }))
     }
 
-    fn wipe(&mut self, _node: u32) -> Result<(), String> {
+    fn wipe(&mut self, _node: u32) -> Result<(), BackendError> {
         self.wipes_ms.push(self.now_ns / MS);
         Ok(())
     }
@@ -189,11 +189,7 @@ impl FaultBackend for FakeBackend {
         "messages"
     }
 
-    fn send_admin_request(
-        &mut self,
-        _node: u32,
-        request: AdminRequest,
-    ) -> oneshot::Receiver<Result<(), String>> {
+    fn send_admin_request(&mut self, _node: u32, request: AdminRequest) -> AdminResponse<()> {
         match (&mut self.membership, request) {
             (Some(it), AdminRequest::Remove(node)) => it.removed = Some((node, self.now_ns)),
             (Some(it), AdminRequest::AddLearner(_)) => it.removed = None,
@@ -202,11 +198,13 @@ impl FaultBackend for FakeBackend {
         oneshot::channel().1
     }
 
-    fn request_members(&mut self, node: u32) -> oneshot::Receiver<Result<Members, String>> {
+    fn request_members(&mut self, node: u32) -> AdminResponse<Members> {
         let (waiting, answer) = oneshot::channel();
         let membership = self.membership.as_ref().filter(|it| it.evidence == Evidence::Request);
         let members = membership.map(|it| it.known_to(node, self.now_ns).1);
-        waiting.send(members.ok_or_else(|| "not the leader".to_owned())).unwrap();
+        waiting
+            .send(members.ok_or_else(|| AdminError::Failed("not the leader".to_owned())))
+            .unwrap();
         answer
     }
 
@@ -221,30 +219,32 @@ pub(super) fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) ->
 }
 
 fn waits_for(on: TriggerKind, within_ms: u64) -> Trigger {
-    Trigger { on, entries: None, after_ms: 0, within_ms, strikes_anyway: false }
+    Trigger { on, entries: None, after_ms: 0, within_ms, injects_on_timeout: false }
 }
 
 /// Executes a plan and delivers each event at its time.
 fn execute(
     faults: &[PlannedFault],
-    moments: &[(u64, TriggerEvent)],
+    trigger_events: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
-    execute_on(FakeBackend::default(), faults, moments)
+    execute_on(FakeBackend::default(), faults, trigger_events)
 }
 
 pub(super) fn execute_on(
     mut backend: FakeBackend,
     faults: &[PlannedFault],
-    moments: &[(u64, TriggerEvent)],
+    trigger_events: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
-    let mut in_force = ActiveActs::default();
+    let mut active_acts = ActiveActs::default();
     let mut injector = Injector::new(faults, 4, 0);
     let mut records = Vec::new();
     while !injector.is_over() {
-        for (_, moment) in moments.iter().filter(|(at_ms, _)| at_ms * MS == backend.now_ns) {
-            injector.on_event(backend.now_ns, moment);
+        for (_, trigger_event) in
+            trigger_events.iter().filter(|(at_ms, _)| at_ms * MS == backend.now_ns)
+        {
+            injector.on_event(backend.now_ns, trigger_event);
         }
-        injector.step(&mut backend, &mut in_force);
+        injector.step(&mut backend, &mut active_acts);
         records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
             FaultUpdate::Over(record) => Some(record),
             _ => None,
@@ -293,14 +293,14 @@ fn two_blocks_on_one_way_are_lifted_when_the_last_one_ends() {
         planned(1, "partition-isolate-leader", (0, 200)),
         planned(2, "partition-leader-deaf", (100, 300)),
     ];
-    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
+    let (mut backend, mut active_acts) = (FakeBackend::default(), ActiveActs::default());
     let mut injector = Injector::new(&faults, 4, 0);
     let (to, from) =
         ((Endpoint::Node(2), Endpoint::Node(1)), (Endpoint::Node(1), Endpoint::Node(2)));
     let mut seen = Vec::new();
     for at_ms in 0..=450 {
         backend.now_ns = at_ms * MS;
-        injector.step(&mut backend, &mut in_force);
+        injector.step(&mut backend, &mut active_acts);
         if [50, 150, 250, 450].contains(&at_ms) {
             let rule = |way| *backend.rules.get(&way).unwrap_or(&Rule::Pass) == Rule::Block;
             seen.push((rule(to), rule(from)));
@@ -313,24 +313,24 @@ fn two_blocks_on_one_way_are_lifted_when_the_last_one_ends() {
 #[test]
 fn a_stale_status_does_not_identify_the_leader() {
     let faults = [planned(1, "pause-leader", (0, 1_300)), planned(2, "kill-leader", (1_400, 100))];
-    for (asked_every_ms, injected_ms) in [(0, 1_400), (1_000, 2_000)] {
-        let backend = FakeBackend { asked_every_ms, ..FakeBackend::default() };
+    for (poll_every_ms, injected_ms) in [(0, 1_400), (1_000, 2_000)] {
+        let backend = FakeBackend { poll_every_ms, ..FakeBackend::default() };
         let (_, records) = execute_on(backend, &faults, &[]);
         let kill = records.iter().find(|record| record.id == 2).unwrap();
         let late_ms = times(kill).0 - injected_ms;
-        assert!(late_ms < 100, "{asked_every_ms}: {kill:?}");
+        assert!(late_ms < 100, "{poll_every_ms}: {kill:?}");
     }
 }
 
 #[test]
 fn a_pause_that_was_resumed_externally_had_no_effect() {
     for continued in [false, true] {
-        let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
+        let (mut backend, mut active_acts) = (FakeBackend::default(), ActiveActs::default());
         let mut injector = Injector::new(&[planned(1, "pause-leader", (0, 200))], 4, 0);
         let mut records = Vec::new();
         for at_ms in 0..=300 {
             backend.now_ns = at_ms * MS;
-            injector.step(&mut backend, &mut in_force);
+            injector.step(&mut backend, &mut active_acts);
             records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
                 FaultUpdate::Over(record) => Some(record),
                 _ => None,
@@ -408,9 +408,9 @@ fn a_triggered_fault_hits_the_events_node_after_its_delay() {
         Some(Trigger { entries: Some(9), after_ms: 5, ..waits_for(TriggerKind::Behind, 900) });
     let fault = PlannedFault { trigger, ..planned(1, "kill-follower", (100, 50)) };
     let behind = |node, entries| TriggerEvent::new(0, node, TriggerEventKind::Behind { entries });
-    let moments =
+    let trigger_events =
         [(50, behind(2, 99)), (150, behind(2, 8)), (200, behind(3, 9)), (210, behind(2, 9))];
-    let (backend, records) = execute(&[fault], &moments);
+    let (backend, records) = execute(&[fault], &trigger_events);
     assert_eq!(times(&records[0]).0, 205, "armed at 100, fired at 200");
     assert_eq!(records[0].nodes, ["n3"]);
     assert!(records[0].effects[0].ends_with("ms after n3 was 9 entries behind"));
@@ -419,7 +419,7 @@ fn a_triggered_fault_hits_the_events_node_after_its_delay() {
 
 #[test]
 fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
-    let trigger = Trigger { strikes_anyway: true, ..waits_for(TriggerKind::NewLeader, 400) };
+    let trigger = Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::NewLeader, 400) };
     // The first fault overruns, which delays the start of the second one's wait.
     let fault = PlannedFault { trigger: Some(trigger), ..planned(2, "kill-leader", (200, 50)) };
     let faults = [planned(1, "kill-follower", (0, 100)), fault];
@@ -427,7 +427,7 @@ fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
         is_polled: true,
         ..TriggerEvent::new(999 * MS, 1, TriggerEventKind::Led { term: 7 })
     };
-    for (moments, injected_ms, reported) in [
+    for (trigger_events, injected_ms, reported) in [
         (vec![], 1_100 + 400, "injected without its trigger: no new leader was seen within 0.4 s"),
         (
             vec![(500, led.clone()), (1_200, led)],
@@ -435,8 +435,11 @@ fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
             "injected 201.0 ms after a status poll showed that n1 led term 7",
         ),
     ] {
-        let (_, records) =
-            execute_on(FakeBackend { starts_ms: 900, ..FakeBackend::default() }, &faults, &moments);
+        let (_, records) = execute_on(
+            FakeBackend { starts_ms: 900, ..FakeBackend::default() },
+            &faults,
+            &trigger_events,
+        );
         let hit = records.iter().find(|record| record.id == 2).unwrap();
         assert!((injected_ms..injected_ms + 10).contains(&times(hit).0), "{hit:?}");
         assert_eq!((hit.effects[0].as_str(), &hit.status), (reported, &FaultStatus::Installed));
@@ -445,14 +448,14 @@ fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
 
 #[test]
 fn a_fault_can_hit_the_same_node_as_the_previous_one() {
-    let hits_same_node = |strikes_again, pick| {
+    let repeats_node = |hits_same_node, pick| {
         let first = PlannedFault { pick, ..planned(1, "pause-follower", (0, 100)) };
-        let then = PlannedFault { strikes_again, ..planned(2, "kill-follower", (110, 50)) };
+        let then = PlannedFault { hits_same_node, ..planned(2, "kill-follower", (110, 50)) };
         let (_, records) = execute(&[first, then], &[]);
         records[0].nodes == records[1].nodes
     };
-    assert!((0..10).all(|pick| hits_same_node(true, pick)));
-    assert!(!(0..10).all(|pick| hits_same_node(false, pick)));
+    assert!((0..10).all(|pick| repeats_node(true, pick)));
+    assert!(!(0..10).all(|pick| repeats_node(false, pick)));
 }
 
 #[test]
@@ -481,13 +484,13 @@ fn a_fault_is_skipped_if_its_trigger_never_fires() {
 
 #[test]
 fn stopping_heals_and_records_active_faults() {
-    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
+    let (mut backend, mut active_acts) = (FakeBackend::default(), ActiveActs::default());
     let faults = [planned(1, "pause-leader", (0, 9_000)), planned(2, "kill-leader", (9_500, 10))];
     let mut injector = Injector::new(&faults, 4, 0);
-    injector.step(&mut backend, &mut in_force);
+    injector.step(&mut backend, &mut active_acts);
     assert!(!backend.is_up(1));
     injector.stop();
-    injector.step(&mut backend, &mut in_force);
+    injector.step(&mut backend, &mut active_acts);
     assert!(backend.is_up(1) && injector.is_over());
     let over =
         injector.take_updates().into_iter().filter(|note| matches!(note, FaultUpdate::Over(_)));
@@ -496,17 +499,17 @@ fn stopping_heals_and_records_active_faults() {
 
 #[test]
 fn the_healer_undoes_all_active_faults() {
-    let (mut backend, mut in_force) = (FakeBackend::default(), ActiveActs::default());
+    let (mut backend, mut active_acts) = (FakeBackend::default(), ActiveActs::default());
     let faults = [
         planned(1, "pause-follower", (0, 9_000)),
         planned(2, "kill-leader", (0, 9_000)),
         planned(3, "partition-halves", (0, 9_000)),
     ];
     let mut injector = Injector::new(&faults, 4, 0);
-    injector.step(&mut backend, &mut in_force);
+    injector.step(&mut backend, &mut active_acts);
     drop(injector);
-    let mut healer = Healer::new(&mut backend, &mut in_force);
-    while healer.step(&mut backend, &mut in_force).is_some() {
+    let mut healer = Healer::new(&mut backend, &mut active_acts);
+    while healer.step(&mut backend, &mut active_acts).is_some() {
         backend.now_ns += MS;
     }
     assert_eq!(healer.failures, [""; 0]);

@@ -22,8 +22,8 @@ pub(crate) struct PlannedFault {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) trigger: Option<Trigger>,
     /// Hit the same node as the previous fault, if the role allows it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) strikes_again: bool,
+    #[serde(default, rename = "strikes_again", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) hits_same_node: bool,
     /// Makes the fault last beyond `duration_ms` until the cluster has failed over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) until_failover: Option<UntilFailover>,
@@ -69,8 +69,8 @@ pub(crate) struct Trigger {
     pub(crate) within_ms: u64,
     /// Inject the fault even if the event does not occur in time. Otherwise it is skipped, which
     /// prevents a pass.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) strikes_anyway: bool,
+    #[serde(default, rename = "strikes_anyway", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) injects_on_timeout: bool,
 }
 
 /// The kinds of trigger event. Each concerns one node, which the fault hits if its role allows.
@@ -115,26 +115,32 @@ impl TriggerKind {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TriggerError {
+    #[error("a `behind` trigger needs `entries`, the minimum lag (1 or more)")]
+    MissingEntries,
+    #[error("`entries` is only valid for a `behind` trigger")]
+    UnexpectedEntries,
+    #[error("within_ms must be greater than 0")]
+    NoTime,
+}
+
 impl Trigger {
     /// Checks that the fields are consistent.
-    pub(crate) fn validate(&self) -> Result<(), String> {
+    pub(crate) fn validate(&self) -> Result<(), TriggerError> {
         match (self.on, self.entries) {
-            (TriggerKind::Behind, None | Some(0)) => {
-                Err("a `behind` trigger needs `entries`, the minimum lag (1 or more)".into())
+            (TriggerKind::Behind, None | Some(0)) => Err(TriggerError::MissingEntries),
+            (TriggerKind::Behind, Some(_)) | (_, None) if self.within_ms == 0 => {
+                Err(TriggerError::NoTime)
             }
-            (TriggerKind::Behind, Some(_)) | (_, None) => {
-                if self.within_ms == 0 {
-                    return Err("within_ms must be greater than 0".into());
-                }
-                Ok(())
-            }
-            (_, Some(_)) => Err("`entries` is only valid for a `behind` trigger".into()),
+            (TriggerKind::Behind, Some(_)) | (_, None) => Ok(()),
+            (_, Some(_)) => Err(TriggerError::UnexpectedEntries),
         }
     }
 
     /// Whether this event fires the trigger.
-    pub(super) fn is_fired_by(&self, moment: &TriggerEvent) -> bool {
-        match &moment.kind {
+    pub(super) fn is_fired_by(&self, trigger_event: &TriggerEvent) -> bool {
+        match &trigger_event.kind {
             TriggerEventKind::Led { .. } => self.on == TriggerKind::NewLeader,
             TriggerEventKind::SnapshotSent { .. } | TriggerEventKind::SnapshotInstalled => {
                 self.on == TriggerKind::SnapshotSent
@@ -196,7 +202,7 @@ mod tests {
             entries: Some(20),
             after_ms: 0,
             within_ms: 500,
-            strikes_anyway: false,
+            injects_on_timeout: false,
         };
         let behind = |entries| TriggerEvent::new(5, 3, TriggerEventKind::Behind { entries });
         assert!(trigger.is_fired_by(&behind(20)) && !trigger.is_fired_by(&behind(19)));
@@ -210,16 +216,35 @@ mod tests {
 
     #[test]
     fn inconsistent_triggers_are_rejected() {
-        let of = |text: &str| serde_json::from_str::<Trigger>(text).map_err(|it| it.to_string());
-        let checked = |text| of(text).and_then(|trigger| trigger.validate());
+        let parse = serde_json::from_str::<Trigger>;
+        let checked = |text| parse(text).unwrap().validate();
         assert_eq!(checked(r#"{"on":"append","within_ms":900}"#), Ok(()));
-        assert!(checked(r#"{"on":"behind","within_ms":900}"#).unwrap_err().contains("`entries`"));
-        let message = checked(r#"{"on":"append","entries":3,"within_ms":900}"#).unwrap_err();
+        assert!(
+            checked(r#"{"on":"behind","within_ms":900}"#)
+                .unwrap_err()
+                .to_string()
+                .contains("`entries`")
+        );
+        let message =
+            checked(r#"{"on":"append","entries":3,"within_ms":900}"#).unwrap_err().to_string();
         assert_eq!(message, "`entries` is only valid for a `behind` trigger");
         assert!(
-            checked(r#"{"on":"append","within_ms":0}"#).unwrap_err().contains("greater than 0")
+            checked(r#"{"on":"append","within_ms":0}"#)
+                .unwrap_err()
+                .to_string()
+                .contains("greater than 0")
         );
-        assert!(checked(r#"{"on":"full-moon","within_ms":9}"#).unwrap_err().contains("new-leader"));
-        assert!(checked(r#"{"on":"append","within_ms":9,"of":1}"#).unwrap_err().contains("`of`"));
+        assert!(
+            parse(r#"{"on":"full-moon","within_ms":9}"#)
+                .unwrap_err()
+                .to_string()
+                .contains("new-leader")
+        );
+        assert!(
+            parse(r#"{"on":"append","within_ms":9,"of":1}"#)
+                .unwrap_err()
+                .to_string()
+                .contains("`of`")
+        );
     }
 }

@@ -144,7 +144,7 @@ impl PollDetector {
         let detected =
             |at_ns, node, what| TriggerEvent { at_ns, node, kind: what, is_polled: true };
         let new = leaders.iter().filter(|led| led.at_ns > self.led_ns);
-        let mut moments: Vec<TriggerEvent> = new
+        let mut trigger_events: Vec<TriggerEvent> = new
             .map(|led| detected(led.at_ns, led.node, TriggerEventKind::Led { term: led.term }))
             .collect();
         self.led_ns = leaders.last().map_or(self.led_ns, |led| led.at_ns.max(self.led_ns));
@@ -155,11 +155,12 @@ impl PollDetector {
         answers.sort_unstable_by_key(|(at_ns, ..)| *at_ns);
         for (at_ns, node, status) in answers {
             self.known_ns = at_ns;
-            let (before, commit) = (self.leader, status.commit);
+            let before = self.leader;
+            let commit = status.commit;
             if status.role.contains("candidate") {
-                moments.push(detected(at_ns, node, TriggerEventKind::Campaigned));
+                trigger_events.push(detected(at_ns, node, TriggerEventKind::Campaigned));
             } else if status.leader.is_none() && self.followers.remove(&node) {
-                moments.push(detected(at_ns, node, TriggerEventKind::LostLeader));
+                trigger_events.push(detected(at_ns, node, TriggerEventKind::LostLeader));
             }
             if status.leader.is_some() {
                 self.followers.insert(node);
@@ -167,18 +168,19 @@ impl PollDetector {
             if status.is_leader() {
                 self.leader = Some((node, commit));
                 let grew = before.is_some_and(|(led, known)| led == node && known < commit);
-                moments.extend(grew.then(|| detected(at_ns, node, TriggerEventKind::Appended)));
+                trigger_events
+                    .extend(grew.then(|| detected(at_ns, node, TriggerEventKind::Appended)));
             } else if let Some((_, known)) = before.filter(|(_, known)| *known > commit) {
                 // The leader had already committed this many more entries before this node was
                 // polled.
-                moments.push(detected(
+                trigger_events.push(detected(
                     at_ns,
                     node,
                     TriggerEventKind::Behind { entries: known - commit },
                 ));
             }
         }
-        moments
+        trigger_events
     }
 }
 
@@ -254,10 +256,10 @@ mod tests {
         };
         let view =
             |answers: [_; 3]| ClusterView { answers: answers.into(), ..ClusterView::default() };
-        let words = |moments: Vec<TriggerEvent>| -> Vec<String> {
+        let words = |trigger_events: Vec<TriggerEvent>| -> Vec<String> {
             let detected =
                 |it: &TriggerEvent| it.describe().replace("a status poll showed that ", "");
-            moments.iter().map(detected).collect()
+            trigger_events.iter().map(detected).collect()
         };
         let (old, new) = (
             LeaderChange { at_ns: 90, node: 2, term: 6 },

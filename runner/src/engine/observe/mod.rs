@@ -15,7 +15,7 @@ use whitewater_checker::internal::ProbeRequest;
 use whitewater_checker::observation::{GroupPoll, ProcessChange, StatusPoll};
 use whitewater_checker::raft_event::{EventRecord, RaftEvent, Source};
 
-use crate::engine::cluster::{Cluster, node_name};
+use crate::engine::cluster::{Cluster, NotReady, node_name};
 use crate::engine::observe::replicas::Replicas;
 use crate::engine::record::Recorder;
 use whitewater_processes::monotonic_ns;
@@ -82,13 +82,13 @@ impl ClusterView {
 
     /// Whether all `nodes` respond and agree on the leader and term, as far as the target reports
     /// those.
-    pub(crate) fn is_healthy(&self, nodes: usize, tells: StatusFields, now_ns: u64) -> bool {
+    pub(crate) fn is_healthy(&self, nodes: usize, reported: StatusFields, now_ns: u64) -> bool {
         let Some((leader, term)) = self.leader(now_ns) else { return false };
         let follow = |status: &NodeStatus| {
             // If the status is parsed from logs, a follower may not have logged its term.
-            let is_unnamed = tells.in_log && status.term == 0;
-            (!tells.term || status.term == term || is_unnamed)
-                && (!tells.leader || status.leader == Some(leader))
+            let is_unnamed = reported.in_log && status.term == 0;
+            (!reported.term || status.term == term || is_unnamed)
+                && (!reported.leader || status.leader == Some(leader))
         };
         self.fresh(now_ns).filter(|(_, status)| follow(status)).count() == nodes
     }
@@ -297,7 +297,8 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
     let (mut ready_pid, mut ghost_pid, mut stopped_pid) = (None, None, None);
     loop {
         note_stop(&shared, node, &mut stopped_pid);
-        let (boot, sent_ns) = (shared.cluster.boots(node), monotonic_ns());
+        let boot = shared.cluster.boots(node);
+        let sent_ns = monotonic_ns();
         // A process that exited before the poll cannot have sent the response.
         let ended = shared.cluster.child(node).filter(|child| !child.is_alive());
         // If the status is inferred from earlier output, ignore it once the process has exited.
@@ -353,7 +354,7 @@ fn note_stop(shared: &Shared, node: u32, stopped_pid: &mut Option<u32>) {
 }
 
 impl Shared {
-    async fn status(&self, node: u32, deadline: Duration) -> Result<NodeStatus, String> {
+    async fn status(&self, node: u32, deadline: Duration) -> Result<NodeStatus, NotReady> {
         let status = self.cluster.status(node, self.watch.probe.as_deref(), deadline).await;
         if self.watch.probe.is_some() {
             self.cluster.requests.note(node, ProbeRequest::Status, &status);
@@ -375,7 +376,8 @@ impl Shared {
 
     /// Records a third-party server's status as a Raft event, with the fields that it really reports.
     fn record_event(&self, (node, boot): (u32, u64), sent_ns: u64, status: &NodeStatus) {
-        let (fields, now_ns) = (&self.status_fields, monotonic_ns());
+        let fields = &self.status_fields;
+        let now_ns = monotonic_ns();
         let poll = (!fields.is_empty()).then(|| to_status_poll(node, now_ns, status, false));
         let Some(mut event) = poll.as_ref().and_then(RaftEvent::from_status) else { return };
         let reported = |field, value: u64| fields.contains(&field).then_some(value);
@@ -385,7 +387,8 @@ impl Shared {
         event.last_index = known("last_index", status.last_index);
         event.last_term = known("last_term", status.last_term);
         event.snapshot_index = known("snapshot_index", status.snapshot_index);
-        let (process, origin) = ((node.into(), boot), (Source::Status, 0));
+        let process = (node.into(), boot);
+        let origin = (Source::Status, 0);
         self.recorder.raft_event(EventRecord::new(process, origin, (sent_ns, now_ns), event));
     }
 

@@ -45,7 +45,8 @@ impl Replicas {
     ) -> Self {
         let skipped = keys.len().saturating_sub(KEYS_MAX);
         let keys = keys[skipped..].iter().map(|key| (key.clone(), Copies::new())).collect();
-        let (mut replicas, mut end) = (Self { nodes: nodes.to_vec(), keys, skipped }, None);
+        let mut replicas = Self { nodes: nodes.to_vec(), keys, skipped };
+        let mut end = None;
         loop {
             let failed = replicas.read_open_keys(reader).await;
             let is_late = Instant::now() >= *end.get_or_insert(Instant::now() + within);

@@ -222,11 +222,16 @@ enum Awaited {
 }
 
 impl<'a> Phases<'a> {
-    pub(crate) fn new(plan: &'a Plan, logs: PathBuf, tells: StatusFields, timing: Timing) -> Self {
+    pub(crate) fn new(
+        plan: &'a Plan,
+        logs: PathBuf,
+        reported: StatusFields,
+        timing: Timing,
+    ) -> Self {
         Self {
             plan,
             logs,
-            reported: tells,
+            reported,
             timing,
             rest_ns: 0,
             rotates_leader: false,
@@ -273,6 +278,8 @@ impl<'a> Phases<'a> {
     ) -> Step {
         let now_ns = input.now_ns;
         self.note_served(shared.tally.total().ok, now_ns);
+        // Nothing can undo a certain violation, so skip the remaining phases. Active faults are
+        // still healed, so that each of them is recorded.
         if self.certain.is_none() && input.certain.is_some() {
             self.certain = input.certain;
             shared.work = Work::Nothing;
@@ -298,6 +305,7 @@ impl<'a> Phases<'a> {
             Awaited::Recovery { was_healthy } => {
                 self.end_load(was_healthy, &input, is_late, shared)
             }
+            // Operations that are still open are aborted, and their outcomes stay unknown.
             Awaited::EndOfLoad => (is_late || input.is_idle)
                 .then(|| self.order(PhaseCommand::AbortClients, Awaited::LoadEnded, 0)),
             Awaited::LoadEnded => {
@@ -307,12 +315,14 @@ impl<'a> Phases<'a> {
                 self.final_writes(&input, false, shared)
             }
             Awaited::CatchingUp => self.final_writes(&input, is_late, shared),
+            // Without all final reads a lost write could go unseen, so the run is incomplete.
             Awaited::Changes | Awaited::Reads(_) if is_late => {
                 let seconds = self.plan.final_ms() / 1_000;
                 let slow = format!("the final writes and reads took longer than {seconds} s");
                 self.log.incomplete.push(slow);
                 Some(self.quiesce(now_ns, shared, history))
             }
+            // Do not wait for the deadline if the cluster no longer serves anything.
             Awaited::Changes | Awaited::Reads(_) if !input.is_idle => {
                 self.give_up_reason(&input).map(|reason| {
                     self.log.incomplete.push(format!("in the final phase, {reason}"));
@@ -364,6 +374,7 @@ impl<'a> Phases<'a> {
         self.log.server_version =
             first.map(|(_, status)| status.version.clone()).unwrap_or_default();
         if !is_healthy {
+            // No fault has been injected yet, so this is a setup problem and not a violation.
             let trouble =
                 input.unexpected_exit.clone().unwrap_or_else(|| self.describe_unhealthy(input));
             return Some(Step::Over(Ending::Environment(trouble)));
@@ -381,6 +392,8 @@ impl<'a> Phases<'a> {
         shared: &SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<Step> {
+        // Faults start only once the workload is known to work. Otherwise later failures could not
+        // be attributed to them.
         if self.has_served(shared, |minimum| minimum.before) {
             self.log.begin("faults", None, history);
             self.served.1 = now_ns;
@@ -398,6 +411,8 @@ impl<'a> Phases<'a> {
         origin_ns: u64,
         is_late: bool,
     ) -> Option<Step> {
+        // More faults cannot test a cluster that is already down. The checks decide whether the
+        // outage is a violation, but the run can no longer pass.
         if !self.is_cut_short
             && let Some(reason) = self.give_up_reason(input)
         {
@@ -416,6 +431,7 @@ impl<'a> Phases<'a> {
             return None;
         }
         let end_ns = origin_ns + self.faults_ns();
+        // The load goes on for the planned time, even if the faults have finished early.
         if input.now_ns < end_ns && !self.is_cut_short {
             return Some(Step::Wait { until_ns: end_ns });
         }
@@ -455,6 +471,7 @@ impl<'a> Phases<'a> {
             self.awaited = Awaited::Recovery { was_healthy: is_healthy };
             return None;
         }
+        // These are only notes. The checks decide from the history whether the cluster recovered.
         let notes = &mut self.log.notes;
         if !is_healthy {
             notes.push("the nodes did not agree on a leader after the last fault".into());
@@ -474,7 +491,9 @@ impl<'a> Phases<'a> {
         is_late: bool,
         shared: &mut SharedWorkload,
     ) -> Option<Step> {
-        let (view, now_ns, committed) = (&input.view, input.now_ns, self.committed.unwrap_or(0));
+        let view = &input.view;
+        let now_ns = input.now_ns;
+        let committed = self.committed.unwrap_or(0);
         let members = view.members(input.nodes.iter().copied(), now_ns);
         // A commit index of 0 means that the target does not report it. Without a leader, no node
         // can catch up.
@@ -567,10 +586,12 @@ impl<'a> Phases<'a> {
         };
         match (unchanged, unread) {
             (0, 0) => {}
+            // The final reads still show every key, so the run stays complete.
             (_, 0) => {
                 let note = format!("the final write failed for {unchanged} keys{why}");
                 self.log.notes.push(note);
             }
+            // A key that was not read may have lost a write, which prevents a pass.
             (0, _) => {
                 self.log.incomplete.push(format!("the final read failed for {unread} keys{why}"));
             }
@@ -623,6 +644,7 @@ impl<'a> Phases<'a> {
             );
         }
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
+            // A correct cluster may serve nothing during a fault and its recovery.
             let longest_ms = self.plan.faults.iter().map(|fault| fault.duration_ms).max();
             longest_ms.unwrap_or(0) + 2 * self.timing.recovers_within_ms()
         } else {

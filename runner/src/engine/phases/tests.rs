@@ -11,7 +11,7 @@ use crate::engine::workload::Outcome;
 /// The cluster's scripted behaviour, and the commands it received.
 struct Cluster {
     now_ns: u64,
-    tells: StatusFields,
+    reported: StatusFields,
     never_healthy: bool,
     ended: Option<String>,
     /// No operation succeeds from this phase on.
@@ -37,7 +37,7 @@ impl Default for Cluster {
     fn default() -> Self {
         Cluster {
             now_ns: SECOND,
-            tells: StatusFields::ALL,
+            reported: StatusFields::ALL,
             never_healthy: false,
             ended: None,
             serves_until: "no phase",
@@ -100,7 +100,7 @@ impl Cluster {
     fn execute(&mut self) -> (Ending, PhaseLog) {
         let plan = plan(self.workload);
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
-        let mut phases = Phases::new(&plan, "logs".into(), self.tells, self.timing);
+        let mut phases = Phases::new(&plan, "logs".into(), self.reported, self.timing);
         phases.rest_ns = self.rest_ns;
         let ending = loop {
             let phase = phases.log.phases.last().map_or("", |(phase, _)| phase).to_owned();
@@ -197,8 +197,8 @@ fn a_cluster_that_never_works_ends_the_run_with_a_reason() {
     let mut dead = Cluster { never_healthy: true, ended, ..Cluster::default() };
     assert_eq!(dead.execute().0, Ending::Environment("n1 ended at once".into()));
     assert_eq!(dead.now_ns, SECOND, "the run does not wait for a dead node");
-    let tells = StatusFields::default();
-    let mut silent = Cluster { never_healthy: true, agrees: false, tells, ..Cluster::default() };
+    let reported = StatusFields::default();
+    let mut silent = Cluster { never_healthy: true, agrees: false, reported, ..Cluster::default() };
     let (ending, log) = silent.execute();
     assert_eq!(
         (ending, log.notes.len()),

@@ -1,6 +1,7 @@
 //! Generates a plan from a user's options and a target's features, or adapts a stored plan to a
 //! target.
 
+use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use whitewater_checker::objectives::Objective;
 use whitewater_checker::ranking::KnownFinding;
 use whitewater_checker::target::TargetOutline;
 use whitewater_processes::SetupError;
-use whitewater_target::{BUNDLED, Level, Target};
+use whitewater_target::{Level, Target};
 
 use super::timing::Timing;
 use super::{Plan, PlanSettings, ServerSettings, TargetFeatures, WorkloadPlan};
@@ -76,6 +77,7 @@ pub(crate) fn generate_plan(
     seed: u64,
 ) -> Result<Plan, SetupError> {
     let profile = target.profile();
+    let capabilities = target.capabilities();
     let mut families: Vec<String> =
         options.faults.iter().filter(|family| *family != NO_FAULTS).cloned().collect();
     let mut extras = Vec::new();
@@ -108,8 +110,7 @@ pub(crate) fn generate_plan(
         // Traces already show every entry on every node.
         reads_at_every_node: !profile.traces,
         scrutiny: workload::Probing {
-            // A shim that does not respond in time has to be restarted.
-            impatient: target.place_of("shim").is_none(),
+            impatient: !capabilities.restarts_client_on_timeout,
             ..workload::Probing::from_seed(seed, options.clients)
         },
         // The level is set when the plan is adapted to its target.
@@ -118,15 +119,15 @@ pub(crate) fn generate_plan(
     };
     // Randomize the server's settings only if the user specified neither faults nor server options.
     let is_open = options.faults.is_empty() && options.snapshot_entries.is_none();
-    let is_ours = target.name() == BUNDLED && !options.has_server_arguments;
-    let server_settings = (is_open && is_ours).then(|| ServerSettings::from_seed(seed));
+    let has_defaults = !options.has_server_arguments;
+    let server_settings = (is_open && has_defaults && capabilities.takes_server_settings)
+        .then(|| ServerSettings::from_seed(seed));
     let usual = Timing::for_target(target);
     let plan = Plan::new(PlanSettings {
         seed,
         nodes: options.nodes,
         time_ms: options.time.as_millis() as u64,
-        workload: workload::adapt_to_target(workload, &profile.offers)
-            .map_err(SetupError::Usage)?,
+        workload: workload::adapt_to_target(workload, &profile.offers).map_err(usage_error)?,
         families,
         extras,
         snapshot_entries: options.snapshot_entries,
@@ -135,18 +136,22 @@ pub(crate) fn generate_plan(
         features: TargetFeatures {
             admin: AdminSupport::for_target(target),
             custom_faults: target.custom_faults().into_iter().map(|fault| fault.name).collect(),
-            is_timing_estimated: !is_ours,
+            is_timing_estimated: !(has_defaults && capabilities.has_known_timing),
         },
     });
-    let plan = Plan { server_settings, ..plan.map_err(SetupError::Usage)? };
+    let plan = Plan { server_settings, ..plan.map_err(usage_error)? };
     let bounds = bounds(target, options).map(|usual| plan.adjust_bounds(usual));
     Ok(plan.with_bounds(bounds))
+}
+
+fn usage_error(error: impl Display) -> SetupError {
+    SetupError::Usage(error.to_string())
 }
 
 /// The target's timing guarantees. Returns `None` if there are server arguments, which may change
 /// them.
 fn bounds(target: &dyn Target, options: &PlanOptions) -> Option<LivenessBounds> {
-    let promises = whitewater_target::promises(target.name(), options.nodes);
+    let promises = target.capabilities().liveness_bounds.map(|bounds| bounds(options.nodes));
     promises.filter(|_| !options.has_server_arguments)
 }
 
@@ -157,13 +162,15 @@ pub(crate) fn adapt_to_target(
     options: &PlanOptions,
     target: &dyn Target,
 ) -> Result<Plan, SetupError> {
-    let (profile, name) = (target.profile(), target.name().to_owned());
+    let profile = target.profile();
+    let name = target.name().to_owned();
+    let is_implied = target.capabilities().is_implied_by_plans;
     // A plan must not bring in a fault that the target never claimed to survive.
     let is_lacking = |name: &str| {
         nemesis::unsupported_reason(name, target, options.tier).is_some()
             || family(name).is_some_and(|it| it.omitted_reason(target).is_some())
     };
-    let is_for_this_target = plan.target.as_ref().map_or(BUNDLED, |it| &it.name) == name;
+    let is_for_this_target = plan.target.as_ref().map_or(is_implied, |it| it.name == name);
     let level = options.consistency.or(plan.workload.consistency.filter(|_| is_for_this_target));
     if options.consistency.is_some() && !plan.workload.is_transactional() {
         let text = "--consistency is the isolation level of transactions; add --workload txn";
@@ -174,7 +181,7 @@ pub(crate) fn adapt_to_target(
         nemesis::without_replacements(&mut plan.faults);
     }
     plan.workload.consistency = plan.workload.consistency.map(|own| level.unwrap_or(own));
-    if name == BUNDLED {
+    if is_implied {
         let is_for_other_target = plan.target.take().is_some();
         return Ok(match is_for_other_target || options.has_server_arguments {
             true => plan.with_bounds(bounds(target, options)),
@@ -210,7 +217,7 @@ pub(crate) fn restrict_workload(mut plan: Plan, target: &dyn Target) -> Result<P
         )));
     }
     let workload = workload::adapt_to_target(plan.workload.clone(), &target.profile().offers);
-    Ok(Plan { workload: workload.map_err(SetupError::Usage)?, ..plan })
+    Ok(Plan { workload: workload.map_err(usage_error)?, ..plan })
 }
 
 /// Rejects a plan that needs something which the target does not have.

@@ -8,6 +8,7 @@
 //!
 //! This module is pure: it uses no clock, file or process.
 
+mod error;
 pub(crate) mod for_target;
 mod opening;
 mod pools;
@@ -36,6 +37,7 @@ use crate::engine::nemesis::{
 };
 use crate::engine::plan::timing::Timing;
 pub(crate) use crate::engine::workload::WorkloadPlan;
+pub(crate) use error::{PlanError, PlanFormatError};
 use pools::ClusterTraits;
 use requirements::PassCriteria;
 use schedule::Schedule;
@@ -167,17 +169,25 @@ impl Plan {
 
     /// Generates a plan. Fails if the run could never pass: the time is too short for the requested
     /// families, or the workload is too small for the required operations.
-    pub(crate) fn new(settings: PlanSettings) -> Result<Self, String> {
+    pub(crate) fn new(settings: PlanSettings) -> Result<Self, PlanError> {
         let PlanSettings { seed, nodes, time_ms, workload, families, timing, features, .. } =
             settings;
-        workload.validate()?;
-        let (clients, reports_leader) = (workload.clients, settings.reports_leader);
+        workload.validate().map_err(PlanError::Workload)?;
+        let clients = workload.clients;
+        let reports_leader = settings.reports_leader;
         let cluster =
             ClusterTraits { nodes, clients, reports_leader, admin: features.admin, timing };
         let pools = cluster.pools(&families)?;
         let least_ms = opening::least_ms(cluster, &pools);
         if time_ms < least_ms {
-            return Err(too_short(time_ms, least_ms, cluster, &families));
+            let election_ms = (timing != Timing::default()).then_some(timing.election_ms);
+            return Err(PlanError::TimeTooShort {
+                time_ms,
+                least_ms,
+                nodes,
+                families,
+                election_ms,
+            });
         }
         let requirements = requirements::for_families(&families, cluster, &workload, time_ms)?;
         requirements::reachable(&requirements, &workload, time_ms, timing)?;
@@ -298,7 +308,7 @@ impl Plan {
     }
 
     /// Adds the requirements of the plan's families, unless the plan file already specifies them.
-    pub(crate) fn with_family_requirements(mut self) -> Result<Self, String> {
+    pub(crate) fn with_family_requirements(mut self) -> Result<Self, PlanError> {
         let cluster = self.cluster();
         requirements::complete(&mut self.requirements, &self.families, cluster)?;
         Ok(self)
@@ -362,7 +372,7 @@ impl Plan {
                     id,
                     at_ms,
                     trigger: None,
-                    strikes_again: false,
+                    hits_same_node: false,
                     ..fault
                 });
                 at_ms += lasts_ms + SWAPS_APART_MS;
@@ -411,37 +421,36 @@ impl Plan {
         self
     }
 
-    /// Parses a plan file.
-    ///
-    /// # Errors
-    /// Returns a message that describes the problem.
-    pub(crate) fn from_json(bytes: &[u8]) -> Result<Self, String> {
+    /// Parses a plan file, without [validating](Self::validate) it.
+    pub(crate) fn from_json(bytes: &[u8]) -> Result<Self, PlanFormatError> {
         if bytes.iter().all(u8::is_ascii_whitespace) {
-            return Err("the file is empty".into());
+            return Err(PlanFormatError::Empty);
         }
-        let text = str::from_utf8(bytes).map_err(|_| "not valid UTF-8".to_owned())?;
+        let text = str::from_utf8(bytes).map_err(|_| PlanFormatError::NotUtf8)?;
         let text = text.trim_start_matches('\u{feff}');
         let json: Value = serde_json::from_str(text).map_err(|error| {
-            let label = if error.is_eof() { "unexpected end of file" } else { "invalid JSON" };
-            format!("{label} at line {} column {}", error.line(), error.column())
+            let (line, column) = (error.line(), error.column());
+            match error.is_eof() {
+                true => PlanFormatError::Truncated { line, column },
+                false => PlanFormatError::NotJson { line, column },
+            }
         })?;
         if !json.is_object() {
-            return Err("expected a single JSON object".into());
+            return Err(PlanFormatError::NotAnObject);
         }
         // Check the version first, because this build may be unable to parse a newer format.
         if let Some(newer) = Newer::in_json(SCHEMA_VERSION, text.as_bytes()) {
-            return Err(newer.to_string());
+            return Err(PlanFormatError::Newer(newer));
         }
         check_numbers("", &json)?;
-        let plan: Self =
-            serde_json::from_str(text).map_err(|error| reword_type_error(&error.to_string()))?;
+        let plan: Self = serde_json::from_str(text).map_err(PlanFormatError::Field)?;
         // Missing fields of older plans have defaults, so the result is a plan of the current
         // version.
         Ok(Self { schema_version: SCHEMA_VERSION, ..plan })
     }
 
     /// Checks that the plan can be executed. The error names the invalid field.
-    pub(crate) fn validate(&self) -> Result<(), String> {
+    pub(crate) fn validate(&self) -> Result<(), PlanError> {
         let limits = [
             ("nodes", u64::from(self.nodes), 1, NODES_MAX),
             ("workload.clients", u64::from(self.workload.clients), 1, CLIENTS_MAX),
@@ -450,45 +459,33 @@ impl Plan {
         ];
         for (field, value, least, most) in limits {
             if !(least..=most).contains(&value) {
-                return Err(format!("{field} is {value}, but must be from {least} to {most}"));
+                return Err(PlanError::OutOfRange { field, value, least, most });
             }
         }
-        self.workload.validate()?;
+        self.workload.validate().map_err(PlanError::Workload)?;
         self.server_settings.map_or(Ok(()), ServerSettings::validate)?;
-        self.faults.iter().enumerate().try_for_each(|(at, planned)| {
-            let (family, fault) = find(&planned.fault).ok_or_else(|| {
-                format!(
-                    "faults[{at}].fault `{}` is unknown; `whitewater faults` lists the valid \
-                     names",
-                    planned.fault
-                )
-            })?;
-            if fault.nodes_min() > self.nodes {
-                return Err(format!(
-                    "faults[{at}] `{}` needs {} nodes, but the plan has {}",
-                    planned.fault,
-                    fault.nodes_min(),
-                    self.nodes
-                ));
-            }
-            if let Some(trigger) = &planned.trigger {
-                trigger.validate().map_err(|wrong| format!("faults[{at}].trigger: {wrong}"))?;
-            }
-            if family.name == CUSTOM.name && planned.name.is_none() {
-                return Err(format!(
-                    "faults[{at}] `{}` needs `name`, the name of a fault in the target file",
-                    planned.fault
-                ));
-            }
-            let mut named = self.families.iter().chain(&self.extras);
-            if !named.any(|name| name == family.name) {
-                return Err(format!(
-                    "faults[{at}] `{}` belongs to the family `{}`; add that to `families`",
-                    planned.fault, family.name
-                ));
-            }
-            Ok(())
-        })
+        self.faults.iter().enumerate().try_for_each(|(index, it)| self.validate_fault(index, it))
+    }
+
+    fn validate_fault(&self, index: usize, planned: &PlannedFault) -> Result<(), PlanError> {
+        let Some((family, fault)) = find(&planned.fault) else {
+            return Err(PlanError::UnknownFault { index, slug: planned.fault.clone() });
+        };
+        let slug = fault.slug;
+        let needed = fault.nodes_min();
+        if needed > self.nodes {
+            return Err(PlanError::FaultNeedsNodes { index, slug, needed, nodes: self.nodes });
+        }
+        if let Some(trigger) = &planned.trigger {
+            trigger.validate().map_err(|error| PlanError::Trigger { index, error })?;
+        }
+        if family.name == CUSTOM.name && planned.name.is_none() {
+            return Err(PlanError::UnnamedCustomFault { index, slug });
+        }
+        if !self.families.iter().chain(&self.extras).any(|name| name == family.name) {
+            return Err(PlanError::UnlistedFamily { index, slug, family: family.name });
+        }
+        Ok(())
     }
 }
 
@@ -521,7 +518,7 @@ impl fmt::Display for Size {
 
 /// Rejects numbers that are out of range. The error names the field, such as
 /// `faults[0].duration_ms`.
-fn check_numbers(name: &str, value: &Value) -> Result<(), String> {
+fn check_numbers(name: &str, value: &Value) -> Result<(), PlanFormatError> {
     match value {
         Value::Object(fields) => fields.iter().try_for_each(|(field, value)| {
             let dot = if name.is_empty() { "" } else { "." };
@@ -539,48 +536,15 @@ fn check_numbers(name: &str, value: &Value) -> Result<(), String> {
             };
             match number.as_u64().filter(|it| *it <= most) {
                 Some(_) => Ok(()),
-                None => Err(format!("{name} is {number}, but must be a whole number up to {most}")),
+                None => Err(PlanFormatError::Number {
+                    field: name.to_owned(),
+                    number: number.clone(),
+                    most,
+                }),
             }
         }
         Value::Null | Value::Bool(_) | Value::String(_) => Ok(()),
     }
-}
-
-/// Rewords serde's type errors in JSON terms.
-fn reword_type_error(error: &str) -> String {
-    let names = [
-        ("expected struct ", "expected an object: "),
-        ("expected u32", "expected a whole number"),
-        ("expected u64", "expected a whole number"),
-        ("expected a sequence", "expected an array"),
-        ("expected a map", "expected an object"),
-        ("invalid type: map", "found an object"),
-        ("invalid type: sequence", "found an array"),
-        ("invalid type: ", "found "),
-    ];
-    names.into_iter().fold(error.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours))
-}
-
-/// The error for a fault phase that is too short. It gives the minimum, rounded up to 10 ms.
-fn too_short(time_ms: u64, least_ms: u64, cluster: ClusterTraits, families: &[String]) -> String {
-    let shown = |ms: u64| format!("{}", ms as f64 / 1000.0);
-    let election = match cluster.timing == Timing::default() {
-        true => String::new(),
-        false => {
-            format!(
-                ", and one fault must outlast an election ({}s)",
-                shown(cluster.timing.election_ms)
-            )
-        }
-    };
-    format!(
-        "--time {}s is too short for {} on {} nodes: each family must both hit and spare the \
-         leader, if possible{election}; use at least --time {}s",
-        shown(time_ms),
-        families.join(", "),
-        cluster.nodes,
-        shown(least_ms.next_multiple_of(10)),
-    )
 }
 
 /// More nodes than anyone needs on one machine, and few enough for the proxies.

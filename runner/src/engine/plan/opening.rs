@@ -31,7 +31,8 @@ pub(super) fn faults(
     let mut entries = by_role(cluster, pools, &mut rng);
     entries.extend(majority_kill(pools));
     let mut at_ms = rng.between(FIRST_MS.0, FIRST_MS.1);
-    let (duration_ms, timing) = (cluster.observable_ms(), cluster.timing);
+    let duration_ms = cluster.observable_ms();
+    let timing = cluster.timing;
     let mut planned = Vec::new();
     for entry @ (family, fault) in entries {
         let until = UntilFailover { after_ms: duration_ms, within_ms };

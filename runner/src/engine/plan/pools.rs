@@ -2,6 +2,7 @@
 
 use whitewater_checker::fault::Scope;
 
+use super::error::PlanError;
 use crate::engine::nemesis::{AdminSupport, Family, Fault, Targeting, family};
 use crate::engine::plan::timing::Timing;
 
@@ -51,30 +52,22 @@ impl ClusterTraits {
     }
 
     /// The usable faults of each family.
-    pub(super) fn pools(self, families: &[String]) -> Result<Vec<Vec<CatalogueEntry>>, String> {
+    pub(super) fn pools(self, families: &[String]) -> Result<Vec<Vec<CatalogueEntry>>, PlanError> {
         families.iter().map(|family| self.usable(family)).collect()
     }
 
     /// The faults of a family that can be used in this cluster.
-    pub(super) fn usable(self, name: &str) -> Result<Vec<CatalogueEntry>, String> {
+    pub(super) fn usable(self, name: &str) -> Result<Vec<CatalogueEntry>, PlanError> {
         let aim = if self.reports_leader { Targeting::ByRole } else { Targeting::Random };
         let entries = |family: &'static Family| family.faults.iter().map(move |it| (family, it));
         let mut usable: Vec<CatalogueEntry> = family(name).into_iter().flat_map(entries).collect();
         usable.retain(|(_, fault)| fault.victims.aim == aim && self.admin.allows(fault));
         if usable.is_empty() && !self.reports_leader {
-            return Err(format!(
-                "the fault family `{name}` needs to know the leader, but the target does not \
-                 report it; remove `{name}` from --faults, or add a status section to the target \
-                 file"
-            ));
+            return Err(PlanError::FamilyNeedsLeader { family: name.to_owned() });
         }
         usable.retain(|(_, fault)| fault.nodes_min() <= self.nodes);
         if usable.is_empty() {
-            return Err(format!(
-                "the fault family `{name}` needs more nodes than {}; remove it from --faults, or \
-                 increase --nodes",
-                self.nodes
-            ));
+            return Err(PlanError::FamilyNeedsNodes { family: name.to_owned(), nodes: self.nodes });
         }
         Ok(usable)
     }

@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Serialize};
 use whitewater_checker::strength::{FamilyMinimum, PhaseMinimum, RequiredFault, Requirements};
 
+use super::error::{PlanError, WorkloadTooSmall};
 use super::pools::{ClusterTraits, with_role};
 use super::{CLIENTS_MAX, KEYS_MAX, Plan, WorkloadPlan, opening};
 use crate::engine::nemesis::find;
@@ -58,7 +59,7 @@ pub(super) fn for_families(
     cluster: ClusterTraits,
     workload: &WorkloadPlan,
     time_ms: u64,
-) -> Result<PassCriteria, String> {
+) -> Result<PassCriteria, PlanError> {
     let rate = if workload.rate == 0 { RATE_ASSUMED } else { u64::from(workload.rate) };
     let load = rate * time_ms / 1000;
     let mut operations_ok_min = BTreeMap::new();
@@ -119,7 +120,7 @@ pub(super) fn complete(
     requirements: &mut Requirements,
     families: &[String],
     cluster: ClusterTraits,
-) -> Result<(), String> {
+) -> Result<(), PlanError> {
     for family in families {
         let pool = cluster.usable(family)?;
         let [leader_hit, leader_spared] = [true, false].map(|it| !with_role(&pool, it).is_empty());
@@ -138,7 +139,7 @@ pub(super) fn reachable(
     workload: &WorkloadPlan,
     time_ms: u64,
     timing: Timing,
-) -> Result<(), String> {
+) -> Result<(), PlanError> {
     // Without a rate limit, the throughput is not known in advance.
     if workload.rate == 0 {
         return Ok(());
@@ -160,7 +161,7 @@ pub(super) fn reachable(
     let part = |need: &&Need| need.expected_ok(load) * 1000 / need.least.max(1);
     match needs.iter().filter(|need| !need.is_met(load)).min_by_key(part) {
         None => Ok(()),
-        Some(worst) => Err(worst.error_message(load, &needs)),
+        Some(worst) => Err(PlanError::WorkloadTooSmall(Box::new(worst.to_error(load, &needs)))),
     }
 }
 
@@ -202,7 +203,7 @@ const RATE_PER_CLIENT: u64 = 100;
 impl Need {
     /// The number of operations of this kind that clients attempt in the phase. Pinned clients only
     /// read.
-    fn offered(&self, load: LoadSettings) -> u64 {
+    fn attempted(&self, load: LoadSettings) -> u64 {
         let clients = u64::from(load.clients.max(1));
         let writers = load.writers();
         let rate = u64::from(load.rate).min(clients * RATE_PER_CLIENT);
@@ -216,7 +217,7 @@ impl Need {
     /// The number of those that can be expected to succeed. A CAS fails if another client changes
     /// the key first, either during the CAS or while the expected value is being read.
     fn expected_ok(&self, load: LoadSettings) -> u64 {
-        let counted = self.offered(load) * EXPECTED_OK_PERCENT / 100;
+        let counted = self.attempted(load) * EXPECTED_OK_PERCENT / 100;
         if self.kind != "cas" {
             return counted;
         }
@@ -229,36 +230,26 @@ impl Need {
         self.expected_ok(load) >= self.least
     }
 
-    /// The error message, with the numbers and each single setting that would meet all needs.
-    fn error_message(&self, load: LoadSettings, needs: &[Need]) -> String {
+    /// The error, with the numbers and each single setting that would meet all needs.
+    fn to_error(&self, load: LoadSettings, needs: &[Need]) -> WorkloadTooSmall {
         let are_met = |load| needs.iter().all(|need| need.is_met(load));
         let rate = (1..RATE_MAX).find(|rate| are_met(LoadSettings { rate: *rate, ..load }));
         let limit = |most: u64| 1..=u32::try_from(most).unwrap_or(u32::MAX);
         let mut clients = limit(CLIENTS_MAX).skip_while(|clients| *clients <= load.clients);
         let clients = clients.find(|clients| are_met(LoadSettings { clients: *clients, ..load }));
         let keys = limit(KEYS_MAX).find(|keys| are_met(LoadSettings { keys: *keys, ..load }));
-        let ways = [("--rate", rate), ("--clients", clients), ("--keys", keys)];
-        let ways: Vec<String> = ways
-            .into_iter()
-            .filter_map(|(flag, least)| Some(format!("at least {flag} {}", least?)))
-            .collect();
-        let ways = match ways.is_empty() {
-            true => "higher values for all three, or a longer --time".to_owned(),
-            false => ways.join(", or "),
-        };
-        format!(
-            "the workload is too small: --rate {} with {} clients on {} keys attempts {} {} \
-             operations in the {} s {}, and about {} can be expected to succeed, but a pass needs \
-             {}; use {ways}",
-            load.rate,
-            load.clients,
-            load.keys,
-            self.offered(load),
-            self.kind,
-            self.within_ms as f64 / 1000.0,
-            self.when,
-            self.expected_ok(load),
-            self.least,
-        )
+        let flags = [("--rate", rate), ("--clients", clients), ("--keys", keys)];
+        WorkloadTooSmall {
+            rate: load.rate,
+            clients: load.clients,
+            keys: load.keys,
+            kind: self.kind,
+            phase: self.when,
+            within_ms: self.within_ms,
+            attempted: self.attempted(load),
+            expected_ok: self.expected_ok(load),
+            needed: self.least,
+            remedies: flags.into_iter().filter_map(|(flag, least)| Some((flag, least?))).collect(),
+        }
     }
 }

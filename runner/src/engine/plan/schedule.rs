@@ -65,7 +65,9 @@ pub(super) struct Schedule<'a> {
 
 impl<'a> Schedule<'a> {
     pub(super) fn new(seed: u64, cluster: ClusterTraits, pools: &'a [Vec<CatalogueEntry>]) -> Self {
-        let (rng, planned, gaps_ms) = (SeededRng::new(seed, PURPOSE), Vec::new(), Vec::new());
+        let rng = SeededRng::new(seed, PURPOSE);
+        let planned = Vec::new();
+        let gaps_ms = Vec::new();
         Self {
             cluster,
             pools,
@@ -100,7 +102,7 @@ impl<'a> Schedule<'a> {
         self.add_absence(time_ms / 2);
         self.planned.iter_mut().for_each(|fault| fault.optional = true);
         (self.at_ms, self.end_ms) = (self.at_ms.max(self.end_ms), time_ms);
-        self.place(last);
+        self.insert_group(last);
         self.planned
     }
 
@@ -125,7 +127,9 @@ impl<'a> Schedule<'a> {
         for sequence in interleave(vec![essential], &mut self.rng) {
             self.add_sequence(sequence);
         }
-        let (usable, mut sequences, mut entries) = (self.sequences(), Vec::new(), Vec::new());
+        let usable = self.sequences();
+        let mut sequences = Vec::new();
+        let mut entries = Vec::new();
         loop {
             if sequences.len() < SEQUENCES_EACH {
                 sequences.splice(..0, interleave(usable.clone(), &mut self.rng));
@@ -168,7 +172,7 @@ impl<'a> Schedule<'a> {
 
     /// Adds a group if it fits, followed by the quick kills that are due.
     fn add(&mut self, group: Group) -> bool {
-        if !self.place(group) {
+        if !self.insert_group(group) {
             return false;
         }
         let Some((_, fault)) = self.quick_kill() else { return true };
@@ -196,7 +200,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// Appends a group and the gap after it. Returns false if the group does not fit.
-    fn place(&mut self, group: Group) -> bool {
+    fn insert_group(&mut self, group: Group) -> bool {
         let lasts_ms = length_ms(&group);
         if self.at_ms + lasts_ms > self.end_ms {
             return false;
@@ -229,7 +233,8 @@ impl<'a> Schedule<'a> {
     }
 
     fn planned_fault(&mut self, slug: &str, at_ms: u64, duration_ms: u64) -> PlannedFault {
-        let (fault, pick) = (slug.to_owned(), self.rng.next_u64());
+        let fault = slug.to_owned();
+        let pick = self.rng.next_u64();
         PlannedFault { fault, at_ms, duration_ms, pick, ..PlannedFault::default() }
     }
 
@@ -244,7 +249,7 @@ impl<'a> Schedule<'a> {
             let duration_ms = step.lasts_ms(election_ms, &mut self.rng);
             group.push(PlannedFault {
                 trigger: step.trigger(election_ms, &mut self.rng),
-                strikes_again: step.same_node,
+                hits_same_node: step.same_node,
                 until_failover: step.after_failover.map(|tenths| failover(election_ms, tenths)),
                 ..self.planned_fault(fault.slug, at_ms, duration_ms)
             });

@@ -67,7 +67,7 @@ impl SequenceStep {
         );
         let within_ms = if is_seldom { 3 * election_ms } else { election_ms };
         let after_ms = rng.below(LATE_MS);
-        Some(Trigger { on, entries: None, after_ms, within_ms, strikes_anyway: true })
+        Some(Trigger { on, entries: None, after_ms, within_ms, injects_on_timeout: true })
     }
 
     /// A random duration, scaled to the server's election time.

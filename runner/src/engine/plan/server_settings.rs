@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use serde::{Deserialize, Serialize};
 use whitewater_checker::LivenessBounds;
 
+use super::error::PlanError;
 use crate::engine::plan::timing::Timing;
 use crate::engine::rng::SeededRng;
 
@@ -125,7 +126,7 @@ impl ServerSettings {
     }
 
     /// Rejects settings that a server would not start with. The simulator has no other validation.
-    pub(super) fn validate(self) -> Result<(), String> {
+    pub(super) fn validate(self) -> Result<(), PlanError> {
         let (min_ms, max_ms) = (self.election_timeout_min_ms, self.election_timeout_max_ms);
         let limits = [
             ("snapshot_chunk_bytes", Some(self.snapshot_chunk_bytes), 1),
@@ -135,7 +136,7 @@ impl ServerSettings {
         ];
         limits.into_iter().try_for_each(|(field, value, least)| match value {
             Some(value) if value < least => {
-                Err(format!("server_settings.{field} is {value}, but must be at least {least}"))
+                Err(PlanError::ServerSettingTooSmall { field, value, least })
             }
             _ => Ok(()),
         })
@@ -249,7 +250,7 @@ mod tests {
             (ServerSettings { election_timeout_min_ms: 0, ..good }, "min_ms is 0"),
             (ServerSettings { election_timeout_max_ms: 149, ..good }, "max_ms is 149"),
         ] {
-            assert!(wrong.validate().unwrap_err().contains(field), "{field}");
+            assert!(wrong.validate().unwrap_err().to_string().contains(field), "{field}");
         }
     }
 }

@@ -146,7 +146,8 @@ fn the_minimum_time_fits_all_required_faults_for_every_seed() {
             let Ok(least_ms) =
                 known(nodes).pools(&families).map(|it| opening::least_ms(known(nodes), &it))
             else {
-                let refused = Plan::new(settings(nodes, 600_000, families.clone())).unwrap_err();
+                let refused =
+                    Plan::new(settings(nodes, 600_000, families.clone())).unwrap_err().to_string();
                 assert!(refused.contains("needs more nodes"), "{refused}");
                 continue;
             };
@@ -163,7 +164,7 @@ fn the_minimum_time_fits_all_required_faults_for_every_seed() {
             }
             if least_ms > 0 {
                 let refused = Plan::new(settings(nodes, least_ms - 1, families.clone()));
-                let message = refused.unwrap_err();
+                let message = refused.unwrap_err().to_string();
                 assert!(message.contains("is too short for"), "{message}");
             }
         }
@@ -174,11 +175,11 @@ fn the_minimum_time_fits_all_required_faults_for_every_seed() {
 fn a_short_time_is_rejected_with_the_minimum() {
     for (nodes, time_ms) in [(5, 2_000), (4, 3_000), (5, 5_000)] {
         let families = default_families();
-        let message = Plan::new(settings(nodes, time_ms, families)).unwrap_err();
+        let message = Plan::new(settings(nodes, time_ms, families)).unwrap_err().to_string();
         assert!(message.contains("use at least --time 7.1s"), "{message}");
     }
     let kill = vec!["kill".to_owned()];
-    let message = Plan::new(settings(5, 1_000, kill.clone())).unwrap_err();
+    let message = Plan::new(settings(5, 1_000, kill.clone())).unwrap_err().to_string();
     assert!(message.contains("use at least --time 2.3s"), "{message}");
     // In a single-node cluster, no fault can spare the leader.
     let alone = Plan::new(settings(1, 2_000, kill)).unwrap().requirements;
@@ -201,7 +202,7 @@ fn a_plan_file_gets_the_requirements_of_its_families() {
     assert!(completed.requirements.families["pause"].leader_spared);
     // A fault must belong to a listed family.
     let quiet = Plan { families: Vec::new(), ..short };
-    assert!(quiet.validate().unwrap_err().contains("add that to `families`"));
+    assert!(quiet.validate().unwrap_err().to_string().contains("add that to `families`"));
 }
 
 #[test]
@@ -212,7 +213,7 @@ fn a_workload_too_small_for_what_is_required_is_refused_with_the_numbers() {
             WorkloadPlan { rate, clients, name: name.into(), ..WorkloadPlan::for_tests() };
         Plan::new(PlanSettings { workload, ..settings(3, time_ms, families.clone()) })
     };
-    let message = with(5, 10, "register", 20_000).unwrap_err();
+    let message = with(5, 10, "register", 20_000).unwrap_err().to_string();
     let expected = "the workload is too small: --rate 5 with 10 clients on 20 keys attempts 5 cas \
          operations in the 10 s after the faults, and about 1 can be expected to succeed, but a \
          pass needs 20; use at least --rate 56";
@@ -221,18 +222,23 @@ fn a_workload_too_small_for_what_is_required_is_refused_with_the_numbers() {
     // Five of ten clients only read, but a single client does everything.
     assert!(with(20, 1, "register", 20_000).is_ok());
     assert!(with(20, 10, "append", 20_000).is_ok());
-    assert!(with(40, 10, "register", 3_000).unwrap_err().contains("in the 3 s during the faults"));
+    assert!(
+        with(40, 10, "register", 3_000)
+            .unwrap_err()
+            .to_string()
+            .contains("in the 3 s during the faults")
+    );
     assert!(with(0, 1, "register", 3_000).is_ok());
     // On a single key, every CAS competes with all other writers, so a higher rate does not help.
     let one_key = |keys| {
         let workload = WorkloadPlan { rate: 1_000, clients: 10, keys, ..WorkloadPlan::for_tests() };
         Plan::new(PlanSettings { workload, ..settings(3, 20_000, families.clone()) })
     };
-    let message = one_key(1).unwrap_err();
+    let message = one_key(1).unwrap_err().to_string();
     assert!(message.ends_with("a pass needs 200; use at least --keys 2"), "{message}");
     assert!(one_key(2).is_ok());
     // A single client works sequentially.
-    let message = with(2_000, 1, "register", 3_000).unwrap_err();
+    let message = with(2_000, 1, "register", 3_000).unwrap_err().to_string();
     assert!(message.contains("at least --clients 5"), "{message}");
 }
 
@@ -243,10 +249,10 @@ fn span(planned: &PlannedFault) -> std::ops::Range<u64> {
 
 /// The total time for which `is_it` holds for the set of active faults.
 fn holds_for_ms(plan: &Plan, is_it: impl Fn(&[&PlannedFault]) -> bool) -> u64 {
-    let in_force = |at_ms: u64| -> Vec<&PlannedFault> {
+    let active_acts = |at_ms: u64| -> Vec<&PlannedFault> {
         plan.faults.iter().filter(|fault| span(fault).contains(&at_ms)).collect()
     };
-    (0..plan.time_ms).step_by(10).filter(|at_ms| is_it(&in_force(*at_ms))).count() as u64 * 10
+    (0..plan.time_ms).step_by(10).filter(|at_ms| is_it(&active_acts(*at_ms))).count() as u64 * 10
 }
 
 #[test]
@@ -273,10 +279,10 @@ fn a_minute_is_dense_and_leaves_a_majority_most_of_the_time() {
     let (mut faults, mut faulted_ms) = (0, 0);
     for plan in &plans {
         let seed = plan.seed;
-        assert_eq!(holds_for_ms(plan, |in_force| in_force.len() > 4), 0, "seed {seed}");
-        let broken_ms = holds_for_ms(plan, |in_force| !in_force.iter().all(keeps));
+        assert_eq!(holds_for_ms(plan, |active_acts| active_acts.len() > 4), 0, "seed {seed}");
+        let broken_ms = holds_for_ms(plan, |active_acts| !active_acts.iter().all(keeps));
         assert!(broken_ms * 3 < plan.time_ms, "seed {seed}: {broken_ms} ms without a majority");
-        faulted_ms += holds_for_ms(plan, |in_force| !in_force.is_empty());
+        faulted_ms += holds_for_ms(plan, |active_acts| !active_acts.is_empty());
         faults += plan.faults.len();
     }
     let plans = plans.len();
@@ -306,19 +312,27 @@ fn extras_change_neither_the_requirements_nor_the_minimum_time() {
 
 #[test]
 fn every_sequence_is_usable_with_its_families() {
-    let scenes = |is_led, nodes, families: &[String]| {
+    let sequences = |is_led, nodes, families: &[String]| {
         let cluster = ClusterTraits { reports_leader: is_led, ..known(nodes) };
         Schedule::new(1, cluster, &cluster.pools(families).unwrap()).sequences().concat().len()
     };
-    let every = sequences::SEQUENCES.iter().map(|scenes| scenes.len()).sum::<usize>();
+    let every = sequences::SEQUENCES.iter().map(|sequences| sequences.len()).sum::<usize>();
     let usual = default_families();
     let others = ["clock", "disk", "link", "membership", "transfer", "power"].map(str::to_owned);
     let all = [&usual[..], &others].concat();
-    assert_eq!(scenes(true, 5, &all), every);
-    assert_eq!(scenes(true, 3, &all), every - 2, "three nodes have no ring and no minority of two");
-    assert_eq!(scenes(false, 3, &usual), scenes(true, 5, &usual));
-    assert_eq!(scenes(true, 2, &["kill".to_owned()]), 0, "a two-node cluster cannot spare a node");
-    assert_eq!(scenes(true, 5, &["kill".to_owned()]), 6);
+    assert_eq!(sequences(true, 5, &all), every);
+    assert_eq!(
+        sequences(true, 3, &all),
+        every - 2,
+        "three nodes have no ring and no minority of two"
+    );
+    assert_eq!(sequences(false, 3, &usual), sequences(true, 5, &usual));
+    assert_eq!(
+        sequences(true, 2, &["kill".to_owned()]),
+        0,
+        "a two-node cluster cannot spare a node"
+    );
+    assert_eq!(sequences(true, 5, &["kill".to_owned()]), 6);
 }
 
 #[test]
@@ -455,7 +469,7 @@ fn older_plans_can_be_executed_and_newer_ones_are_rejected() {
     let newer = kept.replace("\"schema_version\": 1", &format!("\"schema_version\": {next}"));
     let message = Newer::in_json(SCHEMA_VERSION, newer.as_bytes()).unwrap().to_string();
     assert!(message.contains(&format!("schema_version {next}")), "{message}");
-    assert_eq!(Plan::from_json(newer.as_bytes()).unwrap_err(), message);
+    assert_eq!(Plan::from_json(newer.as_bytes()).unwrap_err().to_string(), message);
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join(PLAN), newer).unwrap();
     let error = PlanOutline::read(folder.path()).unwrap_err().to_string();
@@ -493,7 +507,7 @@ fn out_of_range_numbers_are_rejected_by_name() {
             let (before, after) = text.split_once(&format!("\"{field}\":")).unwrap();
             let rest = after.trim_start_matches(|letter: char| letter.is_ascii_digit());
             let text = format!("{before}\"{field}\":{number}{rest}");
-            let message = Plan::from_json(text.as_bytes()).unwrap_err();
+            let message = Plan::from_json(text.as_bytes()).unwrap_err().to_string();
             assert!(message.starts_with(&format!("{name} is ")), "{message}");
         }
     }
@@ -503,19 +517,19 @@ fn out_of_range_numbers_are_rejected_by_name() {
 fn invalid_plans_are_rejected_with_the_field() {
     let mut unknown = plan(1, 5, 20_000);
     unknown.faults[1].fault = "kil-leader".into();
-    assert!(unknown.validate().unwrap_err().contains("faults[1].fault `kil-leader`"));
+    assert!(unknown.validate().unwrap_err().to_string().contains("faults[1].fault `kil-leader`"));
     let mut small = plan(1, 5, 60_000);
     small.nodes = 1;
-    assert!(small.validate().unwrap_err().contains("the plan has 1"));
+    assert!(small.validate().unwrap_err().to_string().contains("the plan has 1"));
     let mut none = plan(1, 5, 20_000);
     none.nodes = 0;
-    assert!(none.validate().unwrap_err().contains("nodes is 0"));
+    assert!(none.validate().unwrap_err().to_string().contains("nodes is 0"));
 }
 
 #[test]
 fn one_node_cannot_be_partitioned() {
     let settings = settings(1, 9_000, vec!["partition".to_owned()]);
-    assert!(Plan::new(settings).unwrap_err().contains("needs more nodes"));
+    assert!(Plan::new(settings).unwrap_err().to_string().contains("needs more nodes"));
 }
 
 /// These plans target known bugs in specific releases.

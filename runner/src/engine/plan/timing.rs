@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use whitewater_checker::LivenessBounds;
-use whitewater_target::{BUNDLED, Target};
+use whitewater_target::Target;
 
 /// Minimum timeouts, in milliseconds. They apply even to fast servers, because the machine may be
 /// busy.
@@ -58,7 +58,7 @@ impl Default for Timing {
 impl Timing {
     /// The timing that a target declares.
     pub(crate) fn for_target(target: &dyn Target) -> Self {
-        if target.name() == BUNDLED {
+        if target.capabilities().has_known_timing {
             return Self::default();
         }
         let lifecycle = target.profile().manner;
@@ -145,17 +145,23 @@ fn millis(time: Duration) -> u64 {
 /// overflows.
 pub(crate) const LONGEST: Duration = Duration::from_hours(30 * 24);
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum DurationError {
+    #[error("expected a duration such as 300ms, 20s or 5m")]
+    Syntax,
+    #[error("expected a duration of at most {}h", LONGEST.as_secs() / 3600)]
+    TooLong,
+    #[error("expected a duration greater than zero")]
+    NotPositive,
+}
+
 /// Parses a duration such as 300ms, 20s, 5m or 1m30s.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let parsed: jiff::SignedDuration =
-        text.parse().map_err(|_| "expected a duration such as 300ms, 20s or 5m".to_owned())?;
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, DurationError> {
+    let parsed: jiff::SignedDuration = text.parse().map_err(|_| DurationError::Syntax)?;
     match Duration::try_from(parsed) {
-        Ok(duration) if duration > LONGEST => {
-            let hours = LONGEST.as_secs() / 3600;
-            Err(format!("expected a duration of at most {hours}h"))
-        }
+        Ok(duration) if duration > LONGEST => Err(DurationError::TooLong),
         Ok(duration) if !duration.is_zero() => Ok(duration),
-        _ => Err("expected a duration greater than zero".into()),
+        _ => Err(DurationError::NotPositive),
     }
 }
 

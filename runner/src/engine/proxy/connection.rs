@@ -87,7 +87,7 @@ impl Path {
 pub(super) async fn proxy_connection(
     near: TcpStream,
     path: Path,
-    mut dice: SeededRng,
+    mut rng: SeededRng,
 ) -> Option<TcpStream> {
     if path.is_reset() {
         path.count_reset();
@@ -106,8 +106,8 @@ pub(super) async fn proxy_connection(
     let _ = near.set_nodelay(true);
     let _ = far.set_nodelay(true);
     let (end, is_by_caller) = {
-        let mut forward = Pump::new(&near, &far, &path.forward, dice.next_u64());
-        let mut backward = Pump::new(&far, &near, &path.backward, dice.next_u64());
+        let mut forward = Pump::new(&near, &far, &path.forward, rng.next_u64());
+        let mut backward = Pump::new(&far, &near, &path.backward, rng.next_u64());
         tokio::select! {
             end = forward.run() => (end, true),
             end = backward.run() => (end, false),

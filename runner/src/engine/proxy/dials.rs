@@ -86,7 +86,8 @@ impl DialStats {
     /// Summarizes the connection attempts in a cluster of `nodes` nodes.
     pub(crate) fn summary(&self, nodes: usize) -> String {
         let counts = self.counts();
-        let (seen, all) = (counts.redirected.len(), nodes * nodes.saturating_sub(1));
+        let seen = counts.redirected.len();
+        let all = nodes * nodes.saturating_sub(1);
         let elsewhere = counts.elsewhere.values().sum::<u64>() + counts.elsewhere_more;
         format!(
             "{seen} of {all} pairs of nodes connected through the proxies, and {elsewhere} \

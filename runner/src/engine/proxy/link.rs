@@ -51,7 +51,7 @@ impl Link {
         ip: IpAddr,
         path: Path,
         servers: Arc<Listening>,
-        dice: SeededRng,
+        rng: SeededRng,
     ) -> io::Result<Self> {
         let open = || {
             let reserved = bound(SocketAddr::new(ip, 0))?;
@@ -64,7 +64,7 @@ impl Link {
             io::Error::new(error.kind(), format!("listen on a free port of {ip}: {error}"))
         })?;
         let gate = Gate { address, listener, path, servers };
-        let task = tokio::spawn(serve(gate, dice)).abort_handle();
+        let task = tokio::spawn(serve(gate, rng)).abort_handle();
         Ok(Self { address, task, _reserved: reserved })
     }
 }
@@ -130,7 +130,7 @@ impl Gate {
     }
 }
 
-async fn serve(mut gate: Gate, mut dice: SeededRng) {
+async fn serve(mut gate: Gate, mut rng: SeededRng) {
     let mut connections: JoinSet<Option<TcpStream>> = JoinSet::new();
     loop {
         gate.settle();
@@ -165,7 +165,7 @@ async fn serve(mut gate: Gate, mut dice: SeededRng) {
         connections.spawn(proxy_connection(
             near,
             gate.path.clone(),
-            SeededRng::new(dice.next_u64(), 0),
+            SeededRng::new(rng.next_u64(), 0),
         ));
     }
 }

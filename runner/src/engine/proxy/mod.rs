@@ -32,7 +32,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 pub(crate) use dials::DialStats;
-pub(crate) use router::Router;
+pub(crate) use router::{NotInitialized, Router};
 pub(crate) use rule::{Direction, Rule, TrafficCounters};
 
 use crate::engine::rng::SeededRng;
@@ -81,7 +81,7 @@ impl Network {
         ip: IpAddr,
         nodes: &BTreeMap<u32, Vec<SocketAddr>>,
         clients: u32,
-        mut dice: SeededRng,
+        mut rng: SeededRng,
     ) -> io::Result<Self> {
         let mut network = Self { nodes: nodes.clone(), ..Self::default() };
         let servers = Listening::watch(nodes.values().flatten().copied().collect());
@@ -96,12 +96,8 @@ impl Network {
                     let forward = network.add_direction(from, Endpoint::Node(to));
                     let backward = network.add_direction(Endpoint::Node(to), from);
                     let path = Path { target: *target, source, forward, backward };
-                    let link = Link::listen(
-                        ip,
-                        path,
-                        servers.clone(),
-                        SeededRng::new(dice.next_u64(), 0),
-                    )?;
+                    let link =
+                        Link::listen(ip, path, servers.clone(), SeededRng::new(rng.next_u64(), 0))?;
                     network.links.insert((from, *target), link);
                 }
             }
@@ -129,11 +125,11 @@ impl Network {
         nodes: BTreeMap<u32, Vec<SocketAddr>>,
         clients: u32,
         wires: Vec<File>,
-        dice: SeededRng,
+        rng: SeededRng,
     ) -> io::Result<Self> {
         let count = u32::try_from(nodes.len()).map_err(io::Error::other)?;
         let network = Self { nodes, has_packets: true, ..Self::for_messages(count, clients) };
-        switch::start(&network.directions, wires, dice)?;
+        switch::start(&network.directions, wires, rng)?;
         Ok(network)
     }
 

@@ -238,7 +238,7 @@ mod tests {
         let (client, node) = (Endpoint::Client(299), Endpoint::Node);
         let (there, back) = ([10, 1, 44, 2], [10, 1, 44, RUNNER]);
         assert_eq!(client_alias(299, 2).octets(), there);
-        for (wire, from, to, course, seen) in [
+        for (wire, from, to, route, seen) in [
             (1, A, B, Some((2, Some((node(1), node(2))))), (A, B)),
             (0, US, there, Some((2, Some((client, node(2))))), (back, B)),
             (2, B, back, Some((0, Some((node(2), client)))), (there, US)),
@@ -253,7 +253,7 @@ mod tests {
                 let found = Packet::parse(&mut frame).unwrap().route(wire);
                 assert_eq!(
                     found,
-                    course.map(|(wire, way)| Route { wire, endpoints: way }),
+                    route.map(|(wire, way)| Route { wire, endpoints: way }),
                     "{from:?} {to:?}"
                 );
                 assert_eq!(ends(&frame), seen);

@@ -88,8 +88,8 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    pub(crate) fn new(now: Instant, dice: SeededRng) -> Self {
-        Self { last_due: now, free: now, rng: dice }
+    pub(crate) fn new(now: Instant, rng: SeededRng) -> Self {
+        Self { last_due: now, free: now, rng }
     }
 
     /// The time at which `length` bytes of a stream that arrived now are due. They never overtake

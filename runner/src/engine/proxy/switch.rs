@@ -34,15 +34,17 @@ const WAITING_MAX: usize = 10_000;
 pub(super) fn start(
     directions: &BTreeMap<(Endpoint, Endpoint), Arc<Direction>>,
     wires: Vec<File>,
-    mut dice: SeededRng,
+    mut rng: SeededRng,
 ) -> io::Result<()> {
     let (late, waits) = mpsc::channel();
-    let (directions, waiting) = (directions.clone(), AtomicUsize::new(0));
+    let directions = directions.clone();
+    let waiting = AtomicUsize::new(0);
     let switch = Arc::new(Switch { directions, wires, late, waiting });
     for wire in 0..switch.wires.len() {
-        let (switch, dice) = (switch.clone(), SeededRng::new(dice.next_u64(), 0));
+        let switch = switch.clone();
+        let rng = SeededRng::new(rng.next_u64(), 0);
         let wire = u8::try_from(wire).map_err(io::Error::other)?;
-        let carry = move || switch.carry(wire, dice);
+        let carry = move || switch.carry(wire, rng);
         thread::Builder::new().name(format!("wire-{wire}")).spawn(carry)?;
     }
     thread::Builder::new().name("late-packets".into()).spawn(move || switch.deliver(&waits))?;
@@ -68,7 +70,7 @@ struct Late {
 
 impl Switch {
     /// Forwards the packets from one interface until it is closed.
-    fn carry(&self, wire: u8, mut dice: SeededRng) {
+    fn carry(&self, wire: u8, mut rng: SeededRng) {
         let mut frame = vec![0; FRAME_BYTES_MAX];
         let mut schedules = BTreeMap::new();
         while let Ok(length) = (&self.wires[usize::from(wire)]).read(&mut frame) {
@@ -80,9 +82,10 @@ impl Switch {
                 continue;
             };
             let schedule = schedules.entry(way).or_insert_with(|| {
-                Schedule::new(Instant::now(), SeededRng::new(dice.next_u64(), 0))
+                Schedule::new(Instant::now(), SeededRng::new(rng.next_u64(), 0))
             });
-            let (rule, now) = (direction.current(), Instant::now());
+            let rule = direction.current();
+            let now = Instant::now();
             let wait = |due: Instant| {
                 self.waiting.fetch_add(1, Ordering::Relaxed);
                 let frame = packet.frame().to_vec();

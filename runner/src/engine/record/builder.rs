@@ -96,7 +96,7 @@ impl RecordInputs<'_> {
 /// The fault families that the plan does not use, each with the reason.
 fn unused_families(
     plan: &Plan,
-    hindrance: &dyn Fn(&Family) -> Option<String>,
+    unavailable_reason: &dyn Fn(&Family) -> Option<String>,
 ) -> BTreeMap<String, String> {
     let is_planned = |family: &&&Family| {
         let mut faults = plan.faults.iter().filter_map(|planned| find(&planned.fault));
@@ -105,7 +105,7 @@ fn unused_families(
     let why = |family: &&Family| {
         let nodes_min = family.faults.iter().map(Fault::nodes_min).min().unwrap_or_default();
         let is_small = plan.nodes < nodes_min;
-        hindrance(family)
+        unavailable_reason(family)
             .or_else(|| is_small.then(|| format!("needs at least {nodes_min} nodes")))
             .unwrap_or_else(|| "the plan has none".to_owned())
     };
@@ -145,9 +145,9 @@ mod tests {
                 features: Default::default(),
                 timing: Timing::default(),
             };
-            let hindrance =
+            let unavailable_reason =
                 |family: &Family| (family.name == SWAP.name).then(|| "no other build".to_owned());
-            unused_families(&Plan::new(settings).unwrap(), &hindrance)
+            unused_families(&Plan::new(settings).unwrap(), &unavailable_reason)
         };
         let (three, two) = (of(3), of(2));
         assert_eq!(three.get(KILL.name), None);

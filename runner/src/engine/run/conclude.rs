@@ -61,7 +61,8 @@ pub(super) async fn conclude(
     log: PhaseLog,
     noted: io::Result<()>,
 ) -> anyhow::Result<FinishedRun> {
-    let (extra_check, config) = (config.extra_check.take(), &config);
+    let extra_check = config.extra_check.take();
+    let config = &config;
     let options = options(config, &ending);
     let analysis = match noted {
         Ok(()) => check_folder(extra_check, context, &ending, options.clone()).await?,
@@ -164,6 +165,7 @@ async fn check_folder(
     Ok(match tokio::task::spawn_blocking(check).await.context("check the run")? {
         Ok(analysis) => analysis,
         Err(error) => {
+            // A run that cannot be checked gets the verdict `error`, never a pass.
             let unread =
                 error_check("check", "the recorded run can be checked", format!("{error:#}"));
             let environment = match ending {

@@ -45,6 +45,8 @@ pub(super) async fn check_continuously(
         // A file that is just being created may be unreadable; the next check will read it.
         let look = checked.map_or(Look::Nothing, |analysis| certainty.look(&analysis));
         pause = pause_after(&look, begun.elapsed());
+        // Stop only for a violation that the rest of the history cannot explain away, and only for
+        // the one that the user is looking for.
         if let Look::Certain(signature) = look
             && (enough == ANY || enough == signature)
         {

@@ -48,7 +48,8 @@ impl FaultPhase {
     }
 
     pub(super) async fn run(self) {
-        let (settled, traces) = (self.plan.settled_faults(), self.folder.join(TRACES));
+        let settled = self.plan.settled_faults();
+        let traces = self.folder.join(TRACES);
         let mut injector = Injector::new(settled, self.plan.workload.clients, self.origin_ns);
         self.backend.run(&mut injector, &self.recorder, &traces, &self.updates).await;
         if self.plan.provisional.is_none() || injector.is_stopped() {
@@ -104,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_that_was_extended_says_how_long_it_needs() {
+    fn a_run_that_was_extended_reports_how_long_it_needs() {
         let samples = Samples { elections_ms: vec![4_000], restarts_ms: vec![950] };
         let described =
             |took_ms| describe(&samples, Timing::default().measured(&samples), took_ms, 20_000);

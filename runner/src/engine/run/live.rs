@@ -1,6 +1,7 @@
 //! Drives a run on real processes: observes the cluster and executes the steps that the phases
 //! request.
 
+use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use super::fail_fast::check_continuously;
 use super::fault_phase::FaultPhase;
 use super::progress::{HEARTBEAT_EVERY, Progress, ProgressSnapshot, RunEvent};
 use super::setup::RunContext;
-use crate::engine::cluster::{Cluster, node_name};
+use crate::engine::cluster::{Cluster, NotReady, node_name};
 use crate::engine::error::{failed, target_file_hint};
 use crate::engine::nemesis::FaultUpdate;
 use crate::engine::observe::ClusterView;
@@ -31,6 +32,39 @@ const POLL: Duration = Duration::from_millis(10);
 /// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(200);
 
+const SPAWN_HINT: &str =
+    "check the program's path, or that it is on PATH; also check `prepare`, if set";
+const FORM_HINT: &str =
+    "check this and `join_after`, the commands that form the cluster once the nodes are up";
+
+/// Why the cluster did not start. A `location` is a position in the target file.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    #[error(
+        "{}{}",
+        failed(&format!("start n{node}"), error),
+        target_file_hint(location.clone(), "command", SPAWN_HINT)
+    )]
+    Spawn { node: u32, error: io::Error, location: Option<String> },
+    #[error(
+        "{}{}",
+        failed("set up the cluster", error),
+        target_file_hint(location.clone(), "setup", FORM_HINT)
+    )]
+    Form { error: io::Error, location: Option<String> },
+    #[error(transparent)]
+    NotReady(NotReady),
+    /// A running node did not become ready. The text quotes its log.
+    #[error("{0}")]
+    Timeout(String),
+    /// A node exited by itself. The text quotes its log.
+    #[error("{0}")]
+    EarlyExit(String),
+    /// The message of `Target::file_error`.
+    #[error("{0}")]
+    TargetFile(String),
+}
+
 /// Drives the run to its end, or until a violation with the signature `enough` is certain. If this
 /// future is cancelled, faults stay active.
 pub(super) async fn live(
@@ -40,14 +74,19 @@ pub(super) async fn live(
     phases: &mut Phases<'_>,
 ) -> Ending {
     let (updates, inbox) = mpsc::unbounded_channel();
-    let (clients, nemesis) = (context.clients(plan), JoinSet::new());
-    let (certain, mut sentinel) = (Arc::<OnceLock<String>>::default(), JoinSet::new());
+    let clients = context.clients(plan);
+    let nemesis = JoinSet::new();
+    let certain = Arc::<OnceLock<String>>::default();
+    let mut sentinel = JoinSet::new();
     if let Some(enough) = enough {
         let certainty = Certainty::new(plan.may_have(|family| family.scope == Scope::Members));
-        let (folder, enough) = (context.folder.path.clone(), enough.to_owned());
+        let folder = context.folder.path.clone();
+        let enough = enough.to_owned();
         sentinel.spawn(check_continuously(folder, enough, certainty, certain.clone()));
     }
-    let (healed, supervisor, progress) = (None, JoinSet::new(), &context.progress);
+    let healed = None;
+    let supervisor = JoinSet::new();
+    let progress = &context.progress;
     let mut run = Run {
         plan,
         context,
@@ -63,6 +102,8 @@ pub(super) async fn live(
     let mut recorder = context.recorder.clone();
     let (mut last_tick, mut last_heartbeat) = (Instant::now(), Instant::now());
     loop {
+        // During warm-up no fault is active, so a rejected request shows a mistake in the target
+        // file. Later it could be the effect of a fault.
         if let Some(error) = context.target.file_error().filter(|_| phases.is_warming_up()) {
             return Ending::Environment(error);
         }
@@ -70,7 +111,8 @@ pub(super) async fn live(
         if let Some(measured) = context.measured.get() {
             phases.timing = measured.limits;
         }
-        let (input, begun) = (run.observe(phases.awaits_nodes()), phases.log.phases.len());
+        let input = run.observe(phases.awaits_nodes());
+        let begun = phases.log.phases.len();
         let step = run.clients.with_shared(|shared| phases.step(input, shared, &mut recorder));
         if let Some((phase, _)) = phases.log.phases.get(begun) {
             progress.report(RunEvent::Phase(phase));
@@ -78,7 +120,7 @@ pub(super) async fn live(
         match step {
             Step::Do(command) => {
                 if let Err(reason) = run.execute(command, &mut phases.log).await {
-                    return Ending::Environment(reason);
+                    return Ending::Environment(reason.to_string());
                 }
             }
             Step::Wait { until_ns } => {
@@ -120,15 +162,14 @@ pub(super) async fn tear_down(context: &RunContext, log: &mut PhaseLog) -> Vec<S
 
 /// Starts all nodes as the target specifies, and waits until they are ready if their status would
 /// not show that.
-pub(super) async fn bring_up(context: &RunContext) -> Result<(), String> {
+pub(super) async fn bring_up(context: &RunContext) -> Result<(), StartError> {
     let (cluster, lifecycle) = (&context.cluster, &context.profile.manner);
     for node in cluster.numbers() {
         let started = cluster.start(node);
-        started.map_err(|error| {
-            let place = context.target.place_of("command");
-            let what =
-                "check the program's path, or that it is on PATH; also check `prepare`, if set";
-            failed(&format!("start n{node}"), &error) + &target_file_hint(place, "command", what)
+        started.map_err(|error| StartError::Spawn {
+            node,
+            error,
+            location: context.target.place_of("command"),
         })?;
         if lifecycle.one_by_one {
             ready(cluster, node).await?;
@@ -136,34 +177,32 @@ pub(super) async fn bring_up(context: &RunContext) -> Result<(), String> {
     }
     // Normally a reported leader shows that the cluster is up. That is not enough for Maelstrom
     // nodes, which may not all have started, nor for setup commands, which need every node.
-    let is_asked_for = ["ready", "setup", "join_after", "setup_last"];
-    let is_asked_for = is_asked_for.iter().any(|key| context.target.place_of(key).is_some());
-    if (!context.profile.tells.leads || lifecycle.is_wired || is_asked_for) && !lifecycle.one_by_one
-    {
+    let needs_all = context.target.capabilities().needs_all_nodes_ready;
+    if (!context.profile.tells.leads || lifecycle.is_wired || needs_all) && !lifecycle.one_by_one {
         for node in cluster.numbers() {
             ready(cluster, node).await?;
         }
     }
     cluster.form().await.map_err(|error| {
-        let place = context.target.place_of("setup").or_else(|| context.target.place_of("join_after"));
-        let what = "check this and `join_after`, the commands that form the cluster once the nodes are \
-             up";
-        failed("set up the cluster", &error) + &target_file_hint(place, "setup", what)
+        let location =
+            context.target.place_of("setup").or_else(|| context.target.place_of("join_after"));
+        StartError::Form { error, location }
     })
 }
 
-async fn ready(cluster: &Cluster, node: u32) -> Result<(), String> {
-    let Err(seen) = cluster.ready(node).await else { return Ok(()) };
-    Err(cluster.explain_not_ready().await.unwrap_or(seen))
+async fn ready(cluster: &Cluster, node: u32) -> Result<(), StartError> {
+    let Err(error) = cluster.ready(node).await else { return Ok(()) };
+    Err(cluster.explain_not_ready().await.map_or(StartError::NotReady(error), StartError::Timeout))
 }
 
 /// Waits until a node exits unexpectedly or rejects a part of the target file, and describes that.
-pub(super) async fn early_end(context: &RunContext) -> String {
+pub(super) async fn early_end(context: &RunContext) -> StartError {
     loop {
-        if let Some(reason) =
-            context.cluster.explain_early_exit().or_else(|| context.target.file_error())
-        {
-            return reason;
+        if let Some(explanation) = context.cluster.explain_early_exit() {
+            return StartError::EarlyExit(explanation);
+        }
+        if let Some(message) = context.target.file_error() {
+            return StartError::TargetFile(message);
         }
         sleep(TICK).await;
     }
@@ -217,7 +256,11 @@ impl Run<'_> {
         }
     }
 
-    async fn execute(&mut self, command: PhaseCommand, log: &mut PhaseLog) -> Result<(), String> {
+    async fn execute(
+        &mut self,
+        command: PhaseCommand,
+        log: &mut PhaseLog,
+    ) -> Result<(), StartError> {
         let context = self.context;
         match command {
             PhaseCommand::Start => tokio::select! {
@@ -253,9 +296,9 @@ impl Run<'_> {
                 let within_ms = Timing::for_target(&*context.target).settles_within_ms();
                 log.final_status =
                     context.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
-                let tells_state =
-                    context.profile.traces || context.target.place_of("state").is_some();
-                if tells_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
+                let reports_state =
+                    context.profile.traces || context.target.capabilities().has_state_request;
+                if reports_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
                     let reason = "no node reported a state hash at the end, so the final states were not \
                          compared";
                     log.incomplete.push(reason.to_owned());

@@ -78,7 +78,8 @@ pub(crate) fn execute(
     sink: ProgressSink,
     cancellation: Cancellation,
 ) -> anyhow::Result<FinishedRun> {
-    let (limit, cluster) = (limit(&config), Arc::<OnceLock<Weak<Cluster>>>::default());
+    let limit = limit(&config);
+    let cluster = Arc::<OnceLock<Weak<Cluster>>>::default();
     let (finished, result) = mpsc::channel();
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     let shared = cluster.clone();
@@ -120,7 +121,8 @@ async fn run_phases(
         Reads::Stale => timing.settles_within_ms(),
         Reads::Linearizable => 0,
     };
-    let (logs, reported) = (context.folder.join(LOGS), context.profile.tells);
+    let logs = context.folder.join(LOGS);
+    let reported = context.profile.tells;
     let mut phases = Phases::new(&config.plan, logs, reported, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
     phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name);
@@ -143,6 +145,7 @@ async fn run_phases(
         let summary = dial_stats.summary(config.plan.nodes as usize);
         progress.info(&summary);
         context.environment.fault_tier += &format!("; {summary}");
+        // A partition that some traffic bypassed may have had no effect, which prevents a pass.
         log.incomplete.extend(unblocked_traffic(
             &config.plan,
             &dial_stats.undeclared(),
@@ -163,8 +166,10 @@ async fn run_phases(
 fn announce(plan: &Plan, context: &RunContext) {
     let progress = &context.progress;
     progress.report(RunEvent::Started { folder: &context.folder.path, plan });
-    let (nodes, clients, seed, faults) =
-        (plan.nodes, plan.workload.clients, plan.seed, plan.faults.len());
+    let nodes = plan.nodes;
+    let clients = plan.workload.clients;
+    let seed = plan.seed;
+    let faults = plan.faults.len();
     let about = if plan.provisional.is_some() { "about " } else { "" };
     let folder = relative_to_cwd(&context.folder.path);
     progress.info(&format!(
@@ -206,7 +211,8 @@ fn limit(config: &RunConfig) -> Duration {
     const PHASES: Duration = Duration::from_secs(300);
     let lifecycle = config.target.profile().manner;
     let nodes = (lifecycle.ready_within + lifecycle.stop_within) * config.plan.nodes;
-    let (plan, timing) = (&config.plan, Timing::for_target(&*config.target));
+    let plan = &config.plan;
+    let timing = Timing::for_target(&*config.target);
     let own = Duration::from_millis(plan.time_ms + plan.overrun_ms(timing) + plan.final_ms());
     // Four waits: for the first leader, the first operations, nodes still down after the faults,
     // and recovery.

@@ -36,7 +36,7 @@ use whitewater_disk::{Disks, MetadataRules};
 use whitewater_processes::SetupError;
 use whitewater_processes::monotonic_ns;
 use whitewater_processes::{Reservation, Spawner, create_networks};
-use whitewater_target::{BUNDLED, LeaderHint, NodeAddress, NodeSetup, Probe, Profile, Target};
+use whitewater_target::{LeaderHint, NodeAddress, NodeSetup, Probe, Profile, Target};
 
 /// Keeps the proxies' random stream separate from the plan's.
 const PROXY_PURPOSE: u64 = 2;
@@ -111,7 +111,8 @@ fn require_interception(
     (tier, description): &SelectedTier,
 ) -> Result<(), SetupError> {
     let name = config.target.name();
-    if *tier != Tier::Proxy || name == BUNDLED || !config.plan.needs(Requirement::Proxies) {
+    let uses_proxies = config.target.capabilities().uses_proxy_addresses;
+    if *tier != Tier::Proxy || uses_proxies || !config.plan.needs(Requirement::Proxies) {
         return Ok(());
     }
     Err(SetupError::Environment(format!(
@@ -134,7 +135,8 @@ async fn check_optional_faults(
         .filter(|family| plan.may_have(|it| it.name == family.name))
         .collect::<Vec<_>>()
     {
-        let (name, mut advice) = (family.name, "");
+        let name = family.name;
+        let mut advice = "";
         let tested = match family.needs {
             Requirement::Syncs => self_test.syncs().await,
             Requirement::Clocks => self_test.clocks().await,
@@ -170,13 +172,13 @@ async fn tier(
     if config.target.profile().manner.is_wired {
         return Ok(None);
     }
-    let asked = config.options.tier;
-    let tried = match asked {
+    let requested = config.options.tier;
+    let tried = match requested {
         Tier::Proxy | Tier::Namespaces => None,
         Tier::Auto | Tier::Redirect => Some(self_test.redirect().await),
     };
-    let (tier, why) = match (tried, asked) {
-        (None, _) => (asked, String::new()),
+    let (tier, why) = match (tried, requested) {
+        (None, _) => (requested, String::new()),
         (Some(Ok(_)), _) => (Tier::Redirect, String::new()),
         (Some(Err(why)), Tier::Auto) => {
             (Tier::Proxy, format!(" (redirect does not work on this machine: {why})"))
@@ -200,7 +202,7 @@ async fn check_machine(
     config: &mut RunConfig,
 ) -> anyhow::Result<(BTreeMap<&'static str, String>, Option<SelectedTier>)> {
     let scratch = tempfile::tempdir().context("create a temporary folder")?;
-    let self_test = SelfTest::new(scratch.path()).map_err(SetupError::Environment)?;
+    let self_test = SelfTest::new(scratch.path()).map_err(SetupError::from)?;
     let dropped = check_optional_faults(&mut config.plan, &self_test).await?;
     Ok((dropped, tier(config, &self_test).await?))
 }
@@ -237,7 +239,9 @@ fn configure_cluster(
     // Intercepting syncs slows each of them down, so do it only if needed.
     cluster.intercepts_syncs = config.plan.needs(Requirement::Syncs);
     if let Some(other) = &config.build.other {
-        cluster.set_other_build(other.clone()).map_err(SetupError::Usage)?;
+        cluster
+            .set_other_build(other.clone())
+            .map_err(|error| SetupError::Usage(error.to_string()))?;
     }
     if let Some(power) = power(config, &folder.path)? {
         config.target.use_namespaces(power.namespaces().collect());
@@ -269,7 +273,8 @@ impl RunContext {
         let (config, plan) = (&*config, &config.plan);
         // Each proxied connection needs two file descriptors.
         whitewater_processes::internal::raise_file_limit();
-        let (started, origin_ns) = (jiff::Timestamp::now(), monotonic_ns());
+        let started = jiff::Timestamp::now();
+        let origin_ns = monotonic_ns();
         let target = config.target.clone();
         let profile = target.profile();
         let reservation = reserve(config, &profile)?;
@@ -333,9 +338,9 @@ impl RunContext {
 
     /// Whether the nodes cannot be partitioned on this machine.
     pub(super) fn cannot_partition(&self) -> bool {
-        let is_carried =
+        let is_intercepted =
             self.dial_stats.is_some() || self.router.is_some() || self.network.has_packets;
-        !is_carried && self.target.name() != BUNDLED
+        !is_intercepted && !self.target.capabilities().uses_proxy_addresses
     }
 
     /// Creates the connections of client `number`, which are subject to that client's network
@@ -402,8 +407,10 @@ async fn create_network(
     reservation: &Reservation,
     nodes: &[u32],
 ) -> anyhow::Result<(Arc<Network>, Option<Arc<Router>>, BTreeMap<u32, File>, String)> {
-    let (plan, clients) = (&config.plan, config.plan.workload.clients);
-    let (rng, block) = (SeededRng::new(plan.seed, PROXY_PURPOSE), reservation.block);
+    let plan = &config.plan;
+    let clients = config.plan.workload.clients;
+    let rng = SeededRng::new(plan.seed, PROXY_PURPOSE);
+    let block = reservation.block;
     let mut networks = BTreeMap::new();
     let Some((tier, description)) = tier else {
         let description = tier::router(config.options.tier)?.to_owned();
@@ -458,13 +465,14 @@ fn node_setups(
     addresses: &BTreeMap<u32, SocketAddr>,
     proxies: Option<&Network>,
 ) -> anyhow::Result<Vec<NodeSetup>> {
-    let (profile, journals) = (config.target.profile(), journals(config, folder)?);
-    let place = |node: &u32| (*node, profile.node_address(reservation, *node));
-    let places = Arc::new(addresses.keys().map(place).collect());
+    let profile = config.target.profile();
+    let journals = journals(config, folder)?;
+    let node_address = |node: &u32| (*node, profile.node_address(reservation, *node));
+    let node_addresses = Arc::new(addresses.keys().map(node_address).collect());
     let setup = |node: &u32| NodeSetup {
         journal: journals.get(node).cloned(),
         peers: peers(*node, addresses, proxies),
-        ..node_setup(*node, folder, &places, profile.traces)
+        ..node_setup(*node, folder, &node_addresses, profile.traces)
     };
     Ok(addresses.keys().map(setup).collect())
 }
@@ -472,7 +480,7 @@ fn node_setups(
 fn node_setup(
     number: u32,
     folder: &RunFolder,
-    places: &Arc<BTreeMap<u32, NodeAddress>>,
+    node_addresses: &Arc<BTreeMap<u32, NodeAddress>>,
     is_instrumented: bool,
 ) -> NodeSetup {
     let name = node_name(number);
@@ -481,7 +489,8 @@ fn node_setup(
         true => trace(&name).path(&folder.path),
         false => trace_link(&folder.path, number),
     };
-    let first = NodeSetup::first(number, &folder.id, places, data_dir, folder.join(log(&name)));
+    let first =
+        NodeSetup::first(number, &folder.id, node_addresses, data_dir, folder.join(log(&name)));
     NodeSetup { trace: Some(trace), ..first }
 }
 

@@ -450,7 +450,7 @@ mod tests {
 
     /// An archiver may have replaced the links with copies.
     #[test]
-    fn a_copy_in_the_place_of_a_link_makes_way_and_no_run_is_lost() {
+    fn a_copy_that_replaced_a_link_is_moved_and_no_run_is_lost() {
         let (store, _folder) = store();
         let time: Timestamp = "2026-11-24T06:40:00Z".parse().unwrap();
         let run = store.create(time, 1).unwrap();

@@ -117,7 +117,8 @@ fn renamed(path: PathBuf) -> io::Result<PathBuf> {
 /// Punches holes for blocks of zeros. The file's content does not change.
 fn punch_holes(path: &Path) -> io::Result<()> {
     let mut file = File::options().read(true).write(true).open(path)?;
-    let (mut at, mut piece) = (0, Vec::new());
+    let mut at = 0;
+    let mut piece = Vec::new();
     while file.by_ref().take(PIECE_BYTES).read_to_end(&mut piece)? > 0 {
         let blocks: Vec<&[u8]> = piece.chunks(BLOCK_BYTES).collect();
         let is_empty = |block: &[u8]| *block == ZEROS[..block.len()];

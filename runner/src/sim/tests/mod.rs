@@ -81,7 +81,7 @@ fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
     for (workloads, why) in
         [("set,set", "once"), ("set,lock", "no reads"), ("set,", "expected one of")]
     {
-        let refused = batch(None, workloads, 10_000).plan(1).unwrap_err();
+        let refused = batch(None, workloads, 10_000).plan(1).unwrap_err().to_string();
         assert!(refused.contains(why), "{refused}");
     }
 }
@@ -124,10 +124,10 @@ fn assert_faults_take_effect_and_pass(families: &[&str], seeds: u64) {
         let effective = run.recording.faults.iter().filter(|fault| fault.effective);
         seen.extend(effective.map(|fault| fault.name.clone()));
     }
-    let asked = crate::engine::nemesis::FAMILIES
+    let requested = crate::engine::nemesis::FAMILIES
         .iter()
         .filter(|it| batch.families.iter().any(|name| name == it.name));
-    let drawn = asked.flat_map(|it| it.faults).filter(|it| it.victims.aim == Targeting::ByRole);
+    let drawn = requested.flat_map(|it| it.faults).filter(|it| it.victims.aim == Targeting::ByRole);
     let names = drawn.map(Fault::name);
     let missing: Vec<String> = names.filter(|name| !seen.contains(name)).collect();
     assert_eq!(missing, [""; 0], "the effective faults were {seen:?}");
@@ -428,7 +428,7 @@ fn a_mutants_report_starts_with_a_check_from_its_spec() {
                 loop {
                     let at = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
                     let Some(spec) = CATALOGUE.get(at) else { return };
-                    let missed = |how: &str| Err(format!("{}: {how} exposed it", spec.name));
+                    let missed = |how| Err(WrongDetection::Missed { mutant: spec.name, how });
                     let result = if spec.mutant == NEVER_FOUND {
                         check_main_finding(spec, 1..=2).unwrap_or(Ok(()))
                     } else if !RARELY_FOUND.contains(&spec.mutant) {
@@ -440,7 +440,7 @@ fn a_mutants_report_starts_with_a_check_from_its_spec() {
                     } else {
                         missed("no small plan")
                     };
-                    wrong.lock().unwrap().extend(result.err());
+                    wrong.lock().unwrap().extend(result.err().map(|it| it.to_string()));
                 }
             });
         }
@@ -527,9 +527,20 @@ fn reports_contain_no_debug_output_and_list_faults_in_time_order() {
     assert!(begins.is_sorted(), "{begins:?}");
 }
 
+#[derive(Debug, thiserror::Error)]
+enum WrongDetection {
+    #[error("{mutant}: {how} exposed it")]
+    Missed { mutant: &'static str, how: &'static str },
+    #[error("{line}: the report starts with {check} ({headline})")]
+    OtherCheck { line: String, check: String, headline: String },
+}
+
 /// Finds the first seed that exposes a mutant, and checks that the report starts with one of the
 /// checks in the mutant's spec.
-fn check_main_finding(spec: &MutantSpec, seeds: RangeInclusive<u64>) -> Option<Result<(), String>> {
+fn check_main_finding(
+    spec: &MutantSpec,
+    seeds: RangeInclusive<u64>,
+) -> Option<Result<(), WrongDetection>> {
     let batch = batch(Some(spec.mutant.into()), "register", 30_000);
     for seed in seeds {
         let plan = batch.plan(seed).unwrap();
@@ -542,9 +553,11 @@ fn check_main_finding(spec: &MutantSpec, seeds: RangeInclusive<u64>) -> Option<R
             format!("whitewater sim --nodes 5 --seeds {seed} --time 30s --mutant {}", spec.name);
         return Some(match spec.leads.contains(&check.name.as_str()) {
             true => Ok(()),
-            false => {
-                Err(format!("{line}: the report starts with {} ({})", check.name, finding.headline))
-            }
+            false => Err(WrongDetection::OtherCheck {
+                line,
+                check: check.name.clone(),
+                headline: finding.headline.clone(),
+            }),
         });
     }
     None

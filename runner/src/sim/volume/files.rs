@@ -99,9 +99,9 @@ impl Files {
     /// Applies the synced writes to the durable contents, and resolves the others according to the
     /// crash. A power loss resolves both names and contents. A torn write resolves only contents. A
     /// process crash may resolve writes whose sync failed.
-    pub(super) fn settle(&mut self, crash: Option<Crash>, chance: &mut SimRng) {
+    pub(super) fn settle(&mut self, crash: Option<Crash>, rng: &mut SimRng) {
         if crash == Some(Crash::Power) {
-            let kept = |row: usize| chance.between((0, row as u64)) as usize;
+            let kept = |row: usize| rng.between((0, row as u64)) as usize;
             for (name, inode) in self.renames.lose(kept) {
                 match inode {
                     Some(inode) => self.names.insert(name, inode),
@@ -110,7 +110,7 @@ impl Files {
             }
         }
         let is_lost = matches!(crash, Some(Crash::Power | Crash::Torn));
-        self.decide(chance, |_, state, is_first| match state {
+        self.decide(rng, |_, state, is_first| match state {
             SyncState::Synced => is_first,
             SyncState::Unsynced | SyncState::Failed => is_lost,
         });
@@ -118,8 +118,8 @@ impl Files {
         if crash == Some(Crash::Process) {
             // The kernel may evict the pages of a failed sync at any time, and then reads them from
             // the disk again.
-            self.decide(chance, |chance, state, is_first| {
-                is_first && state == SyncState::Failed && chance.below(2) == 0
+            self.decide(rng, |rng, state, is_first| {
+                is_first && state == SyncState::Failed && rng.below(2) == 0
             });
         }
     }
@@ -128,12 +128,12 @@ impl Files {
     /// first unresolved one of its file, so that it can keep a file's writes in order.
     fn decide(
         &mut self,
-        chance: &mut SimRng,
+        rng: &mut SimRng,
         is_decided: impl Fn(&mut SimRng, SyncState, bool) -> bool,
     ) {
         let mut waiting = BTreeSet::new();
         for write in mem::take(&mut self.writes) {
-            if !is_decided(chance, write.state, !waiting.contains(&write.inode)) {
+            if !is_decided(rng, write.state, !waiting.contains(&write.inode)) {
                 waiting.insert(write.inode);
                 self.writes.push(write);
                 continue;
@@ -141,7 +141,7 @@ impl Files {
             let content = Arc::make_mut(self.contents.entry(write.inode).or_default());
             match write.state {
                 SyncState::Synced => write.change.apply(content),
-                SyncState::Unsynced | SyncState::Failed => write.change.survive(content, chance),
+                SyncState::Unsynced | SyncState::Failed => write.change.survive(content, rng),
             }
         }
     }
@@ -172,17 +172,17 @@ impl Change {
 
     /// Applies the part of an unsynced change that survives a power loss: all, nothing, a prefix,
     /// or random sectors.
-    fn survive(&self, content: &mut Vec<u8>, chance: &mut SimRng) {
-        match (chance.below(4), self) {
+    fn survive(&self, content: &mut Vec<u8>, rng: &mut SimRng) {
+        match (rng.below(4), self) {
             (0, _) => self.apply(content),
             (1, _) | (_, Change::Length(_)) => {}
             (2, Change::Bytes(offset, bytes)) => {
-                let kept = chance.below(bytes.len() as u64) as usize;
+                let kept = rng.below(bytes.len() as u64) as usize;
                 write(content, *offset, &bytes[..kept]);
             }
             (_, Change::Bytes(offset, bytes)) => {
                 for (number, sector) in bytes.chunks(SECTOR_BYTES).enumerate() {
-                    if chance.below(2) == 0 {
+                    if rng.below(2) == 0 {
                         write(content, offset + number * SECTOR_BYTES, sector);
                     }
                 }

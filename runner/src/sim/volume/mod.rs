@@ -71,8 +71,8 @@ pub(super) struct MemoryVolume {
 }
 
 impl MemoryVolume {
-    pub(super) fn new(node: u32, habits: DiskProfile, chance: SimRng) -> Self {
-        let state = State { profile: habits, chance, ..State::default() };
+    pub(super) fn new(node: u32, habits: DiskProfile, rng: SimRng) -> Self {
+        let state = State { profile: habits, rng, ..State::default() };
         Self { node, state: Arc::new(Mutex::new(state)) }
     }
 
@@ -270,7 +270,7 @@ pub(super) struct State {
     /// The virtual time that the current batch has reached.
     now_ns: u64,
     profile: DiskProfile,
-    chance: SimRng,
+    rng: SimRng,
     /// The active planned fault. `failed` holds when it first had an effect, and how often.
     pub(super) fault: Option<DiskFault>,
     pub(super) failed: Option<(u64, u64)>,
@@ -302,9 +302,9 @@ impl State {
     fn sync(&mut self, file: Option<Inode>) -> io::Result<()> {
         let DiskProfile { sync_ns, slow_in_a_million, slow_ns, failing_in_a_million } =
             self.profile;
-        let is_slow = self.chance.in_a_million(slow_in_a_million);
-        self.now_ns += self.chance.between(if is_slow { slow_ns } else { sync_ns });
-        let is_random_failure = self.chance.in_a_million(failing_in_a_million);
+        let is_slow = self.rng.in_a_million(slow_in_a_million);
+        self.now_ns += self.rng.between(if is_slow { slow_ns } else { sync_ns });
+        let is_random_failure = self.rng.in_a_million(failing_in_a_million);
         let is_dirty = file.is_some_and(|inode| self.files.is_dirty(inode));
         let is_ok = !self.fails(is_dirty) && !is_random_failure;
         self.call().sync(file, is_ok);
@@ -330,7 +330,7 @@ impl State {
     /// Ends the current batch.
     fn settle(&mut self, crash: Option<Crash>) {
         (self.past, self.changes, self.durable_ns) = (Vec::new(), Vec::new(), None);
-        self.files.settle(crash, &mut self.chance);
+        self.files.settle(crash, &mut self.rng);
     }
 }
 

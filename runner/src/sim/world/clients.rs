@@ -31,7 +31,7 @@ pub(super) struct Worker {
     /// Numbers the client's waits, so that an event for an earlier wait can be ignored.
     turn: u64,
     /// The node whose reply the client is waiting for.
-    asked: Option<u32>,
+    pending_node: Option<u32>,
     /// That request is a transaction.
     is_transacting: bool,
     /// The client has no work left.
@@ -41,9 +41,9 @@ pub(super) struct Worker {
 }
 
 /// Creates the idle clients of a plan.
-pub(super) fn workers(plan: &Plan, weather: &Conditions) -> Vec<Worker> {
-    let in_a_million = weather.doze_in_a_million;
-    let for_ns = weather.session_expiry_ms * MILLISECOND * 5 / 4;
+pub(super) fn workers(plan: &Plan, conditions: &Conditions) -> Vec<Worker> {
+    let in_a_million = conditions.doze_in_a_million;
+    let for_ns = conditions.session_expiry_ms * MILLISECOND * 5 / 4;
     let doze = (in_a_million > 0).then_some(IdlePeriod { in_a_million, for_ns });
     let worker = |number| {
         let client =
@@ -51,7 +51,7 @@ pub(super) fn workers(plan: &Plan, weather: &Conditions) -> Vec<Worker> {
         Worker {
             client,
             turn: 0,
-            asked: None,
+            pending_node: None,
             is_transacting: false,
             is_idle: true,
             is_gone: false,
@@ -95,8 +95,9 @@ impl World<'_> {
             return;
         }
         worker.turn += 1;
-        worker.asked = None;
-        let (now_ns, index) = (self.now_ns, self.recording.history.len());
+        worker.pending_node = None;
+        let now_ns = self.now_ns;
+        let index = self.recording.history.len();
         let mut history = self.recording.at(now_ns);
         let step = worker.client.step(now_ns, input, &mut self.shared, &mut history);
         self.on_client_step(index);
@@ -112,7 +113,7 @@ impl World<'_> {
 
     fn ask(&mut self, client: usize, node: u32, request: workload::Call, deadline_ns: u64) {
         self.clients[client].is_transacting = matches!(request, workload::Call::Transaction(_));
-        self.clients[client].asked = Some(node);
+        self.clients[client].pending_node = Some(node);
         let timeout = Duration::from_nanos(deadline_ns.saturating_sub(self.now_ns));
         let silence = Input::Response(Err(ClientError::silence(request.is_write(), timeout)));
         self.later(client, deadline_ns + grace_ns(), silence);
@@ -121,7 +122,8 @@ impl World<'_> {
         if let Some(at_ns) =
             self.network.client(self.now_ns, self.party(client, node), Endpoint::Node(node))
         {
-            let (host, arrival) = (host_of(node), Arrival::Request { call, request });
+            let host = host_of(node);
+            let arrival = Arrival::Request { call, request };
             self.queue.push(at_ns, SimEvent::At { host, boot: None, arrival });
         }
     }
@@ -168,7 +170,7 @@ impl World<'_> {
 
     pub(super) fn break_connections(&mut self, node: u32) {
         for client in 0..self.clients.len() {
-            if self.clients[client].asked == Some(node) {
+            if self.clients[client].pending_node == Some(node) {
                 let broken = ClientError::unreachable(true, "connection reset");
                 self.later(client, self.now_ns + BREAK_NS, Input::Response(Err(broken)));
             }

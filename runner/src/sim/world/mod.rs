@@ -65,11 +65,11 @@ enum SimEvent {
     /// The nemesis runs a step.
     Nemesis,
     /// An admin request reaches a node.
-    AdminRequest { question: u64, node: u32, wish: AdminRequest },
+    AdminRequest { request_id: u64, node: u32, admin_request: AdminRequest },
     /// A supervisor starts a machine's server, unless it is running.
     Restart(usize),
     /// A node has created, renamed or removed a file. Ignored if that process has ended.
-    FileChanged { host: usize, boot: u64, moment: TriggerEvent },
+    FileChanged { host: usize, boot: u64, trigger_event: TriggerEvent },
     /// A write is torn. Ignored if that process has ended.
     Tear { host: usize, boot: Option<u64> },
 }
@@ -111,7 +111,7 @@ pub(super) struct World<'a> {
     shared: SharedWorkload,
     pub(super) recording: Recording,
     nemesis: Nemesis,
-    chance: SimRng,
+    rng: SimRng,
     /// The inputs held for each machine's paused process.
     held: Vec<Vec<Arrival>>,
     pub(super) events: u64,
@@ -119,25 +119,25 @@ pub(super) struct World<'a> {
 
 impl<'a> World<'a> {
     pub(super) fn new(build: ServerSetup<'a>) -> Self {
-        let ServerSetup { plan, weather, .. } = build;
-        let mut chance = SimRng::new(plan.seed, 1);
+        let ServerSetup { plan, conditions, .. } = build;
+        let mut rng = SimRng::new(plan.seed, 1);
         let hosts = (1..=plan.nodes).map(|node| {
-            let habits = weather.disks.slower(1 + chance.below(weather.disk_spread));
+            let habits = conditions.disks.slower(1 + rng.below(conditions.disk_spread));
             let own = SimRng::new(plan.seed, 0x100 + u64::from(node));
-            let drift = chance.below(2 * weather.drift_in_a_thousand + 1);
-            let tick_ns = TICK_NS * (1_000 + drift - weather.drift_in_a_thousand) / 1_000;
+            let drift = rng.below(2 * conditions.drift_in_a_thousand + 1);
+            let tick_ns = TICK_NS * (1_000 + drift - conditions.drift_in_a_thousand) / 1_000;
             Host::new(node, MemoryVolume::new(node, habits, own), tick_ns)
         });
         let hosts: Vec<Host> = hosts.collect();
         World {
             now_ns: 0,
             queue: Queue::new(),
-            network: Network::new(weather.links, SimRng::new(plan.seed, 2)),
-            clients: workers(plan, &weather),
+            network: Network::new(conditions.links, SimRng::new(plan.seed, 2)),
+            clients: workers(plan, &conditions),
             shared: SharedWorkload::new(&plan.workload, plan.nodes),
             recording: Recording::default(),
             nemesis: Nemesis::new(plan),
-            chance,
+            rng,
             held: hosts.iter().map(|_| Vec::new()).collect(),
             events: 0,
             hosts,
@@ -159,7 +159,8 @@ impl<'a> World<'a> {
                 Step::Over(ending) => break ending,
             }
         };
-        let (mut log, mut history) = (phases.log, self.recording.at(self.now_ns));
+        let mut log = phases.log;
+        let mut history = self.recording.at(self.now_ns);
         log.begin("end", None, &mut history);
         log.note(&ending, &mut history);
         (ending, log)
@@ -232,12 +233,12 @@ impl<'a> World<'a> {
             SimEvent::Client { client, turn, input } => self.client(client, turn, input),
             SimEvent::Poll => self.poll(),
             SimEvent::Nemesis => self.step_nemesis_if_due(),
-            SimEvent::AdminRequest { question, node, wish } => {
-                self.deliver_admin_request(question, node, wish)
+            SimEvent::AdminRequest { request_id, node, admin_request } => {
+                self.deliver_admin_request(request_id, node, admin_request)
             }
             SimEvent::Restart(host) => self.restart(host),
-            SimEvent::FileChanged { host, boot, moment } => {
-                self.on_file_change(host, boot, &moment)
+            SimEvent::FileChanged { host, boot, trigger_event } => {
+                self.on_file_change(host, boot, &trigger_event)
             }
             SimEvent::Tear { host, boot } => self.tear(host, boot),
         }
@@ -280,9 +281,9 @@ impl<'a> World<'a> {
             return self.not_started(host, error);
         }
         self.note(host, ProcessChange::Ready);
-        let first_ns = match self.build.weather.is_in_step {
+        let first_ns = match self.build.conditions.is_in_step {
             true => (self.now_ns / TICK_NS + 1) * TICK_NS,
-            false => self.now_ns + self.chance.below(self.hosts[host].tick_ns),
+            false => self.now_ns + self.rng.below(self.hosts[host].tick_ns),
         };
         self.schedule_input(first_ns, host, Arrival::Tick);
         self.drain(host, None);
@@ -345,7 +346,7 @@ impl<'a> World<'a> {
             if matches!(arrival, Arrival::Tick) {
                 continue;
             }
-            let after_ns = self.chance.below(RESUME_NS);
+            let after_ns = self.rng.below(RESUME_NS);
             if matches!(arrival, Arrival::DiskFailed(_)) {
                 // A disk failure ends the process, so it is not grouped with other inputs.
                 self.schedule_input(self.now_ns + after_ns, host, arrival);
@@ -391,7 +392,8 @@ impl<'a> World<'a> {
         if let Arrival::DiskFailed(error) = arrival {
             return self.disk_failed(host, &error);
         }
-        let (now_ns, expiry_ms) = (self.now_ns, self.build.weather.session_expiry_ms);
+        let now_ns = self.now_ns;
+        let expiry_ms = self.build.conditions.session_expiry_ms;
         let machine = &mut self.hosts[host];
         let Some(process) = &mut machine.process else { return };
         let volume = &machine.volume;
@@ -404,7 +406,7 @@ impl<'a> World<'a> {
         });
         match result {
             Ok(batch) => self.drain(host, batch),
-            Err(message) => self.panicked(host, message),
+            Err(panic) => self.panicked(host, panic.message),
         }
     }
 
@@ -485,16 +487,16 @@ impl<'a> World<'a> {
     /// Starts these snapshot transfers, and sends the process's pending chunks and
     /// acknowledgements.
     fn send_snapshots(&mut self, host: usize, snapshots: Vec<(Message, Bytes)>) {
-        let chunk_bytes = self.build.weather.chunk_bytes;
+        let chunk_bytes = self.build.conditions.chunk_bytes;
         let Some(process) = &mut self.hosts[host].process else { return };
-        let (parcels, receipts) = process.send_snapshots(snapshots, chunk_bytes);
-        for parcel in parcels {
-            let (peer, attempt) = (parcel.message.to, parcel.attempt);
+        let (envelopes, receipts) = process.send_snapshots(snapshots, chunk_bytes);
+        for envelope in envelopes {
+            let (peer, attempt) = (envelope.message.to, envelope.attempt);
             let overdue = Arrival::ChunkOverdue { peer, attempt };
             self.schedule_input(self.now_ns + CHUNK_DEADLINE_NS, host, overdue);
-            let ends = (parcel.message.from, peer);
-            let bytes = HEAD_BYTES + parcel.chunk.data.len() as u64;
-            self.transmit(ends, None, (parcel, bytes), Arrival::Chunk);
+            let ends = (envelope.message.from, peer);
+            let bytes = HEAD_BYTES + envelope.chunk.data.len() as u64;
+            self.transmit(ends, None, (envelope, bytes), Arrival::Chunk);
         }
         for receipt in receipts {
             let boot = Some(receipt.boot);
@@ -565,7 +567,7 @@ fn take_input(process: &mut Process, arrival: Arrival, now_ns: u64, expiry_ms: u
         }
         Arrival::Disk(reports) => process.written(reports),
         Arrival::DiskFailed(_) | Arrival::Recovered => {}
-        Arrival::Chunk(parcel) => process.receive_chunk(parcel),
+        Arrival::Chunk(envelope) => process.receive_chunk(envelope),
         Arrival::Receipt(receipt) => process.receive_ack(&receipt),
         Arrival::ChunkOverdue { peer, attempt } => process.chunk_overdue(peer, attempt),
         Arrival::Together(arrivals) => {

@@ -13,9 +13,11 @@ use whitewater_server::answer::{Answer, Outcome};
 use whitewater_server::node::Node;
 
 use super::{Arrival, OPERATOR, SimEvent, World};
+use crate::engine::cluster::{DiskEffect, NoDiskEffect};
 use crate::engine::nemesis::{
-    ActiveActs, BurstDetector, DesiredState, DirectedLink, DiskFault, FaultBackend, FaultUpdate,
-    Healer, Injector, ProcessState, TriggerEvent, TriggerEventKind,
+    ActiveActs, AdminError, AdminResponse, BackendError, BurstDetector, DesiredState, DirectedLink,
+    DiskFault, FaultBackend, FaultUpdate, Healer, Injector, ProcessState, TriggerEvent,
+    TriggerEventKind,
 };
 use crate::engine::observe::{ClusterView, LeaderChange};
 use crate::engine::plan::Plan;
@@ -41,13 +43,13 @@ pub(super) struct Nemesis {
     /// The time of the next scheduled step.
     again_ns: Option<u64>,
     leaders: Vec<LeaderChange>,
-    asked: u64,
+    requests_sent: u64,
     /// The reply channels of the open admin requests, by request number.
-    waiting: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
+    waiting: BTreeMap<u64, oneshot::Sender<Result<(), AdminError>>>,
     traffic: BurstDetector,
     writes: AcknowledgedWrites,
     has_triggers: bool,
-    chance: SimRng,
+    rng: SimRng,
     is_active: bool,
 }
 
@@ -56,22 +58,22 @@ pub(super) struct Nemesis {
 #[derive(Default)]
 pub(super) struct Faults {
     pub(super) injector: Injector,
-    in_force: ActiveActs,
+    active_acts: ActiveActs,
     healer: Option<Healer>,
 }
 
 impl Nemesis {
     pub(super) fn new(plan: &Plan) -> Self {
         let has_triggers = plan.faults.iter().any(|planned| planned.trigger.is_some());
-        Self { has_triggers, chance: SimRng::new(plan.seed, 3), ..Self::default() }
+        Self { has_triggers, rng: SimRng::new(plan.seed, 3), ..Self::default() }
     }
 
-    pub(super) fn answered(&mut self, question: u64, answer: &Answer) {
+    pub(super) fn answered(&mut self, request_id: u64, answer: &Answer) {
         let result = match &answer.outcome {
-            Outcome::Failure(failure) => Err(failure.message.clone()),
+            Outcome::Failure(failure) => Err(AdminError::Failed(failure.message.clone())),
             Outcome::Changed | Outcome::Reply(_) | Outcome::Value(_) => Ok(()),
         };
-        if let Some(waiting) = self.waiting.remove(&question) {
+        if let Some(waiting) = self.waiting.remove(&request_id) {
             // The requester may have timed out.
             let _ = waiting.send(result);
         }
@@ -80,7 +82,8 @@ impl Nemesis {
 
 impl World<'_> {
     pub(super) fn start_faults(&mut self) {
-        let (plan, now_ns) = (self.build.plan, self.now_ns);
+        let plan = self.build.plan;
+        let now_ns = self.now_ns;
         self.nemesis.faults.injector = Injector::new(&plan.faults, plan.workload.clients, now_ns);
         self.nemesis.is_active = true;
         self.step_nemesis();
@@ -96,7 +99,7 @@ impl World<'_> {
         }
         self.step_nemesis();
         let mut faults = mem::take(&mut self.nemesis.faults);
-        faults.healer = Some(Healer::new(self, &mut faults.in_force));
+        faults.healer = Some(Healer::new(self, &mut faults.active_acts));
         self.nemesis.faults = faults;
         self.step_nemesis();
     }
@@ -104,13 +107,13 @@ impl World<'_> {
     /// Runs one step of the nemesis, and schedules the next one.
     pub(super) fn step_nemesis(&mut self) {
         let mut faults = mem::take(&mut self.nemesis.faults);
-        let mut again_ns = faults.injector.step(self, &mut faults.in_force);
-        if let Some(mut mender) = faults.healer.take() {
-            let then_ns = mender.step(self, &mut faults.in_force);
+        let mut again_ns = faults.injector.step(self, &mut faults.active_acts);
+        if let Some(mut healer) = faults.healer.take() {
+            let then_ns = healer.step(self, &mut faults.active_acts);
             again_ns = again_ns.into_iter().chain(then_ns).min();
             match then_ns {
-                Some(_) => faults.healer = Some(mender),
-                None => self.nemesis.unhealed = Some(mender.failures),
+                Some(_) => faults.healer = Some(healer),
+                None => self.nemesis.unhealed = Some(healer.failures),
             }
         }
         let notes = faults.injector.take_updates();
@@ -150,14 +153,16 @@ impl World<'_> {
         if self.nemesis.is_active && self.nemesis.has_triggers {
             TriggerEvent::from_trace(record)
                 .into_iter()
-                .for_each(|moment| self.on_trigger(&moment));
+                .for_each(|trigger_event| self.on_trigger(&trigger_event));
         }
     }
 
     /// Passes an event to the injector, because a planned fault may be waiting for it as its
     /// trigger.
-    pub(super) fn on_trigger(&mut self, moment: &TriggerEvent) {
-        if self.nemesis.has_triggers && self.nemesis.faults.injector.on_event(self.now_ns, moment) {
+    pub(super) fn on_trigger(&mut self, trigger_event: &TriggerEvent) {
+        if self.nemesis.has_triggers
+            && self.nemesis.faults.injector.on_event(self.now_ns, trigger_event)
+        {
             self.step_nemesis();
         }
     }
@@ -167,17 +172,17 @@ impl World<'_> {
     pub(super) fn on_client_step(&mut self, index: usize) {
         self.recording.history[index..].iter().for_each(|event| self.nemesis.writes.observe(event));
         let served = self.recording.history[index..].iter().find_map(TriggerEvent::from_client);
-        if let Some(moment) = served {
-            self.on_trigger(&moment);
+        if let Some(trigger_event) = served {
+            self.on_trigger(&trigger_event);
         }
     }
 
     /// Records traffic between two nodes, as a possible trigger.
     pub(super) fn on_traffic(&mut self, way: (u32, u32), bytes: u64) {
         if self.nemesis.has_triggers
-            && let Some(moment) = self.nemesis.traffic.record(self.now_ns, way, bytes)
+            && let Some(trigger_event) = self.nemesis.traffic.record(self.now_ns, way, bytes)
         {
-            self.on_trigger(&moment);
+            self.on_trigger(&trigger_event);
         }
     }
 
@@ -189,19 +194,19 @@ impl World<'_> {
         }
         let boot = self.hosts[host].boot;
         for (at_ns, change, name) in self.hosts[host].volume.changes() {
-            let moment = TriggerEvent::new(
+            let trigger_event = TriggerEvent::new(
                 at_ns,
                 node_of(host),
                 TriggerEventKind::FileChanged(change, name),
             );
-            self.queue.push(at_ns, SimEvent::FileChanged { host, boot, moment });
+            self.queue.push(at_ns, SimEvent::FileChanged { host, boot, trigger_event });
         }
     }
 
     /// Fires the trigger event of a directory change, unless the process ended before making it.
-    pub(super) fn on_file_change(&mut self, host: usize, boot: u64, moment: &TriggerEvent) {
+    pub(super) fn on_file_change(&mut self, host: usize, boot: u64, trigger_event: &TriggerEvent) {
         if self.hosts[host].boot == boot && self.hosts[host].process.is_some() {
-            self.on_trigger(moment);
+            self.on_trigger(trigger_event);
         }
     }
 
@@ -214,33 +219,38 @@ impl World<'_> {
     }
 
     pub(super) fn draw_crash(&mut self) -> Crash {
-        let is_power = self.nemesis.chance.in_a_million(self.build.weather.power_in_a_million);
+        let is_power = self.nemesis.rng.in_a_million(self.build.conditions.power_in_a_million);
         if is_power { Crash::Power } else { Crash::Process }
     }
 
     pub(super) fn restart_later(&mut self, host: usize) {
-        let at_ns = self.now_ns + self.nemesis.chance.between(RESTART_NS);
+        let at_ns = self.now_ns + self.nemesis.rng.between(RESTART_NS);
         self.queue.push(at_ns, SimEvent::Restart(host));
     }
 
     /// Restarts a server as a supervisor would, unless a fault is keeping it down.
     pub(super) fn restart(&mut self, host: usize) {
         let node = node_of(host);
-        if self.nemesis.faults.in_force.desired_state(node) != DesiredState::Down {
+        if self.nemesis.faults.active_acts.desired_state(node) != DesiredState::Down {
             // A simulated start never fails immediately.
             let _ = FaultBackend::start(self, node);
         }
     }
 
     /// Delivers an admin request to a node, bypassing the network.
-    pub(super) fn deliver_admin_request(&mut self, question: u64, node: u32, wish: AdminRequest) {
+    pub(super) fn deliver_admin_request(
+        &mut self,
+        request_id: u64,
+        node: u32,
+        admin_request: AdminRequest,
+    ) {
         let host = host_of(node);
         if self.status(host).is_none() {
             return;
         }
         let deadline_ns = self.now_ns + ANSWER_DEADLINE_NS;
-        let call = Call { client: OPERATOR, number: question, deadline_ns };
-        let change = match wish {
+        let call = Call { client: OPERATOR, number: request_id, deadline_ns };
+        let change = match admin_request {
             AdminRequest::Transfer(target) => {
                 let hand_over = |node: &mut Node<Outbox>| {
                     node.transfer_leadership(target.map(NodeId::from), call);
@@ -302,7 +312,7 @@ impl FaultBackend for World<'_> {
         }
     }
 
-    fn kill(&mut self, node: u32, _at_once: bool) -> Result<(), String> {
+    fn kill(&mut self, node: u32, _at_once: bool) -> Result<(), BackendError> {
         let crash = self.draw_crash();
         self.crash_host(host_of(node), "signal 9", crash);
         Ok(())
@@ -310,12 +320,12 @@ impl FaultBackend for World<'_> {
 
     /// Ignores the kind of power loss, because the simulated disk decides at random whether a write
     /// is torn.
-    fn cut_power(&mut self, node: u32, _: LossKind) -> Result<(), String> {
+    fn cut_power(&mut self, node: u32, _: LossKind) -> Result<(), BackendError> {
         self.crash_host(host_of(node), "signal 9", Crash::Power);
         Ok(())
     }
 
-    fn start(&mut self, node: u32) -> Result<(), String> {
+    fn start(&mut self, node: u32) -> Result<(), BackendError> {
         let host = host_of(node);
         if !self.hosts[host].is_up() {
             self.start_host(host);
@@ -323,24 +333,24 @@ impl FaultBackend for World<'_> {
         Ok(())
     }
 
-    fn pause(&mut self, node: u32) -> Result<(), String> {
+    fn pause(&mut self, node: u32) -> Result<(), BackendError> {
         match self.pause_host(host_of(node), true) {
             true => Ok(()),
-            false => Err("the node is still starting".into()),
+            false => Err(BackendError::StillStarting),
         }
     }
 
-    fn resume(&mut self, node: u32) -> Result<(), String> {
+    fn resume(&mut self, node: u32) -> Result<(), BackendError> {
         self.pause_host(host_of(node), false);
         Ok(())
     }
 
-    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String> {
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, BackendError> {
         let host = host_of(node);
         let host_ns = i64::try_from(self.now_ns).expect("a run lasts less than 292 years");
         let Some(process) = &mut self.hosts[host].process else {
             let is_right = warp == ClockChange::Right;
-            return is_right.then_some(None).ok_or_else(|| "the node is still starting".into());
+            return is_right.then_some(None).ok_or(BackendError::StillStarting);
         };
         let clocks = &mut process.node.effects().clocks;
         *clocks = clocks.after(warp, host_ns);
@@ -353,14 +363,14 @@ impl FaultBackend for World<'_> {
         Ok(Some(ClockReading { ahead_ns, after_ns: 0 }))
     }
 
-    fn wipe(&mut self, node: u32) -> Result<(), String> {
+    fn wipe(&mut self, node: u32) -> Result<(), BackendError> {
         let machine = &mut self.hosts[host_of(node)];
         machine.volume.wipe();
         machine.joins = true;
         Ok(())
     }
 
-    fn fail_disk(&mut self, node: u32, fault: DiskFault) -> Result<(), String> {
+    fn fail_disk(&mut self, node: u32, fault: DiskFault) -> Result<(), BackendError> {
         let host = host_of(node);
         let mut disk = self.hosts[host].volume.state();
         (disk.fault, disk.failed) = (Some(fault), None);
@@ -388,11 +398,10 @@ impl FaultBackend for World<'_> {
         !disk.fault.take().is_some_and(|it| it.is_corruption() || it.ends_node() && has_failed)
     }
 
-    fn disk_effect(&self, node: u32) -> Result<(u64, String), String> {
+    fn disk_effect(&self, node: u32) -> Result<DiskEffect, NoDiskEffect> {
         let failed = self.hosts[host_of(node)].volume.state().failed;
-        let (first_ns, count) =
-            failed.ok_or("the node made no sync that the fault could affect")?;
-        Ok((first_ns, format!("{count} syncs failed or were delayed")))
+        let (_, count) = failed.ok_or(NoDiskEffect::NoSimulatedSync)?;
+        Ok(DiskEffect { description: format!("{count} syncs failed or were delayed") })
     }
 
     fn set_rule(&mut self, way: DirectedLink, rule: Rule) {
@@ -407,17 +416,13 @@ impl FaultBackend for World<'_> {
         "messages"
     }
 
-    fn send_admin_request(
-        &mut self,
-        node: u32,
-        wish: AdminRequest,
-    ) -> oneshot::Receiver<Result<(), String>> {
+    fn send_admin_request(&mut self, node: u32, admin_request: AdminRequest) -> AdminResponse<()> {
         let (waiting, answer) = oneshot::channel();
-        self.nemesis.asked += 1;
-        let question = self.nemesis.asked;
-        self.nemesis.waiting.insert(question, waiting);
+        self.nemesis.requests_sent += 1;
+        let request_id = self.nemesis.requests_sent;
+        self.nemesis.waiting.insert(request_id, waiting);
         // The request is delivered after the current event has been handled.
-        self.queue.push(self.now_ns, SimEvent::AdminRequest { question, node, wish });
+        self.queue.push(self.now_ns, SimEvent::AdminRequest { request_id, node, admin_request });
         answer
     }
 }

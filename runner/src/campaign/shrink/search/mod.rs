@@ -72,7 +72,9 @@ impl Shrink {
     /// became certain.
     pub(crate) fn new(original: Plan, suspects: usize, wanted: MinHits) -> Self {
         let (smallest, candidate) = smaller(&original, suspects, &[]);
-        let (stage, tries, decided) = (Stage::Original, Tries::default(), Vec::new());
+        let stage = Stage::Original;
+        let tries = Tries::default();
+        let decided = Vec::new();
         Self { wanted, original, suspects, stage, tries, decided, smallest, candidate }
     }
 
@@ -190,18 +192,20 @@ impl MinHits {
     pub(crate) const DEFAULT: MinHits = MinHits { hits: 2, tries: 3 };
 }
 
-impl std::str::FromStr for MinHits {
-    type Err = String;
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected HITS/TRIES, such as 2/3, with 1 <= HITS <= TRIES <= {TRIES_MAX}")]
+pub(crate) struct InvalidMinHits;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl std::str::FromStr for MinHits {
+    type Err = InvalidMinHits;
+
+    fn from_str(text: &str) -> Result<Self, InvalidMinHits> {
         let parsed = text.split_once('/').and_then(|(hits, tries)| {
             Some(MinHits { hits: hits.parse().ok()?, tries: tries.parse().ok()? })
         });
         match parsed {
             Some(it) if (1..=it.tries).contains(&it.hits) && it.tries <= TRIES_MAX => Ok(it),
-            _ => Err(format!(
-                "expected HITS/TRIES, such as 2/3, with 1 <= HITS <= TRIES <= {TRIES_MAX}"
-            )),
+            _ => Err(InvalidMinHits),
         }
     }
 }

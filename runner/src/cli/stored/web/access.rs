@@ -106,9 +106,9 @@ const KINDS: [(&str, &str); 8] = [
 ];
 
 /// Finds the file for a request path. Returns `None` if it does not exist or must not be served.
-pub(super) fn find(root: &Path, asked: &str) -> Option<ServedFile> {
-    let asked = asked.strip_prefix('/')?;
-    let name = if asked.is_empty() { INDEX } else { asked };
+pub(super) fn find(root: &Path, requested: &str) -> Option<ServedFile> {
+    let requested = requested.strip_prefix('/')?;
+    let name = if requested.is_empty() { INDEX } else { requested };
     // The names of runs and their files never need URL escaping.
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_-.".contains(c);
     let is_inside = |part: Component| match part {
@@ -147,13 +147,17 @@ mod tests {
         Access { address: address.parse().unwrap(), machine: "ci-7".into(), token }
     }
 
-    fn asked(access: &Access, headers: &[(HeaderName, &str)], query: Option<&str>) -> Admission {
+    fn admission(
+        access: &Access,
+        headers: &[(HeaderName, &str)],
+        query: Option<&str>,
+    ) -> Admission {
         let header = |(name, text): &(HeaderName, &str)| (name.clone(), text.parse().unwrap());
         access.admit(&headers.iter().map(header).collect(), query)
     }
 
     fn by_host(access: &Access, host: &str) -> Admission {
-        asked(access, &[(header::HOST, host)], None)
+        admission(access, &[(header::HOST, host)], None)
     }
 
     #[test]
@@ -165,7 +169,7 @@ mod tests {
         for host in ["evil.example", "localhost.evil.example", "10.0.0.1", "ci-7", "", "[", ":80"] {
             assert_eq!(by_host(&here, host), Admission::WrongHost, "{host}");
         }
-        assert_eq!(asked(&here, &[], None), Admission::WrongHost);
+        assert_eq!(admission(&here, &[], None), Admission::WrongHost);
         let everywhere = access("0.0.0.0", Some(TOKEN));
         for host in ["10.0.0.1:7070", "ci-7", "CI-7.example.org:7070"] {
             assert_eq!(by_host(&everywhere, host), Admission::NoToken, "{host}");
@@ -179,7 +183,7 @@ mod tests {
     fn a_token_counts_in_a_cookie_a_header_and_once_in_the_address() {
         let access = access("0.0.0.0", Some(TOKEN));
         let with = |name, text: &str| {
-            asked(&access, &[(header::HOST, "10.0.0.1"), (name, text)], Some("x=1"))
+            admission(&access, &[(header::HOST, "10.0.0.1"), (name, text)], Some("x=1"))
         };
         let cookie = |text: &str| with(header::COOKIE, text);
         assert_eq!(cookie(&format!("a=b; whitewater={TOKEN}")), Admission::Granted);
@@ -188,7 +192,8 @@ mod tests {
         {
             assert_eq!(cookie(wrong), Admission::NoToken);
         }
-        let in_address = |query: &str| asked(&access, &[(header::HOST, "10.0.0.1")], Some(query));
+        let in_address =
+            |query: &str| admission(&access, &[(header::HOST, "10.0.0.1")], Some(query));
         assert_eq!(in_address(&format!("x=1&token={TOKEN}")), Admission::TokenInUrl);
         assert_eq!(in_address("token="), Admission::NoToken);
     }
@@ -214,8 +219,9 @@ mod tests {
         link("latest", "run-1");
         link("out.txt", "../secret.txt");
         link("up", "..");
-        let found =
-            |asked: &str| find(&root, asked).map(|stored| (stored.kind, stored.is_compressed));
+        let found = |requested: &str| {
+            find(&root, requested).map(|stored| (stored.kind, stored.is_compressed))
+        };
         let text = "text/plain; charset=utf-8";
         assert_eq!(found("/"), Some(("text/html; charset=utf-8", false)));
         for name in ["/run-1/history.jsonl", "/run-1/history.jsonl.gz", "/latest/history.jsonl"] {

@@ -34,14 +34,14 @@ pub(super) struct Live {
     /// The numbers of completed operations: successful, failed, and with an unknown outcome.
     operations: [u64; 3],
     seconds: Vec<[u64; 3]>,
-    nodes: Vec<Node>,
+    nodes: Vec<FollowedNode>,
     faults: Vec<Fault>,
     #[serde(skip)]
     began_ns: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-struct Node {
+struct FollowedNode {
     name: String,
     /// The node's role changes, as (time, role, term).
     turns: Vec<(u64, &'static str, u64)>,
@@ -71,7 +71,7 @@ impl Follower {
         let live = Live {
             run: folder.id.clone(),
             scenario: format!("{} · {faults}", plan.workload.name),
-            nodes: (1..=plan.nodes).map(|node| Node::named(format!("n{node}"))).collect(),
+            nodes: (1..=plan.nodes).map(|node| FollowedNode::named(format!("n{node}"))).collect(),
             ..Live::default()
         };
         let [history, status, processes] =
@@ -92,18 +92,18 @@ impl Follower {
             self.live.headline = whitewater_reports::sentences(&record).0;
         }
         // The files are read one after another, so their updates have to be sorted by time.
-        let mut news: Vec<(u64, Change)> = Vec::new();
+        let mut updates: Vec<(u64, Change)> = Vec::new();
         for event in lines::<Event>(&mut self.history) {
-            news.push((event.time_ns, Box::new(move |live| live.event(&event))));
+            updates.push((event.time_ns, Box::new(move |live| live.event(&event))));
         }
         for event in lines::<ProcessEvent>(&mut self.processes) {
-            news.push((event.time_ns, Box::new(move |live| live.process(&event))));
+            updates.push((event.time_ns, Box::new(move |live| live.process(&event))));
         }
         for poll in lines::<StatusPoll>(&mut self.status) {
-            news.push((poll.time_ns, Box::new(move |live| live.poll(&poll))));
+            updates.push((poll.time_ns, Box::new(move |live| live.poll(&poll))));
         }
-        news.sort_by_key(|(time_ns, _)| *time_ns);
-        news.into_iter().for_each(|(_, change)| change(&mut self.live));
+        updates.sort_by_key(|(time_ns, _)| *time_ns);
+        updates.into_iter().for_each(|(_, change)| change(&mut self.live));
         &self.live
     }
 }
@@ -116,7 +116,7 @@ fn lines<T: DeserializeOwned>(tail: &mut Tail) -> Vec<T> {
     parsed.filter_map(Result::ok).collect()
 }
 
-impl Node {
+impl FollowedNode {
     fn named(name: String) -> Self {
         Self { name, turns: Vec::new() }
     }
@@ -145,9 +145,9 @@ impl Live {
         ms
     }
 
-    fn node(&mut self, name: &str) -> &mut Node {
+    fn node(&mut self, name: &str) -> &mut FollowedNode {
         let at = self.nodes.iter().position(|node| node.name == name).unwrap_or_else(|| {
-            self.nodes.push(Node::named(name.to_owned()));
+            self.nodes.push(FollowedNode::named(name.to_owned()));
             self.nodes.len() - 1
         });
         &mut self.nodes[at]
@@ -191,7 +191,8 @@ impl Live {
                     }
                 }
                 let id = value["fault"].as_u64().unwrap_or_default();
-                let (name, from_ms) = (text("name"), at_ms);
+                let name = text("name");
+                let from_ms = at_ms;
                 self.faults.push(Fault { id, name, class, sign, nodes, from_ms, to_ms: None });
             }
             "heal" => {

@@ -71,7 +71,8 @@ async fn answer(State(site): State<Arc<Site>>, request: Request) -> Response {
 }
 
 async fn respond(site: &Arc<Site>, head: &Parts) -> Response {
-    let (headers, path) = (&head.headers, head.uri.path());
+    let headers = &head.headers;
+    let path = head.uri.path();
     match site.access.admit(headers, head.uri.query()) {
         Admission::Granted => {}
         Admission::TokenInUrl => return welcome(path, site.access.token.as_deref()),

@@ -19,8 +19,23 @@ use super::procfs::{self, Descriptor, FileId};
 
 /// Larger files are not copied, and so are never rolled back.
 const FILE_BYTES_MAX: u64 = 256 << 20;
-const SYNCHRONOUS: &str = "the server writes to it with O_SYNC, O_DSYNC or RWF_DSYNC";
-const ASYNC_IO: &str = "the server uses Linux AIO";
+
+/// Why a file's durable contents are unknown. A rollback could then remove durable data, and blame a correct server.
+#[derive(Debug, thiserror::Error)]
+enum NoRollback {
+    #[error("the server writes to it with O_SYNC, O_DSYNC or RWF_DSYNC")]
+    SynchronousWrites,
+    #[error("the server uses Linux AIO")]
+    AsyncIo,
+    #[error("the server edits it with fallocate")]
+    EditRange,
+    #[error("the server made a call whose effect on it is unknown")]
+    UnknownCall,
+    #[error("it could not be opened: {0}")]
+    Open(io::Error),
+    #[error("it could not be copied: {0}")]
+    Copy(io::Error),
+}
 
 /// The files of one node, from the start of its process on.
 #[derive(Default)]
@@ -39,7 +54,7 @@ pub(super) struct TrackedFile {
     id: FileId,
     name: String,
     /// Our own handle and the durable contents, or the reason why the file must not be rolled back.
-    model: Result<(File, Image), String>,
+    model: Result<(File, Image), NoRollback>,
     /// Whether the fault has not answered a sync of this file before. That sync succeeds, and defines the durable contents.
     is_new: bool,
     failure: Option<SyncFailure>,
@@ -80,17 +95,17 @@ impl TrackedFiles {
         Ok(self.files.get_mut(&id))
     }
 
-    fn open(&self, path: &Path, id: FileId) -> Result<File, String> {
+    fn open(&self, path: &Path, id: FileId) -> Result<File, NoRollback> {
         if self.uses_async_io {
-            return Err(ASYNC_IO.into());
+            return Err(NoRollback::AsyncIo);
         }
         if self.synchronous.contains(&id)
             || procfs::is_open_synchronously(id, &self.synchronous_groups)
         {
-            return Err(SYNCHRONOUS.into());
+            return Err(NoRollback::SynchronousWrites);
         }
         let file = File::options().read(true).write(true).open(path);
-        file.map_err(|error| format!("it could not be opened: {error}"))
+        file.map_err(NoRollback::Open)
     }
 
     /// Accounts for a call that `thread` is about to make on `path`, or on any file if `path` is `None`.
@@ -111,12 +126,14 @@ impl TrackedFiles {
         for file in self.files.values_mut().filter(|file| path.is_none() || id == Some(file.id)) {
             match effect {
                 FileEffect::Writeback => file.checkpoint(|_| None),
-                FileEffect::SynchronousWrites if id.is_some() => file.leave_alone(SYNCHRONOUS),
+                FileEffect::SynchronousWrites if id.is_some() => {
+                    file.leave_alone(NoRollback::SynchronousWrites)
+                }
                 FileEffect::SetLength(length) if id.is_some() => file.checkpoint(|_| Some(length)),
                 FileEffect::Allocate(end) => file.checkpoint(|length| Some(end.max(length))),
-                FileEffect::EditRange => file.leave_alone("the server edits it with fallocate"),
-                FileEffect::AsyncIo => file.leave_alone(ASYNC_IO),
-                _ => file.leave_alone("the server made a call whose effect on it is unknown"),
+                FileEffect::EditRange => file.leave_alone(NoRollback::EditRange),
+                FileEffect::AsyncIo => file.leave_alone(NoRollback::AsyncIo),
+                _ => file.leave_alone(NoRollback::UnknownCall),
             }
         }
     }
@@ -211,12 +228,12 @@ impl TrackedFile {
     fn version(&mut self) -> Option<(SystemTime, Vec<u8>)> {
         let (file, _) = self.model.as_ref().ok()?;
         let version = file.metadata().and_then(|it| Ok((it.modified()?, read(file)?)));
-        version.map_err(|error| self.leave_alone(&format!("it could not be copied: {error}"))).ok()
+        version.map_err(|error| self.leave_alone(NoRollback::Copy(error))).ok()
     }
 
-    fn leave_alone(&mut self, reason: &str) {
+    fn leave_alone(&mut self, reason: NoRollback) {
         if self.model.is_ok() {
-            self.model = Err(reason.to_owned());
+            self.model = Err(reason);
         }
     }
 }

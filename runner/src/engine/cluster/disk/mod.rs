@@ -8,6 +8,7 @@
 //! Corruption damages durable data while the node is down. A server may refuse to start with the damaged file. It then gets
 //! the original file back.
 
+mod effect;
 mod files;
 mod image;
 #[cfg(test)]
@@ -29,6 +30,7 @@ use whitewater_redirect::{Answer, FileEffect, Syncs};
 use super::excuses::Excuses;
 use super::file_watch::folders;
 use crate::engine::nemesis::DiskFault;
+pub(crate) use effect::{DiskEffect, NoDiskEffect};
 use files::TrackedFiles;
 
 /// The delay that a slow disk adds to each sync.
@@ -46,12 +48,12 @@ const TEAR_WITHIN_NS: u64 = 1_000_000_000;
 pub(crate) struct NodeDisk {
     folder: PathBuf,
     excuses: Arc<Excuses>,
-    state: Mutex<State>,
+    state: Mutex<FaultState>,
 }
 
 /// The state of the latest fault.
 #[derive(Default)]
-struct State {
+struct FaultState {
     fault: Option<DiskFault>,
     injected_ns: u64,
     is_over: bool,
@@ -66,7 +68,7 @@ struct State {
     /// Sentences for the fault's record.
     effects: Vec<String>,
     /// Why the fault could not take effect.
-    obstacle: Option<String>,
+    obstacle: Option<NoDiskEffect>,
 }
 
 impl NodeDisk {
@@ -81,7 +83,8 @@ impl NodeDisk {
         let mut files = std::mem::take(&mut state.files);
         files.clear();
         let injected_ns = monotonic_ns();
-        *state = State { fault: Some(fault), injected_ns, kill, files, ..State::default() };
+        *state =
+            FaultState { fault: Some(fault), injected_ns, kill, files, ..FaultState::default() };
         if let Some(kill) = state.kill.take_if(|_| fault.is_corruption()) {
             kill();
         }
@@ -109,6 +112,7 @@ impl NodeDisk {
         state.effects.extend(effects);
         // A slow disk stays slow across restarts.
         state.is_over |= state.fault.is_some_and(DiskFault::ends_node);
+        // Refusing to start is a correct response to a corrupt file.
         if state.corrupted.is_some() {
             self.excuses.begin();
         }
@@ -153,15 +157,12 @@ impl NodeDisk {
         state.corrupted.is_none()
     }
 
-    /// Returns when the fault first took effect and a description of its effects, or the reason why it has had none.
-    pub(crate) fn effects(&self) -> Result<(u64, String), String> {
+    /// Describes the fault's effects, or returns the reason why it has had none.
+    pub(crate) fn effects(&self) -> Result<DiskEffect, NoDiskEffect> {
         let state = self.state();
-        let Some(first_ns) = state.first_ns else {
-            return Err(state
-                .obstacle
-                .clone()
-                .unwrap_or_else(|| "no sync to fail was seen".into()));
-        };
+        if state.first_ns.is_none() {
+            return Err(state.obstacle.clone().unwrap_or(NoDiskEffect::NoSync));
+        }
         let syncs = match state.affected_syncs {
             1 => "1 sync".to_owned(),
             count => format!("{count} syncs"),
@@ -177,7 +178,7 @@ impl NodeDisk {
             }
         };
         let effects = state.effects.iter().map(|effect| format!("; {effect}"));
-        Ok((first_ns, summary + &effects.collect::<String>()))
+        Ok(DiskEffect { description: summary + &effects.collect::<String>() })
     }
 
     /// The path of a file relative to the data folder, or `None` if it is outside, like the node's log.
@@ -187,7 +188,7 @@ impl NodeDisk {
         Some(name.display().to_string())
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, FaultState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -204,9 +205,12 @@ impl Syncs for NodeDisk {
             DiskFault::Torn | DiskFault::Fails(_) => state.answer(fault, file, name),
             DiskFault::Slow | DiskFault::Flipped | DiskFault::Truncated => Answer::default(),
         };
+        // Stopping is a correct response to a failed sync. The excuse must begin before the node
+        // receives the error.
         if answer.error.is_some() {
             self.excuses.begin();
         }
+        // A fault takes effect only when it changes the result or the duration of a real sync.
         if answer != Answer::default() {
             state.first_ns.get_or_insert_with(monotonic_ns);
             state.affected_syncs += 1;
@@ -219,7 +223,7 @@ impl Syncs for NodeDisk {
     }
 }
 
-impl State {
+impl FaultState {
     /// Answers a sync during a fault that loses data.
     fn answer(&mut self, fault: DiskFault, path: Option<&Path>, name: Option<String>) -> Answer {
         let is_overdue = monotonic_ns() >= self.injected_ns + TEAR_WITHIN_NS;
@@ -235,7 +239,7 @@ impl State {
             Some((_, Err(error))) if error.kind() == io::ErrorKind::NotFound => false,
             unidentified => {
                 if let Some((_, Err(error))) = unidentified {
-                    self.obstacle = Some(format!("could not inspect a synced file: {error}"));
+                    self.obstacle = Some(NoDiskEffect::Inspect(error.into()));
                 }
                 self.files.checkpoint();
                 false
@@ -259,7 +263,7 @@ impl State {
             Some((metadata.modified().ok()?, entry.path()))
         });
         let Some((_, path)) = written.max() else {
-            self.obstacle = Some("the node's data folder has no file to corrupt".into());
+            self.obstacle = Some(NoDiskEffect::NoFile);
             return;
         };
         let corrupted = fs::read(&path).and_then(|original| {
@@ -277,7 +281,7 @@ impl State {
                 self.first_ns = Some(monotonic_ns());
             }
             Err(error) => {
-                self.obstacle = Some(format!("could not corrupt {}: {error}", path.display()));
+                self.obstacle = Some(NoDiskEffect::Corrupt { path, error: error.into() });
             }
         }
     }

@@ -86,7 +86,7 @@ impl Fixture {
     }
 
     fn record(&self) -> String {
-        self.disk.effects().unwrap().1
+        self.disk.effects().unwrap().description
     }
 
     fn is_excused(&self) -> bool {
@@ -97,7 +97,7 @@ impl Fixture {
 #[test]
 fn a_failed_sync_loses_its_data_although_a_retry_succeeds() {
     let node = Fixture::new(EIO);
-    assert_eq!(node.disk.effects().unwrap_err(), "no sync to fail was seen");
+    assert_eq!(node.disk.effects().unwrap_err().to_string(), "no sync to fail was seen");
     assert_eq!(node.sync(&node.file), SUCCESS, "there is nothing to write");
     assert!(!node.is_excused());
     assert_eq!(node.write(SECTOR, &[2; 10]), FAILURE);

@@ -225,7 +225,8 @@ impl NodeOutput {
         });
         self.record_panics(excuses, true);
         if std::mem::take(&mut self.panics.has_skipped) {
-            let (limit, max) = (EvidenceLimit::Panics, COMPLAINTS_MAX as u64);
+            let limit = EvidenceLimit::Panics;
+            let max = COMPLAINTS_MAX as u64;
             self.sink.problem((Source::Log, 0), SourceProblem::Limit { limit, max });
         }
         for mut file in self.files.drain(..) {
@@ -245,7 +246,8 @@ impl NodeOutput {
         self.files.iter().for_each(|file| drop(bound(&file.reader.path, FILE_BYTES_MAX)));
         if matches!(bound(&self.log.path, FILE_BYTES_MAX), Ok(true)) && !self.is_cut {
             self.is_cut = true;
-            let (node, most) = (self.sink.node, FILE_BYTES_MAX >> 30);
+            let node = self.sink.node;
+            let most = FILE_BYTES_MAX >> 30;
             let text =
                 format!("the log of n{node} exceeded {most} GiB, so its beginning was discarded");
             self.sink.recorder.event(Fact::Note { text }.event());

@@ -54,6 +54,8 @@ impl PanicScanner {
         while let Some((is_match, offset, _)) = pending.get(at) {
             let end = at + if *is_match { lines_of_panic(&lines[at..]) } else { 1 };
             let is_excused = if *is_match { excuses.covers(*offset) } else { Some(true) };
+            // While the process runs, wait for the rest of the message and for a pending excuse.
+            // Once it has exited, an excuse that was never confirmed does not count.
             if !is_over && (end > lines.len() || is_excused.is_none()) {
                 break;
             }

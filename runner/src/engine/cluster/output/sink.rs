@@ -52,7 +52,8 @@ impl EventSink {
         setup: &NodeSetup,
         mapped: Option<BTreeMap<String, u32>>,
     ) -> Self {
-        let (nodes, is_mapped) = (setup.places.keys().copied(), mapped.is_some());
+        let nodes = setup.places.keys().copied();
+        let is_mapped = mapped.is_some();
         let mut ids: BTreeMap<_, _> = nodes.clone().map(|node| (node_name(node), node)).collect();
         ids.extend(mapped.unwrap_or_else(|| nodes.map(|node| (node.to_string(), node)).collect()));
         let (seen, process) = Default::default();
@@ -93,14 +94,16 @@ impl EventSink {
     fn trace_line(&mut self, line: &Line<'_>) -> Result<(), EventError> {
         let ids = |id: &str| self.ids.get(id).copied().map(u64::from);
         let mut lookup = NodeLookup::new(&ids);
-        let (event, unknown) = (lookup.trace_line(line.bytes)?, lookup.unknown);
+        let event = lookup.trace_line(line.bytes)?;
+        let unknown = lookup.unknown;
         event.into_iter().for_each(|event| self.event(Source::Trace, line, event));
         for id in unknown {
             let problem = match self.process.unknown_ids.len() {
                 _ if self.process.unknown_ids.contains(&id) => continue,
                 ..UNKNOWN_IDS_MAX => SourceProblem::unknown_node(&id, self.is_mapped),
                 UNKNOWN_IDS_MAX => {
-                    let (limit, max) = (EvidenceLimit::UnknownIds, UNKNOWN_IDS_MAX as u64);
+                    let limit = EvidenceLimit::UnknownIds;
+                    let max = UNKNOWN_IDS_MAX as u64;
                     SourceProblem::Limit { limit, max }
                 }
                 _ => break,
@@ -132,7 +135,8 @@ impl EventSink {
 
     pub(super) fn event(&mut self, source: Source, line: &Line<'_>, event: RaftEvent) {
         self.seen.insert((source, event.kind));
-        let (process, origin) = ((self.node.into(), self.boot), (source, line.number));
+        let process = (self.node.into(), self.boot);
+        let origin = (source, line.number);
         let mut record = EventRecord::new(process, origin, line.written_ns, event);
         record.started_ns =
             (record.event.kind == EventKind::Boot).then_some(self.process.started_ns);
@@ -145,7 +149,8 @@ impl EventSink {
 
     /// Records an event that no line states.
     pub(super) fn event_now(&self, origin: (Source, u64), event: RaftEvent) {
-        let (process, now_ns) = ((self.node.into(), self.boot), monotonic_ns());
+        let process = (self.node.into(), self.boot);
+        let now_ns = monotonic_ns();
         self.recorder.raft_event(EventRecord::new(process, origin, (now_ns, now_ns), event));
     }
 }

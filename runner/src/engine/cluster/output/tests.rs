@@ -31,8 +31,8 @@ impl Fixture {
         recorder.record_raft_events(folder.path(), &EventSources::default()).unwrap();
         let target = by_name(BUNDLED, &ServerBuild::default()).unwrap();
         let address = NodeAddress { host: [127, 0, 0, 1].into(), ports: vec![("p".into(), 1)] };
-        let places = Arc::new((1..=3).map(|node| (node, address.clone())).collect());
-        let setup = NodeSetup::first(1, "c", &places, "data".into(), path.clone());
+        let addresses = Arc::new((1..=3).map(|node| (node, address.clone())).collect());
+        let setup = NodeSetup::first(1, "c", &addresses, "data".into(), path.clone());
         let mut output = NodeOutput::new(&setup, &*target, recorder);
         output.panics = PanicScanner::new(RegexSet::new(patterns).unwrap());
         output.begin_boot(Some(folder.path()), true, false).unwrap();

@@ -35,13 +35,15 @@ pub(crate) static MEMBERSHIP: Family = Family {
                 3,
                 "isolate {}, and ask it to remove a follower",
                 |roster, nodes, rng| {
-                    let (leader, node) = (nodes[0], roster.followers(1, rng)?[0]);
-                    let ask = Act::Admin(AdminOperation::RemoveUncommitted { leader, node });
-                    let resolved = removal(roster, nodes, |_| ask.clone())?;
+                    let leader = nodes[0];
+                    let node = roster.followers(1, rng)?[0];
+                    let request_act =
+                        Act::Admin(AdminOperation::RemoveUncommitted { leader, node });
+                    let resolved = removal(roster, nodes, |_| request_act.clone())?;
                     let detail = format!("{} to remove n{node}", resolved.detail);
                     Ok(ResolvedFault {
                         detail,
-                        acts: vec![roster.isolate(leader), ask],
+                        acts: vec![roster.isolate(leader), request_act],
                         ..resolved
                     })
                 },
@@ -59,9 +61,9 @@ fn removal(
     roster: &Roster,
     nodes: Vec<u32>,
     act: impl Fn(u32) -> Act,
-) -> Result<ResolvedFault, String> {
+) -> Result<ResolvedFault, SkipReason> {
     match roster.nodes.len() {
-        few @ 0..3 => Err(format!("there are only {few} voters")),
+        few @ 0..3 => Err(SkipReason::TooFewVoters(few)),
         _ => Ok(roster.resolved_each(nodes, act)),
     }
 }
@@ -158,7 +160,7 @@ pub(crate) static CUSTOM: Family = Family {
 
 const FROM_TARGET_FILE: Effect =
     whole(1, "a fault from the target file, on {}", |roster, nodes, _| {
-        let fault = roster.custom.as_ref().ok_or("the target file does not define this fault")?;
+        let fault = roster.custom.as_ref().ok_or(SkipReason::UndefinedCustomFault)?;
         Ok(roster.resolved_each(nodes, |node| Act::Custom(node, fault.clone())))
     });
 

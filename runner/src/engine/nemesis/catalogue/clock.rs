@@ -52,7 +52,11 @@ const LEAPT: Effect = whole(1, "the monotonic clock of {} leaps ahead", |roster,
     warped(roster, nodes, ClockChange::Leap(pick_one(&LEAPS_MS, rng)))
 });
 
-fn warped(roster: &Roster, nodes: Vec<u32>, warp: ClockChange) -> Result<ResolvedFault, String> {
+fn warped(
+    roster: &Roster,
+    nodes: Vec<u32>,
+    warp: ClockChange,
+) -> Result<ResolvedFault, SkipReason> {
     Ok(roster.resolved_each(nodes, |node| Act::Clock(node, warp)))
 }
 

@@ -34,7 +34,7 @@ pub(crate) use partition::PARTITION;
 use process::PAUSE;
 pub(crate) use process::{KILL, SWAP, SWAP_NEXT};
 use roster::both_ways;
-pub(super) use roster::{ResolvedFault, Roster};
+pub(super) use roster::{ResolvedFault, Roster, SkipReason};
 use selectors::*;
 pub(crate) use storage::POWER_STRICT;
 use storage::{CORRUPTION, DISK, POWER};
@@ -92,7 +92,7 @@ pub(crate) struct NodeSelector {
     pub(crate) keeps_quorum: bool,
     /// The smallest cluster in which such nodes exist.
     nodes_min: u32,
-    choose: fn(&Roster, &mut SeededRng) -> Result<Vec<u32>, String>,
+    choose: fn(&Roster, &mut SeededRng) -> Result<Vec<u32>, SkipReason>,
 }
 
 /// How a fault selects its nodes, which determines the schedules that use it.
@@ -123,7 +123,7 @@ enum EffectKind {
     Links(Rule),
     Cut(Cut),
     /// An effect that also depends on the other nodes.
-    Whole(fn(&Roster, Vec<u32>, &mut SeededRng) -> Result<ResolvedFault, String>),
+    Whole(fn(&Roster, Vec<u32>, &mut SeededRng) -> Result<ResolvedFault, SkipReason>),
 }
 
 const fn each(nodes_min: u32, words: &'static str, act: fn(u32) -> Act) -> Effect {
@@ -141,7 +141,7 @@ const fn cuts(words: &'static str, cut: Cut) -> Effect {
 const fn whole(
     nodes_min: u32,
     words: &'static str,
-    resolve: fn(&Roster, Vec<u32>, &mut SeededRng) -> Result<ResolvedFault, String>,
+    resolve: fn(&Roster, Vec<u32>, &mut SeededRng) -> Result<ResolvedFault, SkipReason>,
 ) -> Effect {
     Effect { words, nodes_min, kind: EffectKind::Whole(resolve) }
 }
@@ -281,7 +281,7 @@ impl Fault {
         &self,
         roster: &Roster,
         rng: &mut SeededRng,
-    ) -> Result<ResolvedFault, String> {
+    ) -> Result<ResolvedFault, SkipReason> {
         let mut nodes = (self.victims.choose)(roster, rng)?;
         nodes.sort_unstable();
         match &self.effect.kind {

@@ -121,7 +121,7 @@ fn cut_pairs(
     row: &[u32],
     how: &str,
     is_cut: impl Fn(usize, usize) -> bool,
-) -> Result<ResolvedFault, String> {
+) -> Result<ResolvedFault, SkipReason> {
     let pairs_in_row = (0..row.len()).flat_map(|one| (one + 1..row.len()).map(move |it| (one, it)));
     let mut cut: Vec<_> = pairs_in_row.filter(|(one, other)| is_cut(*one, *other)).collect();
     // After membership changes, the cluster may be too small for the pattern to cut any link.
@@ -129,7 +129,7 @@ fn cut_pairs(
         cut.push((0, row.len() - 1));
     }
     if cut.is_empty() {
-        return Err("there are no nodes on the other side".into());
+        return Err(SkipReason::NothingToCut);
     }
     let cut = cut.into_iter();
     let ways = cut.flat_map(|(one, other)| both_ways(row[one], [row[other]].into_iter()));
@@ -152,7 +152,7 @@ pub(super) enum Cut {
 }
 
 /// Isolates a group of nodes. The detail looks like `n3 (leader, term 7) c0 c3 | n1 n2 n4 n5`.
-pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<ResolvedFault, String> {
+pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<ResolvedFault, SkipReason> {
     let is_inside = |client: &u32| match Routing::for_client(*client, roster.size) {
         Routing::Pinned(home) if nodes.contains(&home) => true,
         Routing::Pinned(_) | Routing::Roaming => client.is_multiple_of(3),
@@ -162,7 +162,7 @@ pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<Resolved
     let far = roster.nodes.iter().copied().filter(|node| !nodes.contains(node));
     let far: Vec<Endpoint> = far.map(Endpoint::Node).collect();
     if far.is_empty() {
-        return Err("there are no nodes on the other side".into());
+        return Err(SkipReason::NothingToCut);
     }
     let near: Vec<Endpoint> = nodes.iter().copied().map(Endpoint::Node).collect();
     let mut ways = between(&near, &far, cut);

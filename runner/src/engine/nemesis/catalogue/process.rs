@@ -65,7 +65,7 @@ pub(crate) static SWAP: Family = Family {
                 aim: Targeting::ManualOnly,
                 choose: |roster, _| {
                     let next = roster.next_swap.or(roster.nodes.first().copied());
-                    Ok(vec![next.ok_or("the cluster has no voters")?])
+                    Ok(vec![next.ok_or(SkipReason::NoVoters)?])
                 },
                 ..ANYBODY
             },

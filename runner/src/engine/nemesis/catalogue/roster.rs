@@ -37,18 +37,42 @@ pub(crate) struct ResolvedFault {
     pub(crate) acts: Vec<Act>,
 }
 
+/// Why a planned fault cannot be injected in the cluster's current state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SkipReason {
+    #[error("there was no leader")]
+    NoLeader,
+    #[error("there is no follower")]
+    NoFollower,
+    #[error("the cluster has no voters")]
+    NoVoters,
+    #[error("there are only {0} voters")]
+    TooFewVoters(usize),
+    #[error("there are no nodes on the other side")]
+    NothingToCut,
+    #[error("the target file does not define this fault")]
+    UndefinedCustomFault,
+    /// `nodes` is the fault's [`ResolvedFault::detail`].
+    #[error("{nodes} did not recover from earlier faults")]
+    NotRecovered { nodes: String },
+}
+
 impl Roster {
     /// The leader, or the reason for skipping the fault.
-    pub(super) fn leader(&self) -> Result<u32, String> {
-        self.leader.map(|(node, _)| node).ok_or_else(|| "there was no leader".to_owned())
+    pub(super) fn leader(&self) -> Result<u32, SkipReason> {
+        self.leader.map(|(node, _)| node).ok_or(SkipReason::NoLeader)
     }
 
-    pub(super) fn followers(&self, count: usize, rng: &mut SeededRng) -> Result<Vec<u32>, String> {
+    pub(super) fn followers(
+        &self,
+        count: usize,
+        rng: &mut SeededRng,
+    ) -> Result<Vec<u32>, SkipReason> {
         let leader = self.leader()?;
         let mut nodes = self.random_nodes(self.nodes.len(), rng);
         nodes.retain(|node| *node != leader);
         if nodes.is_empty() {
-            return Err("there is no follower".into());
+            return Err(SkipReason::NoFollower);
         }
         nodes.truncate(count);
         Ok(nodes)
@@ -56,7 +80,7 @@ impl Roster {
 
     /// The followers that no active fault affects, in random order. If there are none, any one
     /// follower.
-    pub(super) fn healthy_followers(&self, rng: &mut SeededRng) -> Result<Vec<u32>, String> {
+    pub(super) fn healthy_followers(&self, rng: &mut SeededRng) -> Result<Vec<u32>, SkipReason> {
         let mut followers = self.followers(self.nodes.len(), rng)?;
         followers.sort_by_key(|node| self.faulted.contains(node));
         let healthy = followers.iter().filter(|node| !self.faulted.contains(node)).count();

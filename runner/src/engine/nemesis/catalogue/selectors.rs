@@ -1,6 +1,6 @@
 //! The ways in which faults select their nodes.
 
-use super::{NodeSelector, Targeting};
+use super::{NodeSelector, SkipReason, Targeting};
 
 pub(super) const LEADER: NodeSelector = NodeSelector {
     label: "leader",
@@ -26,7 +26,7 @@ pub(super) const ANYBODY: NodeSelector = NodeSelector {
     has_leader: None,
     choose: |roster, rng| {
         let pick_one = roster.nodes.get(rng.index(roster.nodes.len().max(1))).copied();
-        let node = roster.subject.or(pick_one).ok_or("the cluster has no voters")?;
+        let node = roster.subject.or(pick_one).ok_or(SkipReason::NoVoters)?;
         Ok(vec![node])
     },
     ..LEADER

@@ -23,7 +23,7 @@ fn roster(size: u32) -> Roster {
     }
 }
 
-fn resolve(slug: &str, roster: &Roster, seed: u64) -> Result<ResolvedFault, String> {
+fn resolve(slug: &str, roster: &Roster, seed: u64) -> Result<ResolvedFault, SkipReason> {
     find(slug).unwrap().1.resolve(roster, &mut SeededRng::new(seed, 0))
 }
 
@@ -43,7 +43,7 @@ fn slugs_are_unique_found_and_begin_with_their_familys_name() {
 }
 
 #[test]
-fn only_supported_families_are_offered() {
+fn only_supported_families_are_available() {
     let target = |name: &str| by_name(name, &ServerBuild::default()).unwrap();
     let by_default = |target: &dyn Target| families_by_default(target, Tier::Auto).join(",");
     let (ours, etcd) = (target(BUNDLED), target("etcd"));
@@ -167,7 +167,7 @@ fn one_way_cuts_are_one_way() {
 }
 
 #[test]
-fn the_leader_is_on_the_side_the_name_says() {
+fn the_leaders_side_matches_the_faults_name() {
     for (slug, has_leader) in [("halves", false), ("leader-in-minority", true)] {
         let (resolved, _) = partition(slug);
         assert_eq!((resolved.nodes.len(), resolved.leader_hit), (2, Some(has_leader)));
@@ -187,7 +187,7 @@ fn clients_cut_off_with_the_leader_reach_it_and_nobody_else() {
 #[test]
 fn two_voters_are_too_few_to_lose_one() {
     for fault in MEMBERSHIP.faults {
-        let refused = resolve(fault.slug, &roster(2), 1).unwrap_err();
+        let refused = resolve(fault.slug, &roster(2), 1).unwrap_err().to_string();
         assert_eq!(refused, "there are only 2 voters");
     }
 }

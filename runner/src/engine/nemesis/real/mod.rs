@@ -15,14 +15,14 @@ use whitewater_disk::LossKind;
 use whitewater_processes::monotonic_ns;
 
 use super::act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
-use super::action::Healer;
 use super::active_fault::FaultUpdate;
-use super::backend::FaultBackend;
+use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
+use super::execution::Healer;
 use super::injector::Injector;
 use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
 use super::trigger_event::TriggerEvent;
-use crate::engine::cluster::{Cluster, FileEvent, node_name};
+use crate::engine::cluster::{Cluster, DiskEffect, FileEvent, NoDiskEffect, node_name};
 use crate::engine::observe::{ClusterView, LeaderChange, Observer};
 use crate::engine::plan::timing::Timing;
 use crate::engine::proxy::{Network, Rule, TrafficCounters};
@@ -47,7 +47,7 @@ pub(crate) struct RealBackend {
     operator: Option<Arc<dyn AdminClient>>,
     observer: Arc<Observer>,
     timing: Mutex<Timing>,
-    in_force: Mutex<ActiveActs>,
+    active_acts: Mutex<ActiveActs>,
     /// Signals the nemesis to heal its faults and stop.
     stop_requested: Notify,
 }
@@ -60,9 +60,10 @@ impl RealBackend {
         observer: Arc<Observer>,
         timing: Timing,
     ) -> Self {
-        let (in_force, stop_requested) = (Mutex::default(), Notify::new());
+        let active_acts = Mutex::default();
+        let stop_requested = Notify::new();
         let timing = Mutex::new(timing);
-        Self { cluster, network, operator, observer, timing, in_force, stop_requested }
+        Self { cluster, network, operator, observer, timing, active_acts, stop_requested }
     }
 
     /// Replaces the timing from which time limits are derived.
@@ -72,9 +73,10 @@ impl RealBackend {
 
     /// Restarts nodes that crash or panic, until it is cancelled.
     pub(crate) async fn supervise(&self, mut recorder: Recorder) {
-        let (mut supervisor, mut backend) = (Supervisor::default(), self);
+        let mut supervisor = Supervisor::default();
+        let mut backend = self;
         loop {
-            let restarted = supervisor.step(&mut backend, &mut self.in_force());
+            let restarted = supervisor.step(&mut backend, &mut self.active_acts());
             for (node, reason) in restarted {
                 recorder.nemesis("restart", json!({ "node": node_name(node), "reason": reason }));
             }
@@ -87,11 +89,11 @@ impl RealBackend {
         let mut backend = self;
         let timing = backend.timing();
         let end_ns = monotonic_ns() + 2 * timing.admin_answers_within_ms() * MILLISECOND;
-        let mut asked = None;
+        let mut requested_from = None;
         while monotonic_ns() < end_ns {
             match backend.view().leader(monotonic_ns()) {
                 Some((leader, _)) if leader == node => return true,
-                Some((leader, _)) if asked.replace(leader) != Some(leader) => {
+                Some((leader, _)) if requested_from.replace(leader) != Some(leader) => {
                     // The status shows the result.
                     drop(backend.send_admin_request(leader, AdminRequest::Transfer(Some(node))));
                 }
@@ -109,7 +111,7 @@ impl RealBackend {
         injector: &mut Injector,
         recorder: &Recorder,
         traces: &Path,
-        news: &mpsc::UnboundedSender<FaultUpdate>,
+        updates: &mpsc::UnboundedSender<FaultUpdate>,
     ) {
         let mut backend = self;
         let mut sources: Option<TriggerSources<'_>> = None;
@@ -117,14 +119,14 @@ impl RealBackend {
         let mut file_event: Option<TriggerEvent> = None;
         while !injector.is_over() {
             // Handle a file event immediately, without polling the other sources first.
-            let moments = match file_event.take() {
-                Some(moment) => vec![moment],
-                None => sources.as_mut().map_or_else(Vec::new, TriggerSources::news),
+            let trigger_events = match file_event.take() {
+                Some(trigger_event) => vec![trigger_event],
+                None => sources.as_mut().map_or_else(Vec::new, TriggerSources::poll),
             };
-            for moment in moments {
-                injector.on_event(monotonic_ns(), &moment);
+            for trigger_event in trigger_events {
+                injector.on_event(monotonic_ns(), &trigger_event);
             }
-            let step_ns = injector.step(&mut backend, &mut self.in_force());
+            let step_ns = injector.step(&mut backend, &mut self.active_acts());
             let mut again_ns = IDLE_NS + monotonic_ns();
             let awaited: Vec<TriggerKind> = injector.awaited().collect();
             if awaited.is_empty() {
@@ -146,13 +148,13 @@ impl RealBackend {
                     recorder.fault(record);
                 }
                 // The receiver may be gone.
-                let _ = news.send(note);
+                let _ = updates.send(note);
             }
             again_ns = step_ns.map_or(again_ns, |step_ns| step_ns.min(again_ns));
             tokio::select! {
                 () = sleep_until(again_ns) => {}
                 () = self.stop_requested.notified() => injector.stop(),
-                moment = next_file_event(&mut files) => file_event = Some(moment),
+                trigger_event = next_file_event(&mut files) => file_event = Some(trigger_event),
             }
         }
     }
@@ -166,11 +168,11 @@ impl RealBackend {
     /// membership changed a voter again. Returns descriptions of anything that could not be undone.
     pub(crate) async fn heal(&self) -> Vec<String> {
         let mut backend = self;
-        let mut healer = Healer::new(&mut backend, &mut self.in_force());
+        let mut healer = Healer::new(&mut backend, &mut self.active_acts());
         // Unblock and resume everything, even if it is not tracked as an active fault.
         self.heal_now();
         loop {
-            let again_ns = healer.step(&mut backend, &mut self.in_force());
+            let again_ns = healer.step(&mut backend, &mut self.active_acts());
             let Some(again_ns) = again_ns else { return healer.failures };
             sleep_until(again_ns).await;
         }
@@ -179,15 +181,15 @@ impl RealBackend {
     /// Whether so many servers have failed for good that no majority is left. Nodes that a fault or
     /// the supervisor will restart do not count.
     pub(crate) fn has_lost_majority(&self) -> bool {
-        let in_force = self.in_force();
+        let active_acts = self.active_acts();
         let has_ended = |node: &u32| {
             let child = self.cluster.child(*node);
-            let is_restart_pending =
-                in_force.deferred_restarts.contains(node) || self.cluster.failure(*node).is_some();
-            let is_abandoned = in_force.desired_state(*node) == DesiredState::Up
+            let is_restart_pending = active_acts.deferred_restarts.contains(node)
+                || self.cluster.failure(*node).is_some();
+            let is_abandoned = active_acts.desired_state(*node) == DesiredState::Up
                 && !is_restart_pending
                 && child.is_some_and(|child| !child.is_alive());
-            is_abandoned || in_force.given_up.contains(node)
+            is_abandoned || active_acts.given_up.contains(node)
         };
         let ended = self.cluster.numbers().filter(has_ended).count();
         ended * 2 >= self.cluster.numbers().count()
@@ -199,8 +201,8 @@ impl RealBackend {
         self.cluster.resume_all_now();
     }
 
-    fn in_force(&self) -> MutexGuard<'_, ActiveActs> {
-        self.in_force.lock().unwrap_or_else(PoisonError::into_inner)
+    fn active_acts(&self) -> MutexGuard<'_, ActiveActs> {
+        self.active_acts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -248,43 +250,43 @@ impl FaultBackend for &RealBackend {
         self.cluster.child(node).iter().for_each(Child::expect_exit);
     }
 
-    fn kill(&mut self, node: u32, at_once: bool) -> Result<(), String> {
+    fn kill(&mut self, node: u32, at_once: bool) -> Result<(), BackendError> {
         match at_once {
-            true => self.cluster.kill_at_once(node),
-            false => self.cluster.kill(node),
+            true => Ok(self.cluster.kill_at_once(node)?),
+            false => Ok(self.cluster.kill(node)?),
         }
     }
 
-    fn cut_power(&mut self, node: u32, left: LossKind) -> Result<(), String> {
-        self.cluster.cut_power(node, left)
+    fn cut_power(&mut self, node: u32, left: LossKind) -> Result<(), BackendError> {
+        Ok(self.cluster.cut_power(node, left)?)
     }
 
-    fn start(&mut self, node: u32) -> Result<(), String> {
-        self.cluster.start(node).map_err(|error| error.to_string())
+    fn start(&mut self, node: u32) -> Result<(), BackendError> {
+        self.cluster.start(node).map_err(BackendError::Start)
     }
 
     fn timing(&self) -> Timing {
         *self.timing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn pause(&mut self, node: u32) -> Result<(), String> {
-        self.cluster.pause(node)
+    fn pause(&mut self, node: u32) -> Result<(), BackendError> {
+        Ok(self.cluster.pause(node)?)
     }
 
-    fn resume(&mut self, node: u32) -> Result<(), String> {
-        self.cluster.resume(node)
+    fn resume(&mut self, node: u32) -> Result<(), BackendError> {
+        Ok(self.cluster.resume(node)?)
     }
 
-    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, String> {
-        self.cluster.skew_clock(node, warp)
+    fn warp(&mut self, node: u32, warp: ClockChange) -> Result<Option<ClockReading>, BackendError> {
+        Ok(self.cluster.skew_clock(node, warp)?)
     }
 
-    fn wipe(&mut self, node: u32) -> Result<(), String> {
-        self.cluster.wipe(node)
+    fn wipe(&mut self, node: u32) -> Result<(), BackendError> {
+        Ok(self.cluster.wipe(node)?)
     }
 
-    fn swap(&mut self, node: u32) -> Result<(), String> {
-        self.cluster.swap(node)
+    fn swap(&mut self, node: u32) -> Result<(), BackendError> {
+        Ok(self.cluster.swap(node)?)
     }
 
     fn next_swap(&self) -> Option<u32> {
@@ -295,8 +297,8 @@ impl FaultBackend for &RealBackend {
         self.cluster.build(node)
     }
 
-    fn fail_disk(&mut self, node: u32, fault: DiskFault) -> Result<(), String> {
-        self.cluster.fail_disk(node, fault)
+    fn fail_disk(&mut self, node: u32, fault: DiskFault) -> Result<(), BackendError> {
+        Ok(self.cluster.fail_disk(node, fault)?)
     }
 
     fn heal_disk(&mut self, node: u32) -> bool {
@@ -311,7 +313,7 @@ impl FaultBackend for &RealBackend {
         self.cluster.disk(node).is_accepted(has_read)
     }
 
-    fn disk_effect(&self, node: u32) -> Result<(u64, String), String> {
+    fn disk_effect(&self, node: u32) -> Result<DiskEffect, NoDiskEffect> {
         self.cluster.disk(node).effects()
     }
 
@@ -330,29 +332,29 @@ impl FaultBackend for &RealBackend {
         self.network.unit()
     }
 
-    fn send_admin_request(
-        &mut self,
-        node: u32,
-        request: AdminRequest,
-    ) -> oneshot::Receiver<Result<(), String>> {
+    fn send_admin_request(&mut self, node: u32, request: AdminRequest) -> AdminResponse<()> {
         let (waiting, answer) = oneshot::channel();
         let operator = self.operator.clone();
         let deadline = Duration::from_millis(self.timing().admin_answers_within_ms());
         tokio::spawn(async move {
             // The caller may have stopped waiting.
             let _ = waiting.send(match operator {
-                Some(operator) => operator.ask(node, request, deadline).await,
-                None => Err("this target does not support admin requests".into()),
+                Some(operator) => {
+                    operator.ask(node, request, deadline).await.map_err(AdminError::Failed)
+                }
+                None => Err(AdminError::Unsupported),
             });
         });
         answer
     }
 
-    fn request_members(&mut self, node: u32) -> oneshot::Receiver<Result<Members, String>> {
+    fn request_members(&mut self, node: u32) -> AdminResponse<Members> {
         let (waiting, answer) = oneshot::channel();
         let Some(operator) = self.operator.clone() else { return answer };
         let deadline = Duration::from_millis(self.timing().admin_answers_within_ms());
-        tokio::spawn(async move { waiting.send(operator.members(node, deadline).await) });
+        tokio::spawn(async move {
+            waiting.send(operator.members(node, deadline).await.map_err(AdminError::Failed))
+        });
         answer
     }
 
@@ -369,11 +371,12 @@ impl FaultBackend for &RealBackend {
         node: u32,
         fault: &CustomFault,
         is_start: bool,
-    ) -> oneshot::Receiver<Result<String, String>> {
+    ) -> AdminResponse<String> {
         let (waiting, answer) = oneshot::channel();
         let Some(operator) = self.operator.clone() else { return answer };
         let (cluster, fault) = (self.cluster.clone(), fault.clone());
         let deadline = Duration::from_millis(self.timing().settles_within_ms());
+        // A failpoint can crash the node before it responds, so the excuse begins first.
         if is_start && fault.may_exit {
             cluster.allow_exit(node, &fault.name);
         }
@@ -388,7 +391,7 @@ impl FaultBackend for &RealBackend {
                 cluster.forbid_exit(node);
             }
             // The caller may have stopped waiting.
-            let _ = waiting.send(response);
+            let _ = waiting.send(response.map_err(AdminError::Failed));
         });
         answer
     }

@@ -57,29 +57,32 @@ impl<'a> TriggerSources<'a> {
     }
 
     /// The events since the last call, except file events.
-    pub(super) fn news(&mut self) -> Vec<TriggerEvent> {
-        let mut moments = self.traces.read();
+    pub(super) fn poll(&mut self) -> Vec<TriggerEvent> {
+        let mut trigger_events = self.traces.read();
         // The bundled server's trace has every event, which polls would only report again.
         if self.traces.files.is_empty() {
             let view = self.observer.view();
             let leader = view.leader(monotonic_ns()).map(|(node, _)| node);
             loop {
                 match self.raft_events.try_recv() {
-                    Ok(record) => moments.extend(TriggerEvent::from_raft_event(&record, leader)),
+                    Ok(record) => {
+                        trigger_events.extend(TriggerEvent::from_raft_event(&record, leader))
+                    }
                     Err(TryRecvError::Lagged(_)) => {}
                     Err(TryRecvError::Empty | TryRecvError::Closed) => break,
                 }
             }
             let leaders = self.observer.leaders_since(self.polls.led_ns);
-            moments.extend(self.polls.new_events(&view, &leaders));
+            trigger_events.extend(self.polls.new_events(&view, &leaders));
         }
-        moments.extend(self.recorder.take_served().as_ref().and_then(TriggerEvent::from_client));
+        trigger_events
+            .extend(self.recorder.take_served().as_ref().and_then(TriggerEvent::from_client));
         let now_ns = monotonic_ns();
         for (way, bytes) in self.network.sent() {
             let before = self.sent.insert(way, bytes).unwrap_or(bytes);
-            moments.extend(self.traffic.record(now_ns, way, bytes - before));
+            trigger_events.extend(self.traffic.record(now_ns, way, bytes - before));
         }
-        moments
+        trigger_events
     }
 }
 

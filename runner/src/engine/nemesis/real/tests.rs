@@ -127,8 +127,8 @@ impl Fixture {
         let mut injector = Injector::new(planned, 1, monotonic_ns());
         let (field, recorder) = (field.clone(), self.recorder.clone());
         let traces = self.folder.path().to_owned();
-        let (news, _) = mpsc::unbounded_channel();
-        tokio::spawn(async move { field.run(&mut injector, &recorder, &traces, &news).await })
+        let (updates, _) = mpsc::unbounded_channel();
+        tokio::spawn(async move { field.run(&mut injector, &recorder, &traces, &updates).await })
     }
 
     fn rule(&self) -> Rule {
@@ -190,7 +190,7 @@ async fn healing_undoes_the_faults_of_an_aborted_nemesis() {
     assert_eq!(field.heal().await, Vec::<String>::new());
     assert!(!fixture.is_stopped());
     assert_eq!(fixture.rule(), Rule::Pass);
-    assert!(field.in_force().acts.is_empty());
+    assert!(field.active_acts().acts.is_empty());
     assert_eq!(field.heal().await, Vec::<String>::new(), "healing twice is harmless");
 }
 
@@ -218,7 +218,7 @@ async fn healing_undoes_all_faults_after_a_panic() {
         .until("the leader runs", |it| matches!(it.cluster.process(1), ProcessState::Runs(_)))
         .await;
     assert_eq!(fixture.rule(), Rule::Pass);
-    assert!(field.in_force().acts.is_empty());
+    assert!(field.active_acts().acts.is_empty());
 }
 
 #[test]

@@ -28,32 +28,47 @@ pub(super) enum NodeMessage {
     Ready,
 }
 
-/// Parses a line that a node printed in a cluster of `nodes` nodes. An error completes the phrase
-/// "a line, which ...".
-pub(super) fn parse(line: &[u8], nodes: u32) -> Result<NodeMessage, String> {
-    let mut message: Value =
-        serde_json::from_slice(line).map_err(|error| format!("is not JSON ({error})"))?;
-    let to = message["dest"].as_str().ok_or("has no `dest`")?.to_owned();
+/// Why a line is not a message. The text completes the phrase "a line, which ...".
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidMessage {
+    #[error("is not JSON ({0})")]
+    NotJson(serde_json::Error),
+    #[error("is longer than {mib} MiB")]
+    TooLong { mib: u64 },
+    #[error("has no `dest`")]
+    NoDestination,
+    #[error("has no `body`")]
+    NoBody,
+    #[error(
+        "is addressed to `{to}`, but the only valid destinations are nodes n1 to n{nodes} and \
+         clients"
+    )]
+    UnknownDestination { to: String, nodes: u32 },
+    #[error("is addressed to a client but has no `in_reply_to`")]
+    NoRequestId,
+    #[error("replies to `init` with {0} instead of `init_ok`")]
+    InitFailed(Value),
+}
+
+/// Parses a line that a node printed in a cluster of `nodes` nodes.
+pub(super) fn parse(line: &[u8], nodes: u32) -> Result<NodeMessage, InvalidMessage> {
+    let mut message: Value = serde_json::from_slice(line).map_err(InvalidMessage::NotJson)?;
+    let to = message["dest"].as_str().ok_or(InvalidMessage::NoDestination)?.to_owned();
     let body = message["body"].take();
     if !body.is_object() {
-        return Err("has no `body`".into());
+        return Err(InvalidMessage::NoBody);
     }
     if let Some(node) = number(&to, 'n').filter(|node| (1..=nodes).contains(node)) {
         return Ok(NodeMessage::Node(node, body));
     }
     let Some(client) = number(&to, 'c') else {
-        let reason = format!(
-            "is addressed to `{to}`, but the only valid destinations are nodes n1 to n{nodes} \
-             and clients"
-        );
-        return Err(reason);
+        return Err(InvalidMessage::UnknownDestination { to, nodes });
     };
-    let request =
-        body["in_reply_to"].as_u64().ok_or("is addressed to a client but has no `in_reply_to`")?;
+    let request = body["in_reply_to"].as_u64().ok_or(InvalidMessage::NoRequestId)?;
     match client.checked_sub(1) {
         Some(client) => Ok(NodeMessage::Answer { client, request, body }),
         None if body["type"] == "init_ok" => Ok(NodeMessage::Ready),
-        None => Err(format!("replies to `init` with {body} instead of `init_ok`")),
+        None => Err(InvalidMessage::InitFailed(body)),
     }
 }
 
@@ -96,20 +111,23 @@ pub(super) fn quote(line: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn read(line: &str) -> Result<NodeMessage, String> {
+    fn read(line: &str) -> Result<NodeMessage, InvalidMessage> {
         parse(line.as_bytes(), 3)
     }
 
     #[test]
     fn messages_are_classified_by_dest() {
         let to_node = r#"{"src":"n1","dest":"n3","body":{"type":"append_entries"}}"#;
-        assert_eq!(read(to_node), Ok(NodeMessage::Node(3, json!({ "type": "append_entries" }))));
+        assert_eq!(
+            read(to_node).unwrap(),
+            NodeMessage::Node(3, json!({ "type": "append_entries" }))
+        );
         let body = json!({ "type": "read_ok", "in_reply_to": 7, "value": 1 });
         let answer = json!({ "src": "n1", "dest": "c2", "body": body });
         let heard = NodeMessage::Answer { client: 1, request: 7, body };
-        assert_eq!(read(&answer.to_string()), Ok(heard));
+        assert_eq!(read(&answer.to_string()).unwrap(), heard);
         let ready = r#"{"src":"n1","dest":"c0","body":{"type":"init_ok","in_reply_to":1}}"#;
-        assert_eq!(read(ready), Ok(NodeMessage::Ready));
+        assert_eq!(read(ready).unwrap(), NodeMessage::Ready);
     }
 
     #[test]
@@ -123,7 +141,7 @@ mod tests {
             (r#"{"dest":"c1","body":{"type":"read_ok"}}"#, "no `in_reply_to`"),
             (r#"{"dest":"c0","body":{"type":"error","in_reply_to":1}}"#, "replies to `init` with"),
         ] {
-            let why = read(line).unwrap_err();
+            let why = read(line).unwrap_err().to_string();
             assert!(why.contains(lacks), "{line}: {why}");
         }
         assert_eq!(quote(b"hello\n"), "“hello”");

@@ -30,7 +30,7 @@ use whitewater_target::{BoxFuture, MessageChannel, MessageObserver, NoResponse};
 use super::rule::{Fate, Schedule};
 use super::{Direction, Endpoint, Network};
 use crate::engine::rng::SeededRng;
-use message::{NodeMessage, quote};
+use message::{InvalidMessage, NodeMessage, quote};
 
 /// The maximum number of lines that wait for one node to read them.
 const INBOX_MAX: usize = 4_096;
@@ -47,12 +47,12 @@ pub(crate) struct Router {
     nodes: u32,
     listener: Option<Arc<dyn MessageObserver>>,
     /// Never held while a rule is borrowed.
-    state: Mutex<State>,
+    state: Mutex<RouterState>,
 }
 
 #[derive(Debug)]
-struct State {
-    dice: SeededRng,
+struct RouterState {
+    rng: SeededRng,
     schedules: BTreeMap<(Endpoint, Endpoint), Schedule>,
     sessions: BTreeMap<u32, Session>,
     sessions_started: u64,
@@ -73,7 +73,7 @@ struct Session {
 struct Waiting {
     client: u32,
     of: SessionId,
-    answer: oneshot::Sender<Result<Value, String>>,
+    answer: oneshot::Sender<Result<Value, ExitedBeforeReply>>,
 }
 
 #[derive(Debug, Default)]
@@ -106,9 +106,34 @@ impl Payload {
     }
 }
 
+/// Why a message certainly did not reach a node.
+#[derive(Debug, thiserror::Error)]
 enum Undelivered {
-    Down(String),
-    Full(String),
+    #[error("n{0} is not running")]
+    NotRunning(u32),
+    #[error("n{0} has not replied to `init` yet")]
+    Starting(u32),
+    #[error("n{0} is not running or has closed its standard input")]
+    Closed(u32),
+    #[error("n{0} reads too slowly: {INBOX_MAX} messages are already waiting for it")]
+    Full(u32),
+}
+
+/// The node exited after it may have received a request.
+#[derive(Debug, thiserror::Error)]
+#[error("n{node} exited before it replied")]
+struct ExitedBeforeReply {
+    node: u32,
+}
+
+/// A node has not replied to `init`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotInitialized {
+    #[error("it has not replied to `init`")]
+    Silent,
+    /// Quotes the last invalid line.
+    #[error("it has not replied to `init`, but printed {0}")]
+    InvalidOutput(String),
 }
 
 impl Router {
@@ -117,11 +142,11 @@ impl Router {
     pub(crate) fn new(
         network: Arc<Network>,
         nodes: u32,
-        dice: SeededRng,
+        rng: SeededRng,
         listener: Option<Arc<dyn MessageObserver>>,
     ) -> Self {
-        let state = State {
-            dice,
+        let state = RouterState {
+            rng,
             schedules: BTreeMap::new(),
             sessions: BTreeMap::new(),
             sessions_started: 0,
@@ -143,7 +168,7 @@ impl Router {
         let log = OpenOptions::new().append(true).create(true).open(log)?;
         let stdin = pipe::Sender::from_owned_fd(pipes.stdin.into())?;
         let stdout = pipe::Receiver::from_owned_fd(pipes.stdout.into())?;
-        let (inbox, parcels) = mpsc::channel(INBOX_MAX);
+        let (inbox, queue) = mpsc::channel(INBOX_MAX);
         let init = QueuedLine { line: message::init(node, self.nodes), direction: None };
         inbox.try_send(init).expect("a new inbox is empty");
         let name = {
@@ -153,19 +178,19 @@ impl Router {
             state.sessions.insert(node, Session { number, inbox, is_ready: false });
             SessionId { node, session: number }
         };
-        tokio::spawn(write_inbox(stdin, parcels));
+        tokio::spawn(write_inbox(stdin, queue));
         tokio::spawn(read_output(self.clone(), name, stdout, log));
         Ok(())
     }
 
-    pub(crate) fn check_ready(&self, node: u32) -> Result<(), String> {
+    pub(crate) fn check_ready(&self, node: u32) -> Result<(), NotInitialized> {
         let state = self.state();
         if state.sessions.get(&node).is_some_and(|session| session.is_ready) {
             return Ok(());
         }
         Err(match state.problems.get(&node).filter(|it| it.invalid > 0) {
-            None => "it has not replied to `init`".into(),
-            Some(it) => format!("it has not replied to `init`, but printed {}", it.last_invalid),
+            None => NotInitialized::Silent,
+            Some(it) => NotInitialized::InvalidOutput(it.last_invalid.clone()),
         })
     }
 
@@ -193,7 +218,7 @@ impl Router {
     }
 
     /// Routes a line that a node printed. If it is not a valid message, returns the reason.
-    fn route_line(self: &Arc<Self>, name: SessionId, line: &[u8]) -> Result<(), String> {
+    fn route_line(self: &Arc<Self>, name: SessionId, line: &[u8]) -> Result<(), InvalidMessage> {
         let from = Endpoint::Node(name.node);
         match message::parse(line, self.nodes)? {
             NodeMessage::Node(to, body) => {
@@ -233,14 +258,15 @@ impl Router {
         let Some(direction) = self.network.direction(from, to) else {
             return self.deliver(to, None, payload);
         };
-        let (rule, bytes) = (direction.current(), payload.bytes());
+        let rule = direction.current();
+        let bytes = payload.bytes();
         let fate = {
             let state = &mut *self.state();
             let now = Instant::now();
             let schedule = state
                 .schedules
                 .entry((from, to))
-                .or_insert_with(|| Schedule::new(now, SeededRng::new(state.dice.next_u64(), 0)));
+                .or_insert_with(|| Schedule::new(now, SeededRng::new(state.rng.next_u64(), 0)));
             match schedule.fate(rule, now, bytes) {
                 Fate::Late(_) if state.late >= LATE_MAX => Fate::Lost,
                 Fate::Twice(_) if state.late >= LATE_MAX => Fate::Now,
@@ -293,14 +319,11 @@ impl Router {
         match (to, payload) {
             (Endpoint::Node(node), Payload::Line(line)) => {
                 let state = self.state();
-                let session = state.sessions.get(&node).ok_or_else(|| down(node))?;
-                let parcel = QueuedLine { line, direction: direction.cloned() };
-                session.inbox.try_send(parcel).map_err(|error| match error {
-                    mpsc::error::TrySendError::Closed(_) => down(node),
-                    mpsc::error::TrySendError::Full(_) => Undelivered::Full(format!(
-                        "n{node} reads too slowly: {INBOX_MAX} messages are already waiting for \
-                         it"
-                    )),
+                let session = state.sessions.get(&node).ok_or(Undelivered::Closed(node))?;
+                let queued = QueuedLine { line, direction: direction.cloned() };
+                session.inbox.try_send(queued).map_err(|error| match error {
+                    mpsc::error::TrySendError::Closed(_) => Undelivered::Closed(node),
+                    mpsc::error::TrySendError::Full(_) => Undelivered::Full(node),
                 })
             }
             (_, Payload::Answer(request, body, bytes)) => {
@@ -330,11 +353,11 @@ impl Router {
         &self,
         client: u32,
         node: u32,
-    ) -> Result<(u64, oneshot::Receiver<Result<Value, String>>), String> {
+    ) -> Result<(u64, oneshot::Receiver<Result<Value, ExitedBeforeReply>>), Undelivered> {
         let state = &mut *self.state();
-        let session = state.sessions.get(&node).ok_or_else(|| format!("n{node} is not running"))?;
+        let session = state.sessions.get(&node).ok_or(Undelivered::NotRunning(node))?;
         if !session.is_ready {
-            return Err(format!("n{node} has not replied to `init` yet"));
+            return Err(Undelivered::Starting(node));
         }
         let of = SessionId { node, session: session.number };
         let (answer, answered) = oneshot::channel();
@@ -358,17 +381,13 @@ impl Router {
         }
         let waiting = state.waiting.extract_if(.., |_, waiting| waiting.of == name);
         for (_, waiting) in waiting {
-            let _ = waiting.answer.send(Err(format!("n{} exited before it replied", name.node)));
+            let _ = waiting.answer.send(Err(ExitedBeforeReply { node: name.node }));
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, RouterState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn down(node: u32) -> Undelivered {
-    Undelivered::Down(format!("n{node} is not running or has closed its standard input"))
 }
 
 struct Caller {
@@ -386,15 +405,17 @@ impl Drop for Awaited<'_> {
 
 impl Caller {
     async fn request(&self, node: u32, body: Value, time: Duration) -> Result<Value, NoResponse> {
-        let unsent = |reason: String| NoResponse { is_sent: false, reason };
+        // A request that never entered the node's inbox has definitely failed. After that, the node
+        // may have executed it, so the outcome is unknown.
+        let unsent = |error: Undelivered| NoResponse { is_sent: false, reason: error.to_string() };
         let lost = |reason: String| NoResponse { is_sent: true, reason };
         let (id, answered) = self.router.await_answer(self.client, node).map_err(unsent)?;
         let _awaited = Awaited(&self.router, id);
         let line = Payload::Line(message::request(self.client, node, id, body));
         let sent = self.router.send(Endpoint::Client(self.client), Endpoint::Node(node), line);
-        sent.map_err(|(Undelivered::Down(reason) | Undelivered::Full(reason))| unsent(reason))?;
+        sent.map_err(unsent)?;
         match timeout(time, answered).await {
-            Ok(Ok(answer)) => answer.map_err(lost),
+            Ok(Ok(answer)) => answer.map_err(|error| lost(error.to_string())),
             Ok(Err(_)) => Err(lost("the router has shut down".into())),
             Err(_) => Err(lost(format!("no answer within {} ms", time.as_millis()))),
         }
@@ -423,12 +444,12 @@ struct QueuedLine {
 
 /// Writes the inbox to the node's standard input, until the node closes it.
 async fn write_inbox(stdin: pipe::Sender, mut inbox: mpsc::Receiver<QueuedLine>) {
-    while let Some(parcel) = inbox.recv().await {
+    while let Some(queued) = inbox.recv().await {
         let mut written = 0;
-        while written < parcel.line.len() {
+        while written < queued.line.len() {
             // A paused node does not read, and a partition may begin while the line is waiting.
             let more = match stdin.writable().await {
-                Ok(()) => write_some(&stdin, &parcel, written),
+                Ok(()) => write_some(&stdin, &queued, written),
                 Err(error) => Err(error),
             };
             match more {
@@ -446,14 +467,14 @@ async fn write_inbox(stdin: pipe::Sender, mut inbox: mpsc::Receiver<QueuedLine>)
 /// would corrupt the next one.
 fn write_some(
     stdin: &pipe::Sender,
-    parcel: &QueuedLine,
+    queued: &QueuedLine,
     written: usize,
 ) -> io::Result<Option<usize>> {
-    let rest = &parcel.line[written..];
-    let Some(direction) = parcel.direction.as_ref().filter(|_| written == 0) else {
+    let rest = &queued.line[written..];
+    let Some(direction) = queued.direction.as_ref().filter(|_| written == 0) else {
         return stdin.try_write(rest).map(Some);
     };
-    let length = parcel.line.len();
+    let length = queued.line.len();
     match direction.pass(length, || stdin.try_write(rest)) {
         Ok(written) => written.map(Some),
         Err(rule) => {
@@ -466,21 +487,24 @@ fn write_some(
 /// Reads and routes the node's standard output until it is closed.
 async fn read_output(router: Arc<Router>, name: SessionId, stdout: pipe::Receiver, mut log: File) {
     let mut stdout = BufReader::new(stdout);
-    let (mut line, mut is_mid_line, mut invalid) = (Vec::new(), false, 0);
+    let mut line = Vec::new();
+    let mut is_mid_line = false;
+    let mut invalid = 0;
     loop {
         line.clear();
         let read = (&mut stdout).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await;
         if !matches!(read, Ok(1..)) {
             break;
         }
-        let (is_rest, is_whole) = (is_mid_line, line.ends_with(b"\n"));
+        let is_rest = is_mid_line;
+        let is_whole = line.ends_with(b"\n");
         is_mid_line = !is_whole;
         let is_too_long = !is_whole && line.len() as u64 == LINE_BYTES_MAX;
         let trouble = match (is_rest, is_whole) {
             (true, _) => continue,
             (false, true) => router.route_line(name, &line),
             (false, false) if is_too_long => {
-                Err(format!("is longer than {} MiB", LINE_BYTES_MAX >> 20))
+                Err(InvalidMessage::TooLong { mib: LINE_BYTES_MAX >> 20 })
             }
             // The node exited in the middle of a line.
             (false, false) => continue,

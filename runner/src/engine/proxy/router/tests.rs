@@ -14,12 +14,12 @@ use crate::engine::proxy::Rule;
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The node's ends of its pipes.
-struct Node {
+struct FakeNode {
     stdin: Lines<BufReader<pipe::Receiver>>,
     stdout: PipeWriter,
 }
 
-impl Node {
+impl FakeNode {
     async fn reads(&mut self) -> Value {
         let line =
             timeout(DEADLINE, self.stdin.next_line()).await.expect("timed out waiting for a line");
@@ -57,13 +57,13 @@ impl Bench {
     }
 
     /// Attaches a node that has not replied to `init`.
-    fn unready(&self, node: u32) -> Node {
+    fn unready(&self, node: u32) -> FakeNode {
         let (theirs, stdout) = self.unread(node);
         let stdin = pipe::Receiver::from_owned_fd(theirs.into()).unwrap();
-        Node { stdin: BufReader::new(stdin).lines(), stdout }
+        FakeNode { stdin: BufReader::new(stdin).lines(), stdout }
     }
 
-    async fn ready(&self, node: u32) -> Node {
+    async fn ready(&self, node: u32) -> FakeNode {
         let mut own = self.unready(node);
         let init = own.reads().await;
         assert_eq!(
@@ -117,14 +117,14 @@ async fn requests_need_a_ready_node_and_replies_reach_their_caller() {
         let answers = async {
             let request = node.reads().await;
             assert_eq!(request["src"], "c2");
-            let asked = request["body"]["msg_id"].as_u64().unwrap();
+            let request_id = request["body"]["msg_id"].as_u64().unwrap();
             let answer = |to: u64, value: u32| json!({ "type": "read_ok", "in_reply_to": to, "value": value });
             // A reply to another client, a reply to an earlier request, the right reply, and a
             // duplicate.
-            node.prints("c1", &answer(asked, 99));
-            node.prints("c2", &answer(asked - 1, 98));
-            node.prints("c2", &answer(asked, value));
-            node.prints("c2", &answer(asked, 97));
+            node.prints("c1", &answer(request_id, 99));
+            node.prints("c2", &answer(request_id - 1, 98));
+            node.prints("c2", &answer(request_id, value));
+            node.prints("c2", &answer(request_id, 97));
         };
         let (answer, ()) = tokio::join!(caller.ask(1, read(), DEADLINE), answers);
         assert_eq!(answer.unwrap()["value"], value);
@@ -162,14 +162,14 @@ async fn a_block_drops_the_inbox_of_a_paused_node_but_not_its_pipe() {
     for _ in 0..100 {
         one.prints("n2", &long);
     }
-    let carried = || bench.router.network.direction(N1, N2).unwrap().counters().passed;
-    bench.until("a full pipe", || carried() > 40_000).await;
+    let delivered = || bench.router.network.direction(N1, N2).unwrap().counters().passed;
+    bench.until("a full pipe", || delivered() > 40_000).await;
     bench.set(N1, N2, Rule::Block);
-    let before = carried();
+    let before = delivered();
     let (mut unread, mut read) = (unread, io::sink());
     std::thread::spawn(move || io::copy(&mut unread, &mut read));
     bench.until("a message to be blocked", || bench.blocked(N1, N2) > 0).await;
-    assert_eq!(carried(), before, "nothing is delivered during the block");
+    assert_eq!(delivered(), before, "nothing is delivered during the block");
 }
 
 #[tokio::test]
@@ -214,7 +214,7 @@ async fn invalid_messages_are_reported_and_a_flood_blocks_no_node() {
     assert!(notes[1].contains("n2 read too slowly"), "{notes:?}");
     let log = std::fs::read_to_string(bench.log()).unwrap();
     assert!(log.contains("invalid message: “hello” on stdout, which is not JSON"), "{log}");
-    let error = bench.router.check_ready(2).unwrap_err();
+    let error = bench.router.check_ready(2).unwrap_err().to_string();
     assert_eq!(error, "it has not replied to `init`");
 }
 

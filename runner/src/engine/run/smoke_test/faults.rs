@@ -4,18 +4,18 @@
 use tokio::time::Instant;
 use whitewater_target::ClientError;
 
-use super::SmokeTest;
 use super::requests::put;
 use super::responses::{
     advice_after_start, check_durable, check_without_majority, describe, is_redirect,
 };
 use super::waiting::{Wait, seconds_waited};
+use super::{SmokeTest, SmokeTestError};
 use crate::engine::cluster::node_name;
 use crate::engine::nemesis::ProcessState;
 
 impl SmokeTest<'_> {
     /// Runs the tests in turn, until one fails.
-    pub(super) async fn faults(&mut self) -> Result<(), String> {
+    pub(super) async fn faults(&mut self) -> Result<(), SmokeTestError> {
         let persists = self.context.profile.promised.persistent;
         if persists {
             self.killed_leader().await?;
@@ -32,13 +32,13 @@ impl SmokeTest<'_> {
         Ok(())
     }
 
-    async fn without_majority(&mut self) -> Result<(), String> {
+    async fn without_majority(&mut self) -> Result<(), SmokeTestError> {
         if self.nodes.len() < 3 {
             return Ok(());
         }
         let cluster = &self.context.cluster;
-        let asked = self.leader().unwrap_or(self.nodes[0]);
-        let others = self.nodes.iter().copied().filter(|node| *node != asked);
+        let contacted = self.leader().unwrap_or(self.nodes[0]);
+        let others = self.nodes.iter().copied().filter(|node| *node != contacted);
         let stopped: Vec<u32> = others.take(self.nodes.len() / 2 + 1).collect();
         for node in &stopped {
             cluster.pause(*node)?;
@@ -48,7 +48,7 @@ impl SmokeTest<'_> {
         }
         let names: Vec<String> = stopped.iter().map(|node| node_name(*node)).collect();
         let key = self.fresh_key();
-        let result = self.ask(asked, put(&key, "1")).await;
+        let result = self.send_once(contacted, put(&key, "1")).await;
         check_without_majority(&mut self.facts, &names.join(" "), self.keeper, &result);
         for node in &stopped {
             cluster.resume(*node)?;
@@ -59,7 +59,7 @@ impl SmokeTest<'_> {
     }
 
     /// Kills and restarts the leader, or the first node if no leader is known.
-    async fn killed_leader(&mut self) -> Result<(), String> {
+    async fn killed_leader(&mut self) -> Result<(), SmokeTestError> {
         let leader = self.await_leader().await;
         let node = leader.unwrap_or(self.nodes[0]);
         let key = self.fresh_key();
@@ -142,10 +142,10 @@ impl SmokeTest<'_> {
     }
 
     /// Restarts killed nodes. Returns whether writes succeed afterwards.
-    async fn start_again(&mut self, nodes: &[u32], when: &str) -> Result<bool, String> {
+    async fn start_again(&mut self, nodes: &[u32], when: &str) -> Result<bool, SmokeTestError> {
         let cluster = &self.context.cluster;
         for node in nodes {
-            cluster.start(*node).map_err(|error| error.to_string())?;
+            cluster.start(*node).map_err(SmokeTestError::Restart)?;
         }
         for node in nodes {
             let wait = Wait::new(
@@ -156,7 +156,7 @@ impl SmokeTest<'_> {
             if let Err(reason) = wait.during(cluster.finish_after_start(*node)).await {
                 let advice = "after_start: the command must succeed once the node is ready; increase \
                      [times] restart if that takes longer";
-                self.facts.wrong(format!("`after_start` {when}"), reason, advice);
+                self.facts.wrong(format!("`after_start` {when}"), reason.to_string(), advice);
                 return Ok(false);
             }
         }
@@ -164,7 +164,7 @@ impl SmokeTest<'_> {
     }
 
     /// Tests that an acknowledged write survives killing all nodes.
-    async fn all_killed(&mut self) -> Result<(), String> {
+    async fn all_killed(&mut self) -> Result<(), SmokeTestError> {
         let key = self.fresh_key();
         if !self.write_anywhere(&key, "42").await {
             return Ok(());

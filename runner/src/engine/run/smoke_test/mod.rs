@@ -5,14 +5,17 @@
 //! `status`, `faults`, `network`, `events` and `processes`. The sequence stops after the first group with
 //! a failure, because later tests would only wait for their timeouts.
 
+use std::io;
+use std::time::Duration;
+
 use tokio::time::Instant;
 use whitewater_target::Client;
 
-use super::live::{bring_up, early_end, tear_down};
+use super::live::{StartError, bring_up, early_end, tear_down};
 use super::options::RunConfig;
 use super::progress::ProgressSink;
 use super::setup::RunContext;
-use crate::engine::cluster;
+use crate::engine::cluster::{self, ControlError};
 use crate::engine::phases::PhaseLog;
 use processes::{report_panics, report_shutdown, unexpected_exit};
 pub(crate) use results::TestResults;
@@ -30,13 +33,26 @@ mod status;
 mod transactions;
 mod waiting;
 
+/// Why the smoke test could not go on. A test that fails is a result, not an error.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SmokeTestError {
+    #[error(transparent)]
+    Start(#[from] StartError),
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    #[error("{0}")]
+    Restart(io::Error),
+    #[error("n{node} did not react to a signal within {} s", within.as_secs())]
+    SignalIgnored { node: u32, within: Duration },
+}
+
 /// Smoke-tests the target without executing the plan, and adds to `results`. Returns them and, if
 /// the cluster failed to start, the reason.
 pub(crate) async fn smoke_test(
     config: &mut RunConfig,
     sink: ProgressSink,
     results: TestResults,
-) -> anyhow::Result<(TestResults, Option<String>)> {
+) -> anyhow::Result<(TestResults, Option<SmokeTestError>)> {
     let context = RunContext::create(config, sink).await?;
     let mut test = SmokeTest::new(&context, results);
     test.report_commands();
@@ -97,11 +113,11 @@ impl<'a> SmokeTest<'a> {
     }
 
     /// Starts the cluster and runs the tests. Fails if the cluster does not start.
-    async fn run(&mut self) -> Result<(), String> {
+    async fn run(&mut self) -> Result<(), SmokeTestError> {
         let context = self.context;
         tokio::select! {
             started = self.start() => started?,
-            exit = early_end(context) => return Err(exit),
+            exit = early_end(context) => return Err(exit.into()),
         }
         if !self.has_written {
             return Ok(());
@@ -117,8 +133,9 @@ impl<'a> SmokeTest<'a> {
     }
 
     /// Starts the nodes and waits for a first acknowledged write.
-    async fn start(&mut self) -> Result<(), String> {
-        let (context, start) = (self.context, Instant::now());
+    async fn start(&mut self) -> Result<(), SmokeTestError> {
+        let context = self.context;
+        let start = Instant::now();
         let within = context.profile.manner.ready_within;
         match Wait::new(context, "the nodes to start".to_owned(), within)
             .during(bring_up(context))
@@ -127,14 +144,15 @@ impl<'a> SmokeTest<'a> {
             Ok(()) => self.first_write(start).await,
             // After a timeout, describe the node that is not ready.
             Err(reason) if start.elapsed() >= within => {
-                return Err(context.cluster.explain_not_ready().await.unwrap_or(reason));
+                let explanation = context.cluster.explain_not_ready().await;
+                return Err(explanation.map_or(reason, StartError::Timeout).into());
             }
-            Err(reason) => return Err(reason),
+            Err(reason) => return Err(reason.into()),
         }
         Ok(())
     }
 
-    async fn tests(&mut self) -> Result<(), String> {
+    async fn tests(&mut self) -> Result<(), SmokeTestError> {
         self.through_each_node().await;
         if !self.may_go_on("reads and writes must work first") {
             return Ok(());

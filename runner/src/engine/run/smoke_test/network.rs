@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use whitewater_processes::listening_in;
-use whitewater_target::BUNDLED;
 
 use super::SmokeTest;
 use crate::engine::error::reason;
@@ -60,7 +59,7 @@ impl SmokeTest<'_> {
         }
         let Some(dial_stats) = &self.context.dial_stats else {
             let target = &*self.context.target;
-            if target.name() == BUNDLED {
+            if target.capabilities().uses_proxy_addresses {
                 self.facts
                     .good(what, "not tracked, because the nodes are given the proxies' addresses");
                 return;

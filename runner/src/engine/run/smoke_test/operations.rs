@@ -27,12 +27,12 @@ impl SmokeTest<'_> {
         let rest = "add an [[errors]] rule if a response is misclassified, or set `ready` if the nodes \
              need more time";
         let is_rejected = |failure: &ClientError| failure.next == Next::GiveUp;
-        let advice = match self.context.target.place_of("write") {
+        let advice = match self.context.target.capabilities().has_write_template {
             _ if answers.values().any(is_rejected) => {
                 format!("write: check the request; if it is right, see {AFTER_START}")
             }
-            Some(_) => format!("write: check the request and the port; {rest}"),
-            None => format!(
+            true => format!("write: check the request and the port; {rest}"),
+            false => format!(
                 "[client.…]: check the program, and that it writes its responses to stdout; \
                  {rest}"
             ),
@@ -54,7 +54,7 @@ impl SmokeTest<'_> {
                 }
                 Err(ClientError { next: Next::Leader { node: leader, .. }, .. }) => {
                     self.facts.good(what, describe(&result));
-                    self.ask(*leader, put(&key, &value)).await.is_ok()
+                    self.send_once(*leader, put(&key, &value)).await.is_ok()
                 }
                 Err(failure) if is_redirect(failure) => {
                     self.facts.good(what, describe(&result));

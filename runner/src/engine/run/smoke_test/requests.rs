@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep};
 use whitewater_processes::monotonic_ns;
 use whitewater_target::{Answered, Change, ClientError, Next, Reads, Request};
 
-use super::SmokeTest;
 use super::responses::{RequestResult, describe, is_foreign_value, is_redirect};
 use super::waiting::{Wait, seconds_waited};
+use super::{SmokeTest, SmokeTestError};
 use crate::engine::nemesis::ProcessState;
 
 /// The deadline for one request, the same as in a run.
@@ -56,7 +56,7 @@ impl SmokeTest<'_> {
         view.fresh(monotonic_ns()).map(|(_, status)| status.term).max()
     }
 
-    pub(super) async fn ask(&mut self, node: u32, mut request: Request) -> RequestResult {
+    pub(super) async fn send_once(&mut self, node: u32, mut request: Request) -> RequestResult {
         let Request::Write { command, .. } = &mut request else {
             return self.client.ask(node, request, REQUEST).await;
         };
@@ -81,7 +81,7 @@ impl SmokeTest<'_> {
     /// Sends a request to `node`, or to each node in turn, until `is_enough` accepts the result or
     /// time runs out. If the cluster is up and keeps giving definite answers that are not
     /// accepted, more time will not help, so it gives up sooner.
-    async fn ask_until(
+    async fn send_until(
         &mut self,
         node: Option<u32>,
         request: Request,
@@ -91,15 +91,17 @@ impl SmokeTest<'_> {
         let kind = if matches!(request, Request::Get { .. }) { "read" } else { "write" };
         let through = node.map(|node| format!(" through n{node}")).unwrap_or_default();
         let mut wait = Wait::new(self.context, format!("a {kind}{through} to succeed"), within);
-        let (mut definite_since, mut tried) = (None, BTreeSet::new());
+        let mut definite_since = None;
+        let mut tried = BTreeSet::new();
         loop {
             let mut last = Err(ClientError::unreachable(false, "there is no node"));
             let mut is_definite = self.has_written || self.leader().is_some();
             for node in node.map_or_else(|| self.in_turn(), |node| vec![node]) {
-                last = self.ask(node, request.clone()).await;
+                last = self.send_once(node, request.clone()).await;
                 // The result of an earlier request, which was really sent, is more informative.
-                let is_news = tried.insert(node) || last.is_ok() || !self.client.was_held_back();
-                if is_news && is_enough(node, &last) {
+                let is_informative =
+                    tried.insert(node) || last.is_ok() || !self.client.was_held_back();
+                if is_informative && is_enough(node, &last) {
                     return last;
                 }
                 is_definite &= match &last {
@@ -130,12 +132,12 @@ impl SmokeTest<'_> {
         let is_answered = |_, response: &RequestResult| {
             response.as_ref().map_or_else(|it| is_cas && is_final(it), |_| true)
         };
-        self.ask_until(None, request, self.patience(), is_answered).await
+        self.send_until(None, request, self.patience(), is_answered).await
     }
 
     /// Reads a key from a cluster that is known to work, and so needs no time for an election.
     pub(super) async fn read_soon(&mut self, key: &str) -> RequestResult {
-        self.ask_until(None, get(key), self.settling(), |_, response| response.is_ok()).await
+        self.send_until(None, get(key), self.settling(), |_, response| response.is_ok()).await
     }
 
     /// Sends a request to one node, and retries for a few election times: the node may have started
@@ -144,7 +146,7 @@ impl SmokeTest<'_> {
         let within = self.context.profile.manner.election * ELECTIONS_TO_JOIN;
         let is_enough =
             |_, response: &RequestResult| response.as_ref().map_or_else(is_redirect, |_| true);
-        self.ask_until(Some(node), request, within, is_enough).await
+        self.send_until(Some(node), request, within, is_enough).await
     }
 
     /// Whether the target allows stale reads.
@@ -181,7 +183,7 @@ impl SmokeTest<'_> {
             }
             Err(failure) => is_redirect(failure),
         };
-        self.ask_until(Some(node), get(key), self.patience(), is_it).await
+        self.send_until(Some(node), get(key), self.patience(), is_it).await
     }
 
     /// Writes until a node acknowledges. Returns that node and the milliseconds since `start`, or
@@ -191,14 +193,16 @@ impl SmokeTest<'_> {
         start: Instant,
         within: Duration,
     ) -> Result<(u32, u128), BTreeMap<u32, ClientError>> {
-        let (write, mut answers, mut by) = (put(&self.fresh_key(), "1"), BTreeMap::new(), 0);
+        let write = put(&self.fresh_key(), "1");
+        let mut answers = BTreeMap::new();
+        let mut by = 0;
         let is_done = |node, response: &RequestResult| {
             by = node;
             let Err(failure) = response else { return true };
             answers.insert(node, failure.clone());
             false
         };
-        match self.ask_until(None, write, within, is_done).await {
+        match self.send_until(None, write, within, is_done).await {
             Ok(_) => Ok((by, start.elapsed().as_millis())),
             Err(_) => Err(answers),
         }
@@ -225,7 +229,9 @@ impl SmokeTest<'_> {
         touched: u32,
         advice: impl Fn(&ClientError) -> &'static str,
     ) -> bool {
-        let (what, within, start) = (format!("a write {when}"), self.patience(), Instant::now());
+        let what = format!("a write {when}");
+        let within = self.patience();
+        let start = Instant::now();
         match self.served(start, within).await {
             Ok((_, ms)) => {
                 self.facts.good(what, format!("acknowledged after {ms} ms"));
@@ -281,7 +287,7 @@ impl SmokeTest<'_> {
         self.elections().max(self.context.profile.manner.ready_within)
     }
 
-    pub(super) async fn kill(&self, nodes: &[u32]) -> Result<(), String> {
+    pub(super) async fn kill(&self, nodes: &[u32]) -> Result<(), SmokeTestError> {
         for node in nodes {
             self.context.cluster.kill(*node)?;
         }
@@ -295,14 +301,11 @@ impl SmokeTest<'_> {
         &self,
         node: u32,
         is_it: impl Fn(&ProcessState) -> bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), SmokeTestError> {
         let end = Instant::now() + SIGNAL;
         while !is_it(&self.context.cluster.process(node)) {
             if Instant::now() >= end {
-                return Err(format!(
-                    "n{node} did not react to a signal within {} s",
-                    SIGNAL.as_secs()
-                ));
+                return Err(SmokeTestError::SignalIgnored { node, within: SIGNAL });
             }
             sleep(Duration::from_millis(1)).await;
         }

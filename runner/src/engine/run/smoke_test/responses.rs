@@ -249,21 +249,21 @@ mod tests {
         Err(ClientError { is_indefinite, next, reason: "HTTP 500".into() })
     }
 
-    fn standing(judge: impl Fn(&mut TestResults)) -> TestStatus {
+    fn status(check_result: impl Fn(&mut TestResults)) -> TestStatus {
         let mut facts = TestResults::default();
-        judge(&mut facts);
-        facts.tried.last().unwrap().standing
+        check_result(&mut facts);
+        facts.tried.last().unwrap().status
     }
 
     #[test]
     fn a_read_passes_only_if_it_returns_the_written_value() {
         let read =
-            |response: RequestResult| standing(|facts| check_read(facts, "a read", "7", &response));
+            |response: RequestResult| status(|facts| check_read(facts, "a read", "7", &response));
         assert_eq!(read(value("7")), TestStatus::Good);
         for wrong in [value("\"7\""), ok(Answered::Value(None)), no(false, Next::Later)] {
             assert_eq!(read(wrong), TestStatus::Wrong);
         }
-        let absent = |response: RequestResult| standing(|facts| check_absent(facts, &response));
+        let absent = |response: RequestResult| status(|facts| check_absent(facts, &response));
         assert_eq!(absent(ok(Answered::Value(None))), TestStatus::Good);
         assert_eq!(absent(value("")), TestStatus::Wrong);
         assert_eq!(absent(no(false, Next::GiveUp)), TestStatus::Wrong);
@@ -284,7 +284,7 @@ mod tests {
         let cas = |hit: RequestResult, miss: RequestResult, after: RequestResult| {
             let mut facts = TestResults::default();
             check_cas(&mut facts, &hit, &miss, &after, "8");
-            (facts.tried[0].standing, facts.tried[1].standing)
+            (facts.tried[0].status, facts.tried[1].status)
         };
         let done = || ok(Answered::Written);
         assert_eq!(cas(done(), missed(), value("8")), (TestStatus::Good, TestStatus::Good));
@@ -309,11 +309,11 @@ mod tests {
     #[test]
     fn a_write_acknowledged_without_a_majority_fails_the_test() {
         let write = |response: RequestResult| {
-            standing(|facts| check_without_majority(facts, "n2", None, &response))
+            status(|facts| check_without_majority(facts, "n2", None, &response))
         };
         assert_eq!(write(ok(Answered::Written)), TestStatus::Wrong);
         let alone = ok(Answered::Written);
-        let alone = standing(|facts| check_without_majority(facts, "n2", Some(1), &alone));
+        let alone = status(|facts| check_without_majority(facts, "n2", Some(1), &alone));
         assert_eq!(alone, TestStatus::Good, "it needs no other node");
         assert_eq!(write(no(true, Next::Elsewhere)), TestStatus::Good);
         assert_eq!(write(no(false, Next::Later)), TestStatus::Limited);

@@ -25,7 +25,7 @@ impl TestStatus {
 pub(crate) struct TestResult {
     /// The name of the test, such as `a write through n2`.
     pub(crate) what: String,
-    pub(crate) standing: TestStatus,
+    pub(crate) status: TestStatus,
     pub(crate) seen: String,
     /// The suggested change. It starts with the target file key that it concerns, if any.
     pub(crate) advice: Option<String>,
@@ -69,20 +69,20 @@ impl TestResults {
         self.add(what.into(), TestStatus::Wrong, seen.into(), Some(advice.into()));
     }
 
-    fn add(&mut self, what: String, standing: TestStatus, seen: String, advice: Option<String>) {
-        let result = TestResult { what, standing, seen, advice };
+    fn add(&mut self, what: String, status: TestStatus, seen: String, advice: Option<String>) {
+        let result = TestResult { what, status, seen, advice };
         self.listener.iter_mut().for_each(|listener| listener(&result));
         self.tried.push(result);
     }
 
     pub(crate) fn passed(&self) -> bool {
-        !self.tried.iter().any(|it| it.standing == TestStatus::Wrong)
+        !self.tried.iter().any(|it| it.status == TestStatus::Wrong)
     }
 
     /// The distinct suggestions for the failed tests.
     pub(crate) fn fixes(&self) -> Vec<&str> {
         let mut all: Vec<&str> = Vec::new();
-        let wrong = self.tried.iter().filter(|it| it.standing == TestStatus::Wrong);
+        let wrong = self.tried.iter().filter(|it| it.status == TestStatus::Wrong);
         for advice in wrong.filter_map(|it| it.advice.as_deref()) {
             if !all.contains(&advice) {
                 all.push(advice);
@@ -94,7 +94,7 @@ impl TestResults {
 
 impl TestResult {
     pub(crate) fn line(&self) -> String {
-        let word = match self.standing {
+        let word = match self.status {
             // Upper case makes failures stand out.
             TestStatus::Wrong => "WRONG",
             other => other.word(),

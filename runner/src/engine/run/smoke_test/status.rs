@@ -71,7 +71,9 @@ impl SmokeTest<'_> {
 
     /// Tests that the leader lists its members, if the target file has `[admin.members]`.
     async fn report_members(&mut self) {
-        let Some(_) = self.context.target.place_of("members") else { return };
+        if !self.context.target.capabilities().has_members_request {
+            return;
+        }
         let voters = |it: &Self| {
             let (_, status) = it.context.observer.view().answers.remove(&it.leader()?)?;
             Some(status.members.voters_words()).filter(|voters| !voters.is_empty())
@@ -108,7 +110,8 @@ impl SmokeTest<'_> {
         let other = |it: &Self| it.leader().filter(|leader| *leader != killed);
         self.wait("a new leader", self.patience(), |it| other(it).is_some()).await;
         let Some(leader) = other(self) else { return };
-        let (took, configured) = (start.elapsed(), self.context.profile.manner.election);
+        let took = start.elapsed();
+        let configured = self.context.profile.manner.election;
         let what = format!("a new leader after kill -9 of n{killed}");
         let seen = format!("n{leader}, after {} ms", took.as_millis());
         match is_far_off(configured, took) {
@@ -126,36 +129,38 @@ impl SmokeTest<'_> {
 
     /// Tests that all nodes report the same state hash, if the target file has `[state.*]`.
     pub(super) async fn report_states(&mut self) {
-        let Some(_) = self.context.target.place_of("state") else { return };
+        if !self.context.target.capabilities().has_state_request {
+            return;
+        }
         let states = self.context.observer.states(&self.nodes).await;
-        let said =
+        let summary =
             states.iter().map(|(node, state)| format!("n{node} {} at {}", state.hash, state.at));
-        let said = said.collect::<Vec<_>>().join(", ");
-        let mut places = states.values().map(|state| state.at);
-        let first = places.next();
-        let is_one_place = places.all(|at| Some(at) == first);
+        let summary = summary.collect::<Vec<_>>().join(", ");
+        let mut indexes = states.values().map(|state| state.at);
+        let first = indexes.next();
+        let is_same_index = indexes.all(|at| Some(at) == first);
         let is_same = states.values().zip(states.values().skip(1)).all(|(one, other)| one == other);
         let what = "state hashes";
-        match (states.len() == self.nodes.len(), is_one_place, is_same) {
-            (true, _, true) => self.facts.good(what, said),
+        match (states.len() == self.nodes.len(), is_same_index, is_same) {
+            (true, _, true) => self.facts.good(what, summary),
             (false, _, _) => self.facts.wrong(
                 what,
-                if said.is_empty() {
+                if summary.is_empty() {
                     "no node reported one".to_owned()
                 } else {
-                    format!("only {said}")
+                    format!("only {summary}")
                 },
                 "[state.…]: check the request, and that `hash` and `at` match the response",
             ),
             (_, true, false) => self.facts.wrong(
                 what,
-                format!("{said}; they differ although no writes are in progress"),
+                format!("{summary}; they differ although no writes are in progress"),
                 "[state.…] hash: it must be equal on nodes that have applied the same entries",
             ),
             (_, false, false) => self.facts.limited(
                 what,
                 format!(
-                    "{said}; the nodes were never at the same index, so the hashes cannot be \
+                    "{summary}; the nodes were never at the same index, so the hashes cannot be \
                      compared"
                 ),
                 "[state.…] at: it must extract the applied index, which does not change while \

@@ -1,7 +1,7 @@
 //! Smoke-tests transactions on a healthy cluster: one that appends, and one that reads its result.
 
 use tokio::time::sleep;
-use whitewater_target::{Level, ListValue, Transaction, TransactionStep};
+use whitewater_target::{ClientError, Level, ListValue, Transaction, TransactionStep};
 
 use super::SmokeTest;
 use super::requests::{AGAIN, REQUEST};
@@ -9,6 +9,14 @@ use super::waiting::Wait;
 
 const ADVICE: &str = "txn: execute the steps in order in one transaction, and respond with the same \
                       steps and each read's list, such as [[\"r\",\"k1\",[1,3]],[\"append\",\"k2\",5]]";
+
+#[derive(Debug, thiserror::Error)]
+enum TransactionError {
+    #[error("none committed; through n{node}: {error}")]
+    NotCommitted { node: u32, error: ClientError },
+    #[error("{when}, it read {} instead of {}", reads.join(" and "), wanted.join(" and "))]
+    WrongReads { when: &'static str, reads: Vec<String>, wanted: Vec<String> },
+}
 
 impl SmokeTest<'_> {
     pub(super) async fn transactions(&mut self) {
@@ -19,11 +27,11 @@ impl SmokeTest<'_> {
                 what,
                 format!("it and a later one read its appends; --workload txn checks for {level}"),
             ),
-            Err(seen) => self.facts.wrong(what, seen, ADVICE),
+            Err(seen) => self.facts.wrong(what, seen.to_string(), ADVICE),
         }
     }
 
-    async fn append_and_read(&mut self, level: Level) -> Result<(), String> {
+    async fn append_and_read(&mut self, level: Level) -> Result<(), TransactionError> {
         let read = |key: &String| TransactionStep::Read { key: key.clone() };
         let append = |key: &String, element| TransactionStep::Append { key: key.clone(), element };
         let mut keys = [String::new(), String::new()];
@@ -49,7 +57,7 @@ impl SmokeTest<'_> {
         &mut self,
         mut steps: impl FnMut(&mut Self) -> Vec<TransactionStep>,
         is_final: impl Fn(&[ListValue]) -> bool,
-    ) -> Result<Vec<ListValue>, String> {
+    ) -> Result<Vec<ListValue>, TransactionError> {
         let mut wait =
             Wait::new(self.context, "a transaction to commit".to_owned(), self.settling());
         loop {
@@ -59,7 +67,7 @@ impl SmokeTest<'_> {
                 results.push(match self.client.transact(node, transaction, REQUEST).await {
                     Ok(committed) if is_final(&committed.reads) => return Ok(committed.reads),
                     Ok(committed) => Ok(committed.reads),
-                    Err(error) => Err(format!("none committed; through n{node}: {error}")),
+                    Err(error) => Err(TransactionError::NotCommitted { node, error }),
                 });
             }
             wait.show(String::new);
@@ -80,13 +88,17 @@ fn has_lists(reads: &[ListValue], wanted: &[&[u64]]) -> bool {
     reads.len() == wanted.len() && reads.iter().zip(wanted).all(is_list)
 }
 
-fn expect(reads: &[ListValue], wanted: &[&[u64]], when: &str) -> Result<(), String> {
+fn expect(
+    reads: &[ListValue],
+    wanted: &[&[u64]],
+    when: &'static str,
+) -> Result<(), TransactionError> {
     if has_lists(reads, wanted) {
         return Ok(());
     }
     let reads: Vec<String> = reads.iter().map(ToString::to_string).collect();
     let wanted: Vec<String> = wanted.iter().map(|list| format!("{list:?}")).collect();
-    Err(format!("{when}, it read {} instead of {}", reads.join(" and "), wanted.join(" and ")))
+    Err(TransactionError::WrongReads { when, reads, wanted })
 }
 
 #[cfg(test)]
@@ -97,9 +109,9 @@ mod tests {
     fn an_absent_key_is_an_empty_list_and_a_wrong_read_is_shown() {
         let wanted: &[&[u64]] = &[&[], &[1]];
         let one = ListValue::Elements(vec![1]);
-        assert_eq!(expect(&[ListValue::Absent, one.clone()], wanted, "now"), Ok(()));
+        expect(&[ListValue::Absent, one.clone()], wanted, "now").unwrap();
         assert!(!has_lists(&[ListValue::Absent], wanted));
-        let error = expect(&[one, ListValue::Absent], wanted, "now").unwrap_err();
+        let error = expect(&[one, ListValue::Absent], wanted, "now").unwrap_err().to_string();
         assert_eq!(error, "now, it read [1] and null instead of [] and [1]");
     }
 }

@@ -1,16 +1,23 @@
-//! Executes and undoes acts. Each action issues a command, then polls until it sees the effect or
-//! times out.
+//! Executes and undoes acts. Each [`Execution`] issues a command, then polls until it sees the
+//! effect or times out.
 
-use tokio::sync::oneshot;
+mod admin;
+mod context;
+mod healer;
+mod removal;
+
+use std::fmt::Display;
+
 use tokio::sync::oneshot::error::TryRecvError;
 use whitewater_checker::MILLISECOND;
 use whitewater_processes::ClockChange;
 use whitewater_target::{CustomFault, Rejoin};
 
-use super::act::{Act, ActiveActs, AdminOperation, DesiredState, DiskFault, ProcessState};
-use super::admin::PendingRequest;
-use super::backend::FaultBackend;
-use super::context::{Context, Observation};
+use super::act::{Act, AdminOperation, DesiredState, DiskFault, ProcessState};
+use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
+use admin::PendingRequest;
+pub(super) use context::{Context, Observation};
+pub(crate) use healer::Healer;
 
 /// The kernel delivers a signal within milliseconds, but a loaded machine can take longer.
 const SIGNAL_DEADLINE_NS: u64 = 5_000 * MILLISECOND;
@@ -22,9 +29,10 @@ const READING_NS: u64 = 2_000 * MILLISECOND;
 const SYNC_DEADLINE_NS: u64 = 2_000 * MILLISECOND;
 /// How often to poll a pending admin request.
 const REQUEST_POLL_NS: u64 = 20 * MILLISECOND;
+
 /// An act that is being executed or undone.
 #[derive(Debug)]
-pub(super) enum Action {
+pub(super) enum Execution {
     Process {
         node: u32,
         goal: ProcessGoal,
@@ -39,7 +47,7 @@ pub(super) enum Action {
     Custom {
         node: u32,
         may_exit: bool,
-        response: oneshot::Receiver<Result<String, String>>,
+        response: AdminResponse<String>,
     },
     Done(Observation),
 }
@@ -55,15 +63,15 @@ pub(super) enum ProcessGoal {
     FailedBy(DiskFault),
 }
 
-impl Action {
+impl Execution {
     /// Marks an act as active and starts executing it.
-    pub(super) fn execute(act: &Act, context: &mut Context<'_>) -> Action {
+    pub(super) fn execute(act: &Act, context: &mut Context<'_>) -> Execution {
         context.active.add(context.fault, act);
         let (node, goal) = match act {
-            Act::Rule(..) => return Action::apply_rules(act, context),
-            Act::Clock(node, warp) => return Action::warped(*node, *warp, context),
-            Act::Admin(request) => return Action::request(*request, context),
-            Act::Custom(node, fault) => return Action::custom(*node, fault, true, context),
+            Act::Rule(..) => return Execution::apply_rules(act, context),
+            Act::Clock(node, warp) => return Execution::warped(*node, *warp, context),
+            Act::Admin(request) => return Execution::request(*request, context),
+            Act::Custom(node, fault) => return Execution::custom(*node, fault, true, context),
             Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
                 (*node, ProcessGoal::Ended)
             }
@@ -72,7 +80,10 @@ impl Action {
         };
         let state = context.backend.process(node);
         let ordered = match (act, state) {
-            (_, ProcessState::Down(how)) => Err(format!("already exited with {how}")),
+            // The node went down for another reason, so this fault would test nothing.
+            (_, ProcessState::Down(how)) => {
+                return Execution::no_effect(node, format!("already exited with {how}"));
+            }
             (Act::CutPower(_, left), _) => context.backend.cut_power(node, *left),
             (Act::Disk(_, fault), _) => context.backend.fail_disk(node, *fault),
             // Another fault has already stopped the process. Both now hold it.
@@ -84,67 +95,67 @@ impl Action {
             }
             _ => context.backend.kill(node, context.at_once),
         };
-        Action::ordered(node, goal, ordered, context)
+        Execution::ordered(node, goal, ordered, context)
     }
 
     /// Marks an act as inactive and starts undoing it. This is harmless if the act is not active.
-    pub(super) fn undo(act: &Act, context: &mut Context<'_>) -> Action {
+    pub(super) fn undo(act: &Act, context: &mut Context<'_>) -> Execution {
         context.active.remove(context.fault, act);
         match act {
             Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
-                Action::release(*node, true, context)
+                Execution::release(*node, true, context)
             }
-            Act::Pause(node) => Action::release(*node, false, context),
+            Act::Pause(node) => Execution::release(*node, false, context),
             Act::Disk(node, _) if context.backend.heal_disk(*node) => {
-                Action::release(*node, false, context)
+                Execution::release(*node, false, context)
             }
             Act::Disk(node, _) => {
                 // The node may already have exited, which is the correct reaction.
                 let _ = context.backend.kill(*node, true);
                 context.active.deferred_restarts.insert(*node);
-                Action::Restart { node: *node, since_ns: context.backend.now_ns() }
+                Execution::Restart { node: *node, since_ns: context.backend.now_ns() }
             }
-            Act::Rule(..) => Action::apply_rules(act, context),
+            Act::Rule(..) => Execution::apply_rules(act, context),
             // A restarted process gets the correct time anyway.
             Act::Clock(node, _)
                 if matches!(context.backend.process(*node), ProcessState::Down(_)) =>
             {
-                Action::done(context, Vec::new())
+                Execution::done(context, Vec::new())
             }
-            Act::Clock(_, ClockChange::Leap(_)) => Action::done(context, Vec::new()),
-            Act::Clock(node, _) => Action::warped(*node, context.active.warp(*node), context),
+            Act::Clock(_, ClockChange::Leap(_)) => Execution::done(context, Vec::new()),
+            Act::Clock(node, _) => Execution::warped(*node, context.active.warp(*node), context),
             Act::Custom(node, fault) => match context.backend.process(*node) {
-                ProcessState::Down(_) if fault.may_exit => Action::release(*node, true, context),
-                ProcessState::Down(_) => Action::done(context, Vec::new()),
-                _ => Action::custom(*node, fault, false, context),
+                ProcessState::Down(_) if fault.may_exit => Execution::release(*node, true, context),
+                ProcessState::Down(_) => Execution::done(context, Vec::new()),
+                _ => Execution::custom(*node, fault, false, context),
             },
             Act::Admin(request) => match request.member() {
-                Some(node) => Action::bring_back(node, context),
-                None => Action::done(context, Vec::new()),
+                Some(node) => Execution::bring_back(node, context),
+                None => Execution::done(context, Vec::new()),
             },
         }
     }
 
     /// Starts a node if necessary, and makes it a voter again.
-    pub(super) fn bring_back(node: u32, context: &mut Context<'_>) -> Action {
+    pub(super) fn bring_back(node: u32, context: &mut Context<'_>) -> Execution {
         if context.backend.rejoin() != Rejoin::WithData {
             // The request decides when the node may start.
             context.active.hold_down(context.fault, node);
-            return Action::request(AdminOperation::Add(node), context);
+            return Execution::request(AdminOperation::Add(node), context);
         }
         // If a replacement was interrupted, release its hold on the node.
         context.active.remove(context.fault, &Act::Kill(node));
         if context.active.desired_state(node) == DesiredState::Up
             && let Err(error) = context.start(node)
         {
-            return Action::no_effect(node, &format!("start failed: {error}"));
+            return Execution::no_effect(node, format!("start failed: {error}"));
         }
-        Action::request(AdminOperation::Add(node), context)
+        Execution::request(AdminOperation::Add(node), context)
     }
 
     /// Releases one fault's hold on a process. `was_killed` means that this fault killed it, so it
     /// must be restarted.
-    fn release(node: u32, was_killed: bool, context: &mut Context<'_>) -> Action {
+    fn release(node: u32, was_killed: bool, context: &mut Context<'_>) -> Execution {
         let state = context.backend.process(node);
         let is_down = matches!(state, ProcessState::Down(_));
         match context.active.desired_state(node) {
@@ -154,7 +165,7 @@ impl Action {
                     context.active.deferred_restarts.insert(node);
                 }
                 let how = if wanted == DesiredState::Down || is_down { "down" } else { "stopped" };
-                return Action::done(
+                return Execution::done(
                     context,
                     vec![format!("n{node}: another fault keeps it {how}")],
                 );
@@ -164,71 +175,77 @@ impl Action {
         match state {
             ProcessState::Stopped => {
                 let ordered = context.backend.resume(node);
-                Action::ordered(node, ProcessGoal::Continued, ordered, context)
+                Execution::ordered(node, ProcessGoal::Continued, ordered, context)
             }
-            _ if was_killed || (is_deferred && is_down) => {
-                let ordered = context.start(node);
-                let ordered = ordered.map_err(|error| format!("restart failed: {error}"));
-                Action::ordered(node, ProcessGoal::Answering, ordered, context)
-            }
+            // This fault killed the node, or is the last of the faults that kept it down.
+            _ if was_killed || (is_deferred && is_down) => match context.start(node) {
+                Ok(()) => Execution::ordered(node, ProcessGoal::Answering, Ok(()), context),
+                Err(error) => Execution::no_effect(node, format!("restart failed: {error}")),
+            },
+            // No fault killed the node. Starting it here would report a crash as a healed fault.
             ProcessState::Down(how) => {
-                Action::no_effect(node, &format!("already exited with {how}"))
+                Execution::no_effect(node, format!("already exited with {how}"))
             }
-            ProcessState::Runs(_) => Action::done(context, Vec::new()),
+            ProcessState::Runs(_) => Execution::done(context, Vec::new()),
         }
     }
 
     /// Applies the currently active rules to each of the act's links.
-    fn apply_rules(act: &Act, context: &mut Context<'_>) -> Action {
+    fn apply_rules(act: &Act, context: &mut Context<'_>) -> Execution {
         for way in act.links() {
             context.backend.set_rule(*way, context.active.rule(*way));
         }
-        Action::done(context, Vec::new())
+        Execution::done(context, Vec::new())
     }
 
     /// Changes a process's clock and records the time it then reads.
-    fn warped(node: u32, warp: ClockChange, context: &mut Context<'_>) -> Action {
+    fn warped(node: u32, warp: ClockChange, context: &mut Context<'_>) -> Execution {
         match context.backend.warp(node, warp) {
             Ok(reading) => {
                 let effect = reading.map(|reading| format!("n{node}: {reading}"));
-                Action::done(context, effect.into_iter().collect())
+                Execution::done(context, effect.into_iter().collect())
             }
-            Err(reason) => Action::no_effect(node, &reason),
+            Err(reason) => Execution::no_effect(node, reason),
         }
     }
 
-    fn request(request: AdminOperation, context: &mut Context<'_>) -> Action {
-        Action::Request(Box::new(PendingRequest::new(request, context.backend)))
+    fn request(request: AdminOperation, context: &mut Context<'_>) -> Execution {
+        Execution::Request(Box::new(PendingRequest::new(request, context.backend)))
     }
 
-    fn custom(node: u32, fault: &CustomFault, is_start: bool, context: &mut Context<'_>) -> Action {
+    fn custom(
+        node: u32,
+        fault: &CustomFault,
+        is_start: bool,
+        context: &mut Context<'_>,
+    ) -> Execution {
         let response = context.backend.switch_custom_fault(node, fault, is_start);
-        Action::Custom { node, may_exit: fault.may_exit && is_start, response }
+        Execution::Custom { node, may_exit: fault.may_exit && is_start, response }
     }
 
     fn ordered(
         node: u32,
         goal: ProcessGoal,
-        ordered: Result<(), String>,
+        ordered: Result<(), BackendError>,
         context: &Context<'_>,
-    ) -> Action {
+    ) -> Execution {
         match ordered {
-            Ok(()) => Action::Process { node, goal, since_ns: context.backend.now_ns() },
-            Err(reason) => Action::no_effect(node, &reason),
+            Ok(()) => Execution::Process { node, goal, since_ns: context.backend.now_ns() },
+            Err(reason) => Execution::no_effect(node, reason),
         }
     }
 
-    fn no_effect(node: u32, reason: &str) -> Action {
-        Action::Done(Observation::no_effect(format!("n{node}: {reason}")))
+    fn no_effect(node: u32, reason: impl Display) -> Execution {
+        Execution::Done(Observation::no_effect(format!("n{node}: {reason}")))
     }
 
-    fn done(context: &Context<'_>, effects: Vec<String>) -> Action {
-        Action::Done(Observation { at_ns: Some(context.backend.now_ns()), effects })
+    fn done(context: &Context<'_>, effects: Vec<String>) -> Execution {
+        Execution::Done(Observation { at_ns: Some(context.backend.now_ns()), effects })
     }
 
     pub(super) fn give_up(&mut self) {
         if self.observation().is_none() {
-            *self = Action::Done(Observation::no_effect(
+            *self = Execution::Done(Observation::no_effect(
                 "interrupted before any effect was seen".into(),
             ));
         }
@@ -236,7 +253,7 @@ impl Action {
 
     pub(super) fn observation(&self) -> Option<&Observation> {
         match self {
-            Action::Done(seen) => Some(seen),
+            Execution::Done(seen) => Some(seen),
             _ => None,
         }
     }
@@ -246,34 +263,35 @@ impl Action {
     pub(super) fn step(&mut self, context: &mut Context<'_>) -> Option<u64> {
         let now_ns = context.backend.now_ns();
         let (seen, again_ns) = match self {
-            Action::Done(_) => return None,
-            Action::Request(request) => (request.step(context), now_ns + REQUEST_POLL_NS),
+            Execution::Done(_) => return None,
+            Execution::Request(request) => (request.step(context), now_ns + REQUEST_POLL_NS),
             // The node correctly refused to start with corrupt files. Restore them and start it
             // again.
-            Action::Process { node, goal: ProcessGoal::Answering, since_ns }
+            Execution::Process { node, goal: ProcessGoal::Answering, since_ns }
                 if matches!(context.backend.process(*node), ProcessState::Down(_))
                     && context.backend.restore_disk(*node) =>
             {
                 // Earlier responses came from the previous process.
                 *since_ns = now_ns;
-                (context.start(*node).err().map(Observation::no_effect), now_ns + PROCESS_POLL_NS)
+                let error = context.start(*node).err();
+                (error.map(|it| Observation::no_effect(it.to_string())), now_ns + PROCESS_POLL_NS)
             }
-            Action::Process { node, goal, since_ns } => {
+            Execution::Process { node, goal, since_ns } => {
                 (step_process(*node, goal, *since_ns, context), now_ns + PROCESS_POLL_NS)
             }
-            Action::Custom { node, may_exit, response } => {
+            Execution::Custom { node, may_exit, response } => {
                 let response = match response.try_recv() {
                     Ok(response) => Some(response),
                     Err(TryRecvError::Empty) => None,
-                    Err(TryRecvError::Closed) => Some(Err("the request was not sent".into())),
+                    Err(TryRecvError::Closed) => Some(Err(AdminError::NotSent)),
                 };
                 let seen = |it| custom_effect(*node, *may_exit, it, context.backend);
                 (response.map(seen), now_ns + REQUEST_POLL_NS)
             }
-            Action::Restart { node, since_ns } => {
+            Execution::Restart { node, since_ns } => {
                 let seen = check_process(*node, ProcessGoal::Ended, *since_ns, context.backend);
                 if seen.as_ref().is_some_and(|seen| seen.at_ns.is_some()) {
-                    *self = Action::release(*node, true, context);
+                    *self = Execution::release(*node, true, context);
                     return self.step(context);
                 }
                 (seen, now_ns + PROCESS_POLL_NS)
@@ -281,7 +299,7 @@ impl Action {
         };
         match seen {
             Some(seen) => {
-                *self = Action::Done(seen);
+                *self = Execution::Done(seen);
                 None
             }
             None => Some(again_ns),
@@ -293,16 +311,19 @@ impl Action {
 fn custom_effect(
     node: u32,
     may_exit: bool,
-    response: Result<String, String>,
+    response: Result<String, AdminError>,
     backend: &dyn FaultBackend,
 ) -> Observation {
     let seen = |effect: String| Observation::at(backend.now_ns(), format!("n{node}: {effect}"));
     match (response, backend.process(node)) {
+        // We cannot observe what a custom fault does, so the response is the only evidence.
         (Ok(text), _) if text.is_empty() => {
             Observation { at_ns: Some(backend.now_ns()), effects: Vec::new() }
         }
         (Ok(text), _) => seen(text),
+        // The request failed because the fault crashed the node, which is its purpose.
         (Err(_), ProcessState::Down(how)) if may_exit => seen(format!("exited with {how}")),
+        // The fault may have been applied, but a pass must not rely on that.
         (Err(reason), _) => Observation::no_effect(format!("n{node}: {reason}")),
     }
 }
@@ -320,7 +341,9 @@ fn step_process(
     let is_wanted = context.active.desired_state(node) == DesiredState::Up;
     let failed = |how| Some(Observation::no_effect(format!("n{node}: {how} after its restart")));
     match (context.backend.failure(node), context.backend.process(node)) {
+        // The supervisor has stopped restarting the node, so the fault cannot heal.
         (Some(how), _) if context.active.given_up.contains(&node) => return failed(how),
+        // The supervisor will restart it, so keep waiting.
         (Some(_), _) => *goal = ProcessGoal::AnsweringAfterFailure,
         // Neither a fault nor the supervisor will restart it.
         (None, ProcessState::Down(how)) if is_wanted => {
@@ -329,6 +352,8 @@ fn step_process(
         (None, _) => {}
     }
     let seen = check_process(node, *goal, since_ns, context.backend)?;
+    // A node with a corrupt file may answer first and exit later. The fault lasts until it has had
+    // time to read the file, so that such an exit is still excused.
     let has_read = context.backend.now_ns() >= since_ns + READING_NS;
     (seen.at_ns.is_none() || context.backend.accepts_disk(node, has_read)).then_some(seen)
 }
@@ -343,6 +368,8 @@ fn check_process(
     let now_ns = backend.now_ns();
     let took = format!("{:.1} ms", (now_ns - since_ns) as f64 / MILLISECOND as f64);
     let seen = |fact: String| Some(Observation::at(now_ns, format!("n{node}: {fact}")));
+    // A signal that was sent is no evidence. Only the state of the process counts, and a goal that
+    // is not reached in time means that the act had no effect.
     let (failure, within_ns) = match (goal, backend.process(node)) {
         (ProcessGoal::Ended, ProcessState::Down(how)) => {
             return seen(format!("exited with {how} after {took}"));
@@ -364,6 +391,7 @@ fn check_process(
             ("still stopped 5 s after SIGCONT".into(), SIGNAL_DEADLINE_NS)
         }
         (ProcessGoal::Answering | ProcessGoal::AnsweringAfterFailure, state) => {
+            // A running process is not enough: it must have answered a poll since its restart.
             let is_up = !matches!(state, ProcessState::Down(_)) && backend.failure(node).is_none();
             if is_up && backend.view().answers.get(&node).is_some_and(|it| it.0 > since_ns) {
                 let build = backend.build(node).map_or("".into(), |build| format!(" as {build}"));
@@ -379,84 +407,21 @@ fn check_process(
         }
         (ProcessGoal::FailedBy(fault), state) => {
             let failure = match (backend.disk_effect(node), fault, state) {
+                // A sync failed or was delayed. The server may go on running.
                 (Ok(_), DiskFault::Fails(_) | DiskFault::Slow, _) => {
                     return seen(format!("the disk fault took effect after {took}"));
                 }
+                // A torn write or a corruption is complete once the node is down.
                 (Ok(_), _, ProcessState::Down(how)) => {
                     return seen(format!("exited with {how} after {took}"));
                 }
-                (seen, ..) => seen.err().unwrap_or_default(),
+                // The write was torn, but the node has not exited.
+                (Ok(_), ..) => String::new(),
+                (Err(reason), ..) => reason.to_string(),
             };
             // Corrupting a large file takes longer.
             (failure, if fault.is_corruption() { SIGNAL_DEADLINE_NS } else { SYNC_DEADLINE_NS })
         }
     };
     (now_ns >= since_ns + within_ns).then(|| Observation::no_effect(format!("n{node}: {failure}")))
-}
-
-/// Heals everything, even if the injector has died: undoes the active acts, starts nodes that are
-/// down, and makes every node whose membership changed a voter again.
-#[derive(Debug)]
-pub(crate) struct Healer {
-    actions: Vec<Action>,
-    stage: u32,
-    /// Descriptions of the faults that could not be undone.
-    pub(crate) failures: Vec<String>,
-}
-
-impl Healer {
-    pub(crate) fn new(backend: &mut dyn FaultBackend, in_force: &mut ActiveActs) -> Self {
-        let mut actions = Vec::new();
-        // Removed nodes that must rejoin empty stay down until the last stage.
-        let removed = in_force.removed.clone();
-        in_force.acts.retain(|(_, act)| {
-            !removed.iter().any(|node| *act == Act::Kill(*node) || act.member() == Some(*node))
-        });
-        let acts = in_force.acts.clone();
-        removed.into_iter().for_each(|node| in_force.hold_down(0, node));
-        for (fault, act) in acts {
-            let mut context = Context { backend, active: in_force, fault, at_once: false };
-            actions.push(Action::undo(&act, &mut context));
-        }
-        Self { actions, stage: 0, failures: Vec::new() }
-    }
-
-    /// Makes progress. Returns the time of the next poll, or `None` when nothing more can be done.
-    pub(crate) fn step(
-        &mut self,
-        backend: &mut dyn FaultBackend,
-        in_force: &mut ActiveActs,
-    ) -> Option<u64> {
-        loop {
-            let mut context = Context {
-                backend: &mut *backend,
-                active: &mut *in_force,
-                fault: 0,
-                at_once: false,
-            };
-            let again_ns =
-                self.actions.iter_mut().filter_map(|action| action.step(&mut context)).min();
-            if again_ns.is_some() {
-                return again_ns;
-            }
-            let seen = self.actions.iter().filter_map(Action::observation);
-            let failed = seen.filter(|seen| seen.at_ns.is_none());
-            self.failures.extend(failed.flat_map(|seen| seen.effects.clone()));
-            self.stage += 1;
-            self.actions = match self.stage {
-                // No node may remain stopped or down, whatever the cause.
-                1 => {
-                    let mut nodes = context.backend.nodes();
-                    let runs = |state| matches!(state, ProcessState::Runs(_));
-                    nodes.retain(|node| !runs(context.backend.process(*node)));
-                    nodes.iter().map(|node| Action::release(*node, true, &mut context)).collect()
-                }
-                2 => {
-                    let members = context.active.members.clone();
-                    members.iter().map(|node| Action::bring_back(*node, &mut context)).collect()
-                }
-                _ => return None,
-            };
-        }
-    }
 }

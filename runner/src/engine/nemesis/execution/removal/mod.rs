@@ -6,15 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use whitewater_checker::MILLISECOND;
 use whitewater_target::{Members, NodeStatus};
 
-use super::backend::FaultBackend;
+use crate::engine::nemesis::backend::{AdminResponse, FaultBackend};
 
 /// The pause between two requests for one voter's members.
-const ASK_EVERY_NS: u64 = 200 * MILLISECOND;
+const REQUEST_EVERY_NS: u64 = 200 * MILLISECOND;
 
 /// Collects evidence that the voters have a committed removal.
 #[derive(Debug)]
@@ -27,7 +26,7 @@ pub(super) struct RemovalWatch {
     commit: Option<u64>,
     informed: BTreeSet<u32>,
     /// The latest request for each voter's members, and when it was sent.
-    requests: BTreeMap<u32, (u64, oneshot::Receiver<Result<Members, String>>)>,
+    requests: BTreeMap<u32, (u64, AdminResponse<Members>)>,
 }
 
 impl RemovalWatch {
@@ -84,10 +83,10 @@ impl RemovalWatch {
         }
         let now_ns = backend.now_ns();
         let request = self.requests.get_mut(&voter);
-        match request.map(|(asked_ns, response)| (*asked_ns, response.try_recv())) {
+        match request.map(|(sent_ns, response)| (*sent_ns, response.try_recv())) {
             Some((_, Ok(Ok(members)))) => return self.is_removed_in(&members),
             Some((_, Err(TryRecvError::Empty))) => {}
-            Some((asked_ns, _)) if now_ns < asked_ns + ASK_EVERY_NS => {}
+            Some((sent_ns, _)) if now_ns < sent_ns + REQUEST_EVERY_NS => {}
             _ => drop(self.requests.insert(voter, (now_ns, backend.request_members(voter)))),
         }
         false

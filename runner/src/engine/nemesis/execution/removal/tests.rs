@@ -2,8 +2,8 @@
 
 use whitewater_target::Rejoin;
 
-use super::super::tests::{Evidence, FakeBackend, FakeMembership, execute_on, planned};
 use crate::engine::nemesis::REPLACE;
+use crate::engine::nemesis::tests::{Evidence, FakeBackend, FakeMembership, execute_on, planned};
 
 /// Returns when the node was wiped, and the fault's effects.
 fn replaced(rejoin: Rejoin, evidence: Evidence, lag_ms: u64) -> (Vec<u64>, String) {

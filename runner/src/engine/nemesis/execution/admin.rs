@@ -4,14 +4,15 @@
 //! before or after its response. Progress is read from the nodes' status and membership before any
 //! request is retried.
 
-use tokio::sync::oneshot;
+use std::fmt::Display;
+
 use whitewater_checker::MILLISECOND;
 use whitewater_target::{AdminRequest, Members, NodeStatus, Rejoin};
 
-use super::act::{Act, AdminOperation, DesiredState, ProcessState};
-use super::backend::FaultBackend;
 use super::context::{Context, Observation};
 use super::removal::RemovalWatch;
+use crate::engine::nemesis::act::{Act, AdminOperation, DesiredState, ProcessState};
+use crate::engine::nemesis::backend::{AdminResponse, FaultBackend};
 use crate::engine::observe::ClusterView;
 
 /// The pause before a refused membership request is sent again.
@@ -28,7 +29,7 @@ const STATUS_DEADLINE_NS: u64 = 300 * MILLISECOND;
 const QUIET_NS: u64 = 1_500 * MILLISECOND;
 
 #[derive(Debug)]
-pub(super) struct PendingRequest {
+pub(crate) struct PendingRequest {
     request: AdminOperation,
     since_ns: u64,
     /// The time limit for the whole operation. A wiped node needs the whole state, and a leadership
@@ -55,9 +56,9 @@ pub(super) struct PendingRequest {
 #[derive(Debug)]
 struct SentRequest {
     node: u32,
-    asked_ns: u64,
+    sent_ns: u64,
     /// `None` once the response has arrived or timed out.
-    answer: Option<oneshot::Receiver<Result<(), String>>>,
+    answer: Option<AdminResponse<()>>,
 }
 
 impl PendingRequest {
@@ -82,7 +83,7 @@ impl PendingRequest {
 
     /// Polls and sends the next request. Returns the result when the operation is over.
     pub(super) fn step(&mut self, context: &mut Context<'_>) -> Option<Observation> {
-        self.listen(context.backend.now_ns());
+        self.poll_response(context.backend.now_ns());
         let keeps_data = context.backend.rejoin() == Rejoin::WithData;
         match self.request {
             AdminOperation::Add(node) if !keeps_data => self.rejoin_empty(node, context),
@@ -131,9 +132,9 @@ impl PendingRequest {
             return Some(Observation::no_effect(reason));
         }
         if let Some((leader, _)) = led
-            && self.may_ask(now_ns, TRANSFER_PATIENCE_NS)
+            && self.may_send(now_ns, TRANSFER_PATIENCE_NS)
         {
-            self.ask(leader, AdminRequest::Transfer(target), backend);
+            self.send(leader, AdminRequest::Transfer(target), backend);
         }
         None
     }
@@ -150,7 +151,7 @@ impl PendingRequest {
             return Some(Observation::no_effect("there was no leader".into()));
         };
         if self.sent.is_none() {
-            self.ask(leader, AdminRequest::Transfer(Some(target)), backend);
+            self.send(leader, AdminRequest::Transfer(Some(target)), backend);
             return None;
         }
         let own = self.fresh_status(leader, &view).filter(|it| it.is_leader() && it.term == term);
@@ -213,8 +214,8 @@ impl PendingRequest {
             };
             // A server that refused may keep doing so for a while.
             let pause_ns = if self.last_error.is_empty() { 0 } else { RETRY_PAUSE_NS };
-            if self.may_ask(now_ns, pause_ns) {
-                self.ask(leader, admin_request, backend);
+            if self.may_send(now_ns, pause_ns) {
+                self.send(leader, admin_request, backend);
             }
         }
         match is_known {
@@ -225,7 +226,8 @@ impl PendingRequest {
 
     /// Gives up once it is late, if no leader reports a committed membership.
     fn members_unknown(&self, now_ns: u64) -> Option<Observation> {
-        let (seconds, error) = (self.within_ns / 1_000_000_000, self.last_error());
+        let seconds = self.within_ns / 1_000_000_000;
+        let error = self.last_error();
         let reason = format!("no leader reported a committed membership after {seconds} s{error}");
         self.is_late(now_ns, self.within_ns).then(|| Observation::no_effect(reason))
     }
@@ -235,8 +237,8 @@ impl PendingRequest {
         let mut view = backend.view();
         let (leader, _) = view.leader(backend.now_ns())?;
         let (at_ns, status) = view.answers.remove(&leader)?;
-        let asked_ns = self.sent.as_ref().map_or(self.since_ns, |it| it.asked_ns);
-        let is_known = at_ns > asked_ns && !status.members.voters.is_empty();
+        let sent_ns = self.sent.as_ref().map_or(self.since_ns, |it| it.sent_ns);
+        let is_known = at_ns > sent_ns && !status.members.voters.is_empty();
         (is_known && status.members.is_settled(status.commit)).then_some((leader, status.members))
     }
 
@@ -307,7 +309,7 @@ impl PendingRequest {
             let killed = if is_down { Ok(()) } else { context.backend.kill(node, false) };
             self.emptied = Some((seen.effects, None));
             self.removal = Some(RemovalWatch::new(node, now_ns));
-            return killed.err().map(|error| self.not_emptied(node, &error, context));
+            return killed.err().map(|error| self.not_emptied(node, error, context));
         };
         if let (None, ProcessState::Down(how)) = (*from_ns, context.backend.process(node)) {
             facts.push(format!("n{node}: exited with {how}"));
@@ -316,27 +318,35 @@ impl PendingRequest {
         let confirmed = removal.poll(context.backend);
         let from_ns = from_ns.filter(|from_ns| now_ns >= *from_ns)?;
         let outcome = match confirmed {
+            // Every voter has the removal, so none of them counts on the data that the node loses.
             Ok(()) => context
                 .backend
                 .wipe(node)
                 .map(|()| "disk wiped, restarted as a joining node".into()),
+            // A voter may still catch up.
             Err(_) if now_ns < from_ns + self.within_ns => return None,
+            // A wipe could now make a correct server lose committed entries. The removal alone is
+            // the fault's effect.
             Err(reason) => Ok(reason.to_string()),
         };
         context.active.remove(context.fault, &hold);
-        let started = outcome.and_then(|outcome: String| {
-            context.start(node).map(|()| outcome).map_err(|error| format!("start failed: {error}"))
-        });
-        Some(match started {
-            Ok(outcome) => {
-                facts.push(format!("n{node}: {outcome}"));
-                Observation { at_ns: Some(now_ns), effects: std::mem::take(facts) }
-            }
-            Err(error) => self.not_emptied(node, &error, context),
-        })
+        let outcome: String = match outcome {
+            Ok(outcome) => outcome,
+            Err(error) => return Some(self.not_emptied(node, error, context)),
+        };
+        if let Err(error) = context.start(node) {
+            return Some(self.not_emptied(node, format_args!("start failed: {error}"), context));
+        }
+        facts.push(format!("n{node}: {outcome}"));
+        Some(Observation { at_ns: Some(now_ns), effects: std::mem::take(facts) })
     }
 
-    fn not_emptied(&mut self, node: u32, error: &str, context: &mut Context<'_>) -> Observation {
+    fn not_emptied(
+        &mut self,
+        node: u32,
+        error: impl Display,
+        context: &mut Context<'_>,
+    ) -> Observation {
         context.active.remove(context.fault, &Act::Kill(node));
         let mut effects = self.emptied.take().map_or_else(Vec::new, |(facts, _)| facts);
         effects.push(format!("n{node}: {error}"));
@@ -366,8 +376,8 @@ impl PendingRequest {
             )));
         }
         // The leader responds only after committing, so do not wait for a response.
-        if self.may_ask(now_ns, STATUS_DEADLINE_NS) {
-            self.ask(leader, AdminRequest::Remove(node), backend);
+        if self.may_send(now_ns, STATUS_DEADLINE_NS) {
+            self.send(leader, AdminRequest::Remove(node), backend);
         }
         None
     }
@@ -378,27 +388,27 @@ impl PendingRequest {
         (*at_ns > self.since_ns).then_some(status)
     }
 
-    fn ask(&mut self, node: u32, admin_request: AdminRequest, backend: &mut dyn FaultBackend) {
+    fn send(&mut self, node: u32, admin_request: AdminRequest, backend: &mut dyn FaultBackend) {
         let answer = Some(backend.send_admin_request(node, admin_request));
-        self.sent = Some(SentRequest { node, asked_ns: backend.now_ns(), answer });
+        self.sent = Some(SentRequest { node, sent_ns: backend.now_ns(), answer });
     }
 
-    fn listen(&mut self, now_ns: u64) {
+    fn poll_response(&mut self, now_ns: u64) {
         let Some(sent) = &mut self.sent else { return };
         let last_error = sent.answer.as_mut().and_then(|answer| answer.try_recv().ok());
-        if last_error.is_some() || now_ns >= sent.asked_ns + self.answer_within_ns {
+        if last_error.is_some() || now_ns >= sent.sent_ns + self.answer_within_ns {
             sent.answer = None;
         }
         if let Some(Err(reason)) = last_error {
-            self.last_error = reason;
+            self.last_error = reason.to_string();
         }
     }
 
     /// Whether the next request may be sent: the previous one was answered or timed out, and was
     /// sent at least `patience_ns` ago.
-    fn may_ask(&self, now_ns: u64, patience_ns: u64) -> bool {
+    fn may_send(&self, now_ns: u64, patience_ns: u64) -> bool {
         let sent = self.sent.as_ref();
-        sent.is_none_or(|it| it.answer.is_none() && now_ns >= it.asked_ns + patience_ns)
+        sent.is_none_or(|it| it.answer.is_none() && now_ns >= it.sent_ns + patience_ns)
     }
 
     /// Formats the last error as `; n2 responded: …`, if there was one.

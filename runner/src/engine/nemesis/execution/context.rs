@@ -1,7 +1,7 @@
-//! The inputs and the result of every action of the nemesis.
+//! The inputs and the result of executing or undoing an act.
 
-use super::act::{ActiveActs, ProcessState};
-use super::backend::FaultBackend;
+use crate::engine::nemesis::act::{ActiveActs, ProcessState};
+use crate::engine::nemesis::backend::{BackendError, FaultBackend};
 
 /// The observed result of executing or undoing an act.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,17 +21,17 @@ impl Observation {
     }
 }
 
-/// The backend and state that actions work on, and the fault they belong to.
-pub(super) struct Context<'a> {
-    pub(super) backend: &'a mut dyn FaultBackend,
-    pub(super) active: &'a mut ActiveActs,
-    pub(super) fault: u32,
+/// The backend and state that executions work on, and the fault they belong to.
+pub(crate) struct Context<'a> {
+    pub(crate) backend: &'a mut dyn FaultBackend,
+    pub(crate) active: &'a mut ActiveActs,
+    pub(crate) fault: u32,
     /// Kill immediately, instead of at the node's next disk write.
-    pub(super) at_once: bool,
+    pub(crate) at_once: bool,
 }
 
 impl Context<'_> {
-    pub(super) fn start(&mut self, node: u32) -> Result<(), String> {
+    pub(super) fn start(&mut self, node: u32) -> Result<(), BackendError> {
         let is_down = matches!(self.backend.process(node), ProcessState::Down(_));
         self.backend.start(node)?;
         if is_down {

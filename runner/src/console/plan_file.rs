@@ -1,0 +1,37 @@
+//! Reads a plan file that the user has named, and explains what is wrong with it.
+
+use std::fmt::Display;
+use std::path::Path;
+
+use whitewater_checker::custom::Test;
+use whitewater_checker::run_folder::{LATEST, PLAN};
+use whitewater_checker::text_of;
+
+use crate::console::exit::SetupError;
+use crate::console::invocation;
+use crate::engine::error::failed;
+use crate::engine::plan::Plan;
+use crate::engine::workload::catalogue;
+
+/// Reads and validates a plan file.
+pub(crate) fn read_plan(path: &Path) -> anyhow::Result<Plan> {
+    let shown = path.display();
+    let text = text_of(path)
+        .map_err(|error| SetupError::Usage(failed(&format!("read the plan {shown}"), &error)))?;
+    let wrong = |error: &dyn Display| {
+        let again = invocation::command(["run", "--plan", &format!("runs/{LATEST}/{PLAN}")]);
+        SetupError::Usage(format!(
+            "{shown} is not a valid plan: {error}; use a run's {PLAN}, as in `{again}`"
+        ))
+    };
+    let plan = Plan::from_json(text.as_bytes()).map_err(|error| wrong(&error))?;
+    plan.validate().map_err(|error| wrong(&error))?;
+    if plan.workload.name.split(',').any(|name| name == catalogue::CUSTOM) {
+        let test = path.parent().and_then(|folder| Test::read(folder).ok()?);
+        let command = test.map(|test| format!(": {}", test.command)).unwrap_or_default();
+        let text =
+            format!("{shown} has the operations of a test's own model; run that test{command}");
+        return Err(SetupError::Usage(text).into());
+    }
+    Ok(plan.with_family_requirements().map_err(|error| wrong(&error))?)
+}

@@ -1,0 +1,76 @@
+//! Undoes all faults at the end of the fault phase.
+
+use super::Execution;
+use super::context::Context;
+use crate::engine::nemesis::act::{Act, ActiveActs, ProcessState};
+use crate::engine::nemesis::backend::FaultBackend;
+
+/// Heals everything, even if the injector has died: undoes the active acts, starts nodes that are
+/// down, and makes every node whose membership changed a voter again.
+#[derive(Debug)]
+pub(crate) struct Healer {
+    executions: Vec<Execution>,
+    stage: u32,
+    /// Descriptions of the faults that could not be undone.
+    pub(crate) failures: Vec<String>,
+}
+
+impl Healer {
+    pub(crate) fn new(backend: &mut dyn FaultBackend, active_acts: &mut ActiveActs) -> Self {
+        let mut executions = Vec::new();
+        // Removed nodes that must rejoin empty stay down until the last stage.
+        let removed = active_acts.removed.clone();
+        active_acts.acts.retain(|(_, act)| {
+            !removed.iter().any(|node| *act == Act::Kill(*node) || act.member() == Some(*node))
+        });
+        let acts = active_acts.acts.clone();
+        removed.into_iter().for_each(|node| active_acts.hold_down(0, node));
+        for (fault, act) in acts {
+            let mut context = Context { backend, active: active_acts, fault, at_once: false };
+            executions.push(Execution::undo(&act, &mut context));
+        }
+        Self { executions, stage: 0, failures: Vec::new() }
+    }
+
+    /// Makes progress. Returns the time of the next poll, or `None` when nothing more can be done.
+    pub(crate) fn step(
+        &mut self,
+        backend: &mut dyn FaultBackend,
+        active_acts: &mut ActiveActs,
+    ) -> Option<u64> {
+        loop {
+            let mut context = Context {
+                backend: &mut *backend,
+                active: &mut *active_acts,
+                fault: 0,
+                at_once: false,
+            };
+            let again_ns = self
+                .executions
+                .iter_mut()
+                .filter_map(|execution| execution.step(&mut context))
+                .min();
+            if again_ns.is_some() {
+                return again_ns;
+            }
+            let seen = self.executions.iter().filter_map(Execution::observation);
+            let failed = seen.filter(|seen| seen.at_ns.is_none());
+            self.failures.extend(failed.flat_map(|seen| seen.effects.clone()));
+            self.stage += 1;
+            self.executions = match self.stage {
+                // No node may remain stopped or down, whatever the cause.
+                1 => {
+                    let mut nodes = context.backend.nodes();
+                    let runs = |state| matches!(state, ProcessState::Runs(_));
+                    nodes.retain(|node| !runs(context.backend.process(*node)));
+                    nodes.iter().map(|node| Execution::release(*node, true, &mut context)).collect()
+                }
+                2 => {
+                    let members = context.active.members.clone();
+                    members.iter().map(|node| Execution::bring_back(*node, &mut context)).collect()
+                }
+                _ => return None,
+            };
+        }
+    }
+}
