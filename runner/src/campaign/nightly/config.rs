@@ -51,8 +51,8 @@ struct ShowConfigArguments {
     #[command(flatten)]
     of: ProfileArguments,
     /// Show only values that were set explicitly, without defaults
-    #[arg(long)]
-    said: bool,
+    #[arg(long = "said", id = "said")]
+    is_explicit_only: bool,
 }
 
 const EXAMPLES: &str = "\
@@ -73,7 +73,7 @@ pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
             let scenarios = configuration.scenarios(&profile, &Flags::new(), &variable)?;
             print(&format!("{}, profile {}\n", configuration.file.display(), profile.name));
             for scenario in &scenarios {
-                print(&format_scenario(scenario, !arguments.said));
+                print(&format_scenario(scenario, !arguments.is_explicit_only));
             }
         }
     }
@@ -82,8 +82,8 @@ pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
 
 /// Formats a scenario's settings, explicit ones first.
 fn format_scenario(scenario: &Scenario, has_defaults: bool) -> String {
-    let said = scenario.settings.iter();
-    let mut rows: Vec<(&str, String, String)> = said
+    let explicit = scenario.settings.iter();
+    let mut rows: Vec<(&str, String, String)> = explicit
         .map(|(key, setting)| (key.as_str(), setting.texts.join(","), setting.origin.to_string()))
         .collect();
     let is_unset = |flag: &&flags::Flag| !scenario.settings.contains_key(&flag.key);

@@ -35,7 +35,7 @@ use crate::campaign::configuration::{Configuration, Profile, Scenario};
 use crate::campaign::nightly::config::ProfileArguments;
 use crate::campaign::nightly::earlier::Checkout;
 use crate::campaign::nightly::plan::{
-    CampaignPlan, Examination, Failure, KnownFailurePolicy, Step, campaign_exit, controls,
+    CampaignPlan, CampaignStep, Examination, Failure, KnownFailurePolicy, campaign_exit, controls,
     is_further, lock, run_exit,
 };
 use crate::campaign::replay;
@@ -417,14 +417,14 @@ impl Driver<'_> {
             let spent = self.spent + began.elapsed();
             let mut step = match &stop {
                 Some(_) if busy.is_empty() => break,
-                Some(_) => Step::Wait,
-                None if busy.len() == self.jobs => Step::Wait,
+                Some(_) => CampaignStep::Wait,
+                None if busy.len() == self.jobs => CampaignStep::Wait,
                 None => self.agenda.next(&self.record.runs, &busy, spent),
             };
             let is_due = match &step {
-                Step::Execute(at) => is_further(&self.record.runs, *at),
-                Step::Add(_) | Step::Done | Step::OutOfTime => true,
-                Step::Wait => false,
+                CampaignStep::Execute(at) => is_further(&self.record.runs, *at),
+                CampaignStep::Add(_) | CampaignStep::Done | CampaignStep::OutOfTime => true,
+                CampaignStep::Wait => false,
             };
             if let Some(examination) = is_due.then(|| self.examination(spent)).flatten() {
                 if busy.is_empty() {
@@ -432,16 +432,16 @@ impl Driver<'_> {
                     continue;
                 }
                 // Wait for the other runs, because their load would distort the reproduction rate.
-                step = Step::Wait;
+                step = CampaignStep::Wait;
             }
             match step {
-                Step::Execute(at) => {
+                CampaignStep::Execute(at) => {
                     let wanted = self.wanted(&self.record.runs[at]);
                     under_way.spawn(async move { (at, child_run::execute(&wanted).await) });
                     busy.insert(at);
                 }
-                Step::Add(run) => self.record.runs.push(*run),
-                Step::Wait => {
+                CampaignStep::Add(run) => self.record.runs.push(*run),
+                CampaignStep::Wait => {
                     let ended = under_way.join_next().await.context("no run is in progress")?;
                     let (at, ended) = ended.context("wait for a run")?;
                     busy.remove(&at);
@@ -455,7 +455,7 @@ impl Driver<'_> {
                     });
                     stop = stop.or(noted.transpose());
                 }
-                Step::Done | Step::OutOfTime => break,
+                CampaignStep::Done | CampaignStep::OutOfTime => break,
             }
         }
         stop.transpose()

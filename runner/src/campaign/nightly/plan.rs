@@ -53,7 +53,7 @@ pub(crate) struct Failure {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum CampaignStep {
     Execute(usize),
     Add(Box<CampaignRun>),
     Wait,
@@ -245,21 +245,21 @@ impl CampaignPlan {
         runs: &[CampaignRun],
         busy: &BTreeSet<usize>,
         spent: Duration,
-    ) -> Step {
+    ) -> CampaignStep {
         let has_room = |run: &CampaignRun| spent + self.estimated_time(run) <= self.time_budget;
         let is_open = |(at, run): &(usize, &CampaignRun)| run.ended.is_none() && !busy.contains(at);
         let mut open = runs.iter().enumerate().filter(is_open).peekable();
         let is_left = open.peek().is_some();
         // A run that no longer fits does not block a shorter one.
         if let Some((at, _)) = open.find(|(_, run)| has_room(run)) {
-            return Step::Execute(at);
+            return CampaignStep::Execute(at);
         }
         let mut more = self.further(runs).into_iter().peekable();
         match more.peek().cloned().filter(|_| more.any(|run| has_room(&run))) {
-            Some(run) => Step::Add(Box::new(run)),
-            None if !busy.is_empty() => Step::Wait,
-            None if is_left => Step::OutOfTime,
-            None => Step::Done,
+            Some(run) => CampaignStep::Add(Box::new(run)),
+            None if !busy.is_empty() => CampaignStep::Wait,
+            None if is_left => CampaignStep::OutOfTime,
+            None => CampaignStep::Done,
         }
     }
 }
@@ -406,7 +406,7 @@ mod tests {
     }
 
     /// Simulates a shard in which every run takes `each`. Returns its runs and its final step.
-    fn done(agenda: &CampaignPlan, each: Duration) -> (Vec<CampaignRun>, Step) {
+    fn done(agenda: &CampaignPlan, each: Duration) -> (Vec<CampaignRun>, CampaignStep) {
         done_without(agenda, each, &[])
     }
 
@@ -415,19 +415,19 @@ mod tests {
         agenda: &CampaignPlan,
         each: Duration,
         broken: &[&str],
-    ) -> (Vec<CampaignRun>, Step) {
+    ) -> (Vec<CampaignRun>, CampaignStep) {
         let mut runs = agenda.initial_runs(&[]);
         let mut spent = Duration::ZERO;
         loop {
             match agenda.next(&runs, &BTreeSet::new(), spent) {
-                Step::Execute(at) => {
+                CampaignStep::Execute(at) => {
                     let is_broken = broken.contains(&runs[at].scenario.as_str());
                     let failed = is_broken.then(|| "exit code 4".to_owned());
                     runs[at].ended =
                         Some(CampaignRunResult { failed, ..CampaignRunResult::default() });
                     spent += each;
                 }
-                Step::Add(run) => runs.push(*run),
+                CampaignStep::Add(run) => runs.push(*run),
                 end => return (runs, end),
             }
         }
@@ -474,15 +474,15 @@ mod tests {
     fn a_campaign_ends_when_time_or_seeds_run_out() {
         let (runs, end) = done(&agenda((1, 1), None), Duration::from_secs(25));
         // With a budget of 600 s, the last run needs 28 s to be left.
-        assert_eq!((runs.len(), end), (23, Step::Done));
+        assert_eq!((runs.len(), end), (23, CampaignStep::Done));
         let seeds: BTreeSet<_> = runs.iter().map(|run| (&run.scenario, run.seed)).collect();
         assert_eq!(seeds.len(), runs.len(), "no seed twice");
         let (runs, end) = done(&agenda((1, 1), Some(2)), Duration::from_secs(25));
-        assert_eq!((runs.len(), end), (7, Step::Done));
+        assert_eq!((runs.len(), end), (7, CampaignStep::Done));
         let (runs, end) = done(&agenda((1, 1), Some(200)), Duration::from_secs(25));
         assert_eq!(
             (runs.iter().filter(|run| run.ended.is_some()).count(), end),
-            (23, Step::OutOfTime)
+            (23, CampaignStep::OutOfTime)
         );
     }
 
@@ -496,7 +496,7 @@ mod tests {
         let (kills, cuts, _) = made(&["kills"]);
         assert_eq!(kills, ABANDON_AFTER);
         assert!(cuts > 500, "{cuts}");
-        assert_eq!(made(&["kills", "cuts"]), (ABANDON_AFTER, ABANDON_AFTER, Step::Done));
+        assert_eq!(made(&["kills", "cuts"]), (ABANDON_AFTER, ABANDON_AFTER, CampaignStep::Done));
     }
 
     #[test]
@@ -519,7 +519,7 @@ mod tests {
         let made = |name: &str| {
             runs.iter().filter(|run| run.scenario == name && run.ended.is_some()).count()
         };
-        assert_eq!((made("soak"), end), (0, Step::OutOfTime));
+        assert_eq!((made("soak"), end), (0, CampaignStep::OutOfTime));
         assert!(made("kills") > 8 && made("cuts") > 8, "{:?}", names(&runs));
     }
 
@@ -564,11 +564,15 @@ mod tests {
         let next = |runs: &[CampaignRun], busy: &[usize], spent| {
             agenda.next(runs, &busy.iter().copied().collect(), Duration::from_secs(spent))
         };
-        assert_eq!(next(&runs, &[0], 0), Step::Execute(1));
-        assert_eq!(next(&runs, &[0], 595), Step::Wait);
+        assert_eq!(next(&runs, &[0], 0), CampaignStep::Execute(1));
+        assert_eq!(next(&runs, &[0], 595), CampaignStep::Wait);
         runs.iter_mut().skip(1).for_each(|run| run.ended = Some(CampaignRunResult::default()));
-        assert_eq!(next(&runs, &[0], 0), Step::Wait);
-        assert_eq!(next(&runs, &[], 0), Step::Execute(0), "as when resuming a killed campaign");
+        assert_eq!(next(&runs, &[0], 0), CampaignStep::Wait);
+        assert_eq!(
+            next(&runs, &[], 0),
+            CampaignStep::Execute(0),
+            "as when resuming a killed campaign"
+        );
     }
 
     fn run(scenario: &str, expect: Option<&str>, exit: Option<u8>) -> CampaignRun {

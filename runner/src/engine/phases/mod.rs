@@ -2,8 +2,8 @@
 //! deadline, and the notes recorded on a timeout.
 //!
 //! It has no clock, socket or task. A driver passes in observations ([`PhaseInput`]) and executes the
-//! returned [`Step`]. The driver is [`crate::engine::run`] for a real cluster, or the simulator's event
-//! queue.
+//! returned [`PhaseStep`]. The driver is [`crate::engine::run`] for a real cluster, or the
+//! simulator's event queue.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -148,7 +148,7 @@ pub(crate) enum PhaseCommand {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum PhaseStep {
     /// Execute this command, then call `step` again.
     Do(PhaseCommand),
     /// Call `step` again when something changes, or at this time at the latest.
@@ -275,7 +275,7 @@ impl<'a> Phases<'a> {
         input: PhaseInput,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Step {
+    ) -> PhaseStep {
         let now_ns = input.now_ns;
         self.note_served(shared.tally.total().ok, now_ns);
         // Nothing can undo a certain violation, so skip the remaining phases. Active faults are
@@ -339,13 +339,14 @@ impl<'a> Phases<'a> {
                 let is_settled = input.view.is_settled(input.nodes.len(), now_ns);
                 self.poll(is_settled || !self.reported.applied, is_late)
             }
-            Awaited::FinalPoll => Some(Step::Over(Ending::Complete)),
+            Awaited::FinalPoll => Some(PhaseStep::Over(Ending::Complete)),
             Awaited::Calm => {
                 let signature = self.certain.clone().unwrap_or_default();
-                (is_late || input.are_faults_over).then_some(Step::Over(Ending::Certain(signature)))
+                (is_late || input.are_faults_over)
+                    .then_some(PhaseStep::Over(Ending::Certain(signature)))
             }
         };
-        next.unwrap_or(Step::Wait { until_ns: self.until_ns })
+        next.unwrap_or(PhaseStep::Wait { until_ns: self.until_ns })
     }
 
     fn note_served(&mut self, ok: u64, now_ns: u64) {
@@ -354,9 +355,9 @@ impl<'a> Phases<'a> {
         }
     }
 
-    fn order(&mut self, order: PhaseCommand, awaited: Awaited, until_ns: u64) -> Step {
+    fn order(&mut self, order: PhaseCommand, awaited: Awaited, until_ns: u64) -> PhaseStep {
         (self.awaited, self.until_ns) = (awaited, until_ns);
-        Step::Do(order)
+        PhaseStep::Do(order)
     }
 
     fn warm_up(
@@ -365,7 +366,7 @@ impl<'a> Phases<'a> {
         is_late: bool,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         let is_healthy = self.is_healthy(input);
         if !is_healthy && !is_late && input.unexpected_exit.is_none() {
             return None;
@@ -377,7 +378,7 @@ impl<'a> Phases<'a> {
             // No fault has been injected yet, so this is a setup problem and not a violation.
             let trouble =
                 input.unexpected_exit.clone().unwrap_or_else(|| self.describe_unhealthy(input));
-            return Some(Step::Over(Ending::Environment(trouble)));
+            return Some(PhaseStep::Over(Ending::Environment(trouble)));
         }
         self.log.begin("warm-up", None, history);
         shared.work = Work::Load;
@@ -391,7 +392,7 @@ impl<'a> Phases<'a> {
         is_late: bool,
         shared: &SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         // Faults start only once the workload is known to work. Otherwise later failures could not
         // be attributed to them.
         if self.has_served(shared, |minimum| minimum.before) {
@@ -402,7 +403,8 @@ impl<'a> Phases<'a> {
             return Some(self.order(PhaseCommand::StartFaults, Awaited::Plan(now_ns), until_ns));
         }
         let within_s = self.timing.starts_within_ms() / 1_000;
-        is_late.then(|| Step::Over(Ending::Environment(warm_up_error(&shared.tally, within_s))))
+        is_late
+            .then(|| PhaseStep::Over(Ending::Environment(warm_up_error(&shared.tally, within_s))))
     }
 
     fn heal_when_done(
@@ -410,7 +412,7 @@ impl<'a> Phases<'a> {
         input: &PhaseInput,
         origin_ns: u64,
         is_late: bool,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         // More faults cannot test a cluster that is already down. The checks decide whether the
         // outage is a violation, but the run can no longer pass.
         if !self.is_cut_short
@@ -433,7 +435,7 @@ impl<'a> Phases<'a> {
         let end_ns = origin_ns + self.faults_ns();
         // The load goes on for the planned time, even if the faults have finished early.
         if input.now_ns < end_ns && !self.is_cut_short {
-            return Some(Step::Wait { until_ns: end_ns });
+            return Some(PhaseStep::Wait { until_ns: end_ns });
         }
         // Healing has its own timeouts.
         Some(self.order(PhaseCommand::Heal, Awaited::Healing, u64::MAX))
@@ -446,7 +448,7 @@ impl<'a> Phases<'a> {
         input: PhaseInput,
         shared: &SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         self.log.unhealed.extend(input.unhealed?);
         let within_ns = self.timing.recovers_within_ms() * MILLISECOND;
         self.log.begin("recovery", Some(within_ns), history);
@@ -462,7 +464,7 @@ impl<'a> Phases<'a> {
         input: &PhaseInput,
         is_late: bool,
         shared: &mut SharedWorkload,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         let (now_ns, is_healthy) = (input.now_ns, was_healthy || self.is_healthy(input));
         let commits = input.view.fresh(now_ns).map(|(_, status)| status.commit);
         self.committed = self.committed.or(commits.max());
@@ -490,7 +492,7 @@ impl<'a> Phases<'a> {
         input: &PhaseInput,
         is_late: bool,
         shared: &mut SharedWorkload,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         let view = &input.view;
         let now_ns = input.now_ns;
         let committed = self.committed.unwrap_or(0);
@@ -525,7 +527,7 @@ impl<'a> Phases<'a> {
         next: Awaited,
         now_ns: u64,
         shared: &mut SharedWorkload,
-    ) -> Step {
+    ) -> PhaseStep {
         shared.unanswered = 0;
         shared.work = Work::list(list);
         self.served.1 = now_ns;
@@ -540,10 +542,10 @@ impl<'a> Phases<'a> {
         from_ns: u64,
         now_ns: u64,
         shared: &mut SharedWorkload,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         (self.awaited, self.until_ns) = (Awaited::Rest(unchanged), from_ns);
         match self.reads.first().and_then(|read| read.node).filter(|_| self.rotates_leader) {
-            Some(node) => Some(Step::Do(PhaseCommand::Lead(node))),
+            Some(node) => Some(PhaseStep::Do(PhaseCommand::Lead(node))),
             None => self.final_reads(unchanged, now_ns, shared),
         }
     }
@@ -554,7 +556,7 @@ impl<'a> Phases<'a> {
         now_ns: u64,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         self.unread += unanswered(shared);
         if !self.reads.is_empty() {
             return self.next_reader(unchanged, now_ns, now_ns, shared);
@@ -568,7 +570,7 @@ impl<'a> Phases<'a> {
         unchanged: usize,
         now_ns: u64,
         shared: &mut SharedWorkload,
-    ) -> Option<Step> {
+    ) -> Option<PhaseStep> {
         if now_ns < self.until_ns {
             return None;
         }
@@ -606,13 +608,13 @@ impl<'a> Phases<'a> {
         now_ns: u64,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Step {
+    ) -> PhaseStep {
         shared.work = Work::Nothing;
         self.log.begin("quiesce", None, history);
         self.order(PhaseCommand::AbortClients, Awaited::Agreement, now_ns + self.quiesce_ns())
     }
 
-    fn poll(&mut self, is_settled: bool, is_late: bool) -> Option<Step> {
+    fn poll(&mut self, is_settled: bool, is_late: bool) -> Option<PhaseStep> {
         if is_late && !is_settled {
             self.log.notes.push(format!(
                 "the nodes had not reached the same applied index {} s after the last operation",

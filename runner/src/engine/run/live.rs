@@ -21,7 +21,7 @@ use crate::engine::cluster::{Cluster, NotReady, node_name};
 use crate::engine::error::{failed, target_file_hint};
 use crate::engine::nemesis::FaultUpdate;
 use crate::engine::observe::ClusterView;
-use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, Phases, Step};
+use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, PhaseStep, Phases};
 use crate::engine::plan::Plan;
 use crate::engine::plan::timing::Timing;
 use crate::engine::record::HistoryWriter;
@@ -118,12 +118,12 @@ pub(super) async fn live(
             progress.report(RunEvent::Phase(phase));
         }
         match step {
-            Step::Do(command) => {
+            PhaseStep::Do(command) => {
                 if let Err(reason) = run.execute(command, &mut phases.log).await {
                     return Ending::Environment(reason.to_string());
                 }
             }
-            Step::Wait { until_ns } => {
+            PhaseStep::Wait { until_ns } => {
                 if last_tick.elapsed() >= TICK {
                     last_tick = Instant::now();
                     let snapshot = run.snapshot(phases.faults_for_ns(monotonic_ns()));
@@ -136,7 +136,7 @@ pub(super) async fn live(
                 let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
                 sleep(left.min(POLL)).await;
             }
-            Step::Over(ending) => return ending,
+            PhaseStep::Over(ending) => return ending,
         }
     }
 }

@@ -106,12 +106,18 @@ impl World<'_> {
             Step::Idle => worker.is_idle = true,
             Step::Wait { until_ns } => self.later(client, until_ns, Input::Woken),
             Step::Send { node, request, deadline_ns } => {
-                self.ask(client, node, request, deadline_ns);
+                self.send_request(client, node, request, deadline_ns);
             }
         }
     }
 
-    fn ask(&mut self, client: usize, node: u32, request: workload::Call, deadline_ns: u64) {
+    fn send_request(
+        &mut self,
+        client: usize,
+        node: u32,
+        request: workload::Call,
+        deadline_ns: u64,
+    ) {
         self.clients[client].is_transacting = matches!(request, workload::Call::Transaction(_));
         self.clients[client].pending_node = Some(node);
         let timeout = Duration::from_nanos(deadline_ns.saturating_sub(self.now_ns));

@@ -31,7 +31,7 @@ use super::volume::{Crash, MemoryVolume};
 use crate::engine::cluster::node_name;
 use crate::engine::nemesis::{FaultBackend, TriggerEvent};
 use crate::engine::observe::{ClusterView, to_status_poll};
-use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, Phases, Step};
+use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, PhaseStep, Phases};
 use crate::engine::plan::timing::Timing;
 use crate::engine::record::HistoryWriter;
 use crate::engine::workload::{Input, SharedWorkload};
@@ -154,9 +154,9 @@ impl<'a> World<'a> {
             let sight = self.observe(phases.awaits_nodes());
             let mut history = self.recording.at(self.now_ns);
             match phases.step(sight, &mut self.shared, &mut history) {
-                Step::Do(order) => self.execute(order, &mut phases.log),
-                Step::Wait { until_ns } => self.run(until_ns),
-                Step::Over(ending) => break ending,
+                PhaseStep::Do(order) => self.execute(order, &mut phases.log),
+                PhaseStep::Wait { until_ns } => self.run(until_ns),
+                PhaseStep::Over(ending) => break ending,
             }
         };
         let mut log = phases.log;

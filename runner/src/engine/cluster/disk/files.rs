@@ -20,7 +20,8 @@ use super::procfs::{self, Descriptor, FileId};
 /// Larger files are not copied, and so are never rolled back.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// Why a file's durable contents are unknown. A rollback could then remove durable data, and blame a correct server.
+/// Why a file's durable contents are unknown. A rollback could then remove durable data, and blame
+/// a correct server.
 #[derive(Debug, thiserror::Error)]
 enum NoRollback {
     #[error("the server writes to it with O_SYNC, O_DSYNC or RWF_DSYNC")]
