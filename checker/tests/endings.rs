@@ -6,9 +6,9 @@
 use std::fs;
 use std::path::Path;
 
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState};
-use whitewater_checker::fact::Fact;
+use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::{Options, Verdict, check_run};
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState};
 
 const RECORDING: Fact = Fact::Recording { schema_version: 2, canary: false };
 

@@ -6,8 +6,8 @@
 use std::fs;
 use std::path::Path;
 
-use whitewater_checker::analysis::{Analysis, CheckState};
 use whitewater_checker::{Options, Verdict, check_run};
+use whitewater_history::analysis::{Analysis, CheckState};
 
 const WRITE: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value":1,"time_ns":1}
 {"process":1,"type":"ok","f":"write","key":"k","value":1,"time_ns":2}
@@ -138,4 +138,14 @@ fn a_run_without_a_plan_is_undecided_and_a_plan_that_requires_nothing_is_not() {
     assert_eq!(unknown.verdict, Verdict::Undecided);
     let strength = unknown.checks.iter().find(|check| check.name == "strength").unwrap();
     assert_eq!(strength.summary, "the requirements of the run are unknown");
+}
+
+#[test]
+fn a_plan_may_start_with_a_byte_order_mark() {
+    let stale = ["0 invoke write 1", "0 ok write 1", "1 invoke read null", "1 ok read null"];
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("plan.json"), "\u{feff}{\"seed\": 1}").unwrap();
+    let history = whitewater_history::internal::written::lines(&stale);
+    std::fs::write(folder.path().join("history.jsonl"), history).unwrap();
+    assert_eq!(check_run(folder.path(), &Options::default()).unwrap().verdict, Verdict::Violation);
 }

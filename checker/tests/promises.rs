@@ -1,6 +1,8 @@
 //! Programs written for releases 6bbf3ca and edb8913 must keep compiling and giving the same
 //! results. Only add to this file.
 
+#![allow(deprecated, reason = "these programs use the former paths")]
+
 use std::io::Cursor;
 
 use whitewater_checker::options::ModelKind;

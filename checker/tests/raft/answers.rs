@@ -1,7 +1,7 @@
 //! Tests the checks that compare responses to clients with the traces.
 
 use serde_json::json;
-use whitewater_checker::analysis::CheckState;
+use whitewater_history::analysis::CheckState;
 
 use super::script::{self, Verdicts, changed};
 

@@ -5,7 +5,7 @@
 //! intended check fires. See [`script::found`] for the format of the cases.
 
 use serde_json::json;
-use whitewater_checker::analysis::CheckState;
+use whitewater_history::analysis::CheckState;
 
 use super::script::{self, changed, check};
 

@@ -4,13 +4,13 @@ use std::fs;
 use std::io::{Read, Seek};
 use std::path::Path;
 
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState};
-use whitewater_checker::raft_event::{
+use whitewater_checker::recording::raft_event::{
     EventKind, EventRecord, EventSources, LINE_BYTES_MAX, RaftEvent, Source, node_number,
 };
-use whitewater_checker::run_folder::{EVENT_SOURCES, EVENTS, compress, write_json};
-use whitewater_checker::statistics::{Statistics, reigns};
+use whitewater_checker::store::run_folder::{EVENT_SOURCES, EVENTS, compress, write_json};
+use whitewater_checker::store::statistics::{Statistics, reigns};
 use whitewater_checker::{Options, Verdict, check_events, check_run};
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState};
 use whitewater_trace::{Event, Trace};
 
 use super::events::{declared, records};

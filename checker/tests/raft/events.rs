@@ -2,11 +2,11 @@
 //! one that its source's guarantees can explain.
 
 use serde_json::{Map, Value};
-use whitewater_checker::analysis::{Analysis, CheckState};
-use whitewater_checker::fault::{FaultRecord, Scope};
-use whitewater_checker::raft_event::Guarantee::{Complete, Durable};
-use whitewater_checker::raft_event::{EventKind, EventRecord, EventSources, Guarantee, Source};
+use whitewater_checker::recording::fault::{FaultRecord, Scope};
+use whitewater_checker::recording::raft_event::Guarantee::{self, Complete, Durable};
+use whitewater_checker::recording::raft_event::{EventKind, EventRecord, EventSources, Source};
 use whitewater_checker::{check_events, enabled_checks};
+use whitewater_history::analysis::{Analysis, CheckState};
 
 const BOTH: &[Guarantee] = &[Complete, Durable];
 
@@ -46,7 +46,7 @@ pub(crate) fn declared(guarantees: &[Guarantee]) -> EventSources {
 }
 
 fn signatures(analysis: &Analysis) -> Vec<String> {
-    whitewater_checker::ranking::signatures(analysis)
+    whitewater_checker::run::ranking::signatures(analysis)
 }
 
 fn check(guarantees: &[Guarantee], script: &str) -> Analysis {

@@ -1,8 +1,8 @@
 //! Evidence that is missing or unusable is reported, and limits the checks that would have read it.
 
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState};
-use whitewater_checker::raft_event::{EventRecord, EventSources, RaftEvent, Source};
+use whitewater_checker::recording::raft_event::{EventRecord, EventSources, RaftEvent, Source};
 use whitewater_checker::{Verdict, check_events};
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState};
 
 use super::events::records;
 

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use whitewater_checker::analysis::CheckState;
 use whitewater_checker::{CheckError, Options, check_run};
+use whitewater_history::analysis::CheckState;
 use whitewater_raft::event::{Event, Record};
 
 use super::checks::CLEAN;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use whitewater_checker::analysis::{Analysis, CheckState};
-use whitewater_checker::raft_event::Guarantee::{Complete, Durable};
-use whitewater_checker::ranking::signatures;
+use whitewater_checker::recording::raft_event::Guarantee::{Complete, Durable};
+use whitewater_checker::run::ranking::signatures;
 use whitewater_checker::{Verdict, check_events};
+use whitewater_history::analysis::{Analysis, CheckState};
 
 use super::events::{declared, records};
 use super::evidence::{anomalies, result};

@@ -1,6 +1,6 @@
 //! Tests that nodes agree on the membership, and vote only for candidates.
 
-use whitewater_checker::analysis::CheckState;
+use whitewater_history::analysis::CheckState;
 
 use super::script::{check, found};
 

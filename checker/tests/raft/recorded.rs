@@ -1,6 +1,6 @@
 //! Tests that a run in memory gives the same results as its run folder.
 
-use whitewater_checker::observation::StatusPoll;
+use whitewater_checker::recording::observation::StatusPoll;
 use whitewater_checker::{Options, Recorded, Verdict, check_recorded};
 
 use super::script;

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use serde_json::json;
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
-use whitewater_checker::event::Event as HistoryEvent;
-use whitewater_checker::observation::StatusPoll;
-use whitewater_checker::{LivenessBounds, Options, Recorded, check_recorded, check_run};
+use whitewater_checker::recording::bounds::LivenessBounds;
+use whitewater_checker::recording::observation::StatusPoll;
+use whitewater_checker::{Options, Recorded, check_recorded, check_run};
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
+use whitewater_history::event::Event as HistoryEvent;
 use whitewater_raft::event::{Event, Record, Role};
 use whitewater_raft::{Chain, HardState, Membership, NodeId, Position};
 

@@ -1,7 +1,7 @@
 //! Tests the check that election timeouts are randomized.
 
-use whitewater_checker::LivenessBounds;
-use whitewater_checker::analysis::CheckState;
+use whitewater_checker::recording::bounds::LivenessBounds;
+use whitewater_history::analysis::CheckState;
 
 use super::script::{Verdicts, check_promised};
 

@@ -1,10 +1,10 @@
 //! Tests the check that a leader in contact with a quorum is not deposed, if the plan guarantees
 //! that.
 
-use whitewater_checker::LivenessBounds;
-use whitewater_checker::analysis::CheckState::{self, Broken, Holds, Undecided};
-use whitewater_checker::event::Event as HistoryEvent;
-use whitewater_checker::fact::{Fact, StallSymptom};
+use whitewater_checker::recording::bounds::LivenessBounds;
+use whitewater_checker::recording::fact::{Fact, StallSymptom};
+use whitewater_history::analysis::CheckState::{self, Broken, Holds, Undecided};
+use whitewater_history::event::Event as HistoryEvent;
 
 use super::script::{Verdicts, check_promised};
 

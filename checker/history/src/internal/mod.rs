@@ -1,0 +1,34 @@
+//! Items that only Whitewater's own crates use. They may change in any release.
+
+pub mod written;
+
+pub use crate::analysis::assessment::{
+    AFTER_KNOWN, Assessment, CRASHES, Cause, Heading, Problem, SHOWN_MAX, UNEXPLAINED,
+    class_signature, conclude, is_violation_class,
+};
+pub use crate::analysis::crash::{Crash, readable};
+pub use crate::analysis::legacy::{BUSY, crash, crash_line, is_cause, is_record_line, is_stored};
+pub use crate::check::guarantees::{Guarantees, Reads};
+pub use crate::check::{HEADING, canary, check_guarantee, in_pool};
+pub use crate::custom::call::numbered_calls;
+pub use crate::custom::check::assess as assess_model;
+pub use crate::error::without_place;
+pub use crate::history::read::read_file;
+pub use crate::history::read::skim::{ClientEvent, Skimmer};
+pub use crate::linear::context::Effect;
+pub use crate::numbers::{MILLISECOND, grouped, seconds, times};
+pub use crate::txn::check::assess as assess_transactions;
+
+/// The name of the check that holds the known findings.
+pub const KNOWN: &str = crate::analysis::KNOWN;
+
+/// The name under which Whitewater stores a history.
+pub const FILE_NAME: &str = crate::event::FILE_NAME;
+
+/// The newest format of a history.
+pub const SCHEMA_VERSION: u32 = crate::event::SCHEMA_VERSION;
+
+/// Opens files that may be compressed.
+pub mod file {
+    pub use crate::history::read::file::{Plain, compressed, text, text_of, uncompressed};
+}

@@ -1,0 +1,13 @@
+//! What a run records besides its history: faults, observations of the nodes, and Raft events.
+//!
+//! The runner writes these types, [`crate::run`] checks them, and [`crate::store`] puts them in files.
+
+pub mod bounds;
+pub mod fact;
+pub mod fault;
+pub(crate) mod legacy;
+pub mod observation;
+pub mod raft_event;
+pub(crate) mod spans;
+pub mod starvation;
+pub mod target;

@@ -1,0 +1,531 @@
+//! Checks a whole run, either from its folder or from the in-memory recording of the simulator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use whitewater_history::analysis::{Analysis, CheckState, Finding, OperationId};
+use whitewater_history::event::Event;
+use whitewater_history::history::{self, History, OperationKind, Outcome, Source};
+use whitewater_history::internal::{
+    Assessment, Effect, Problem, assess_transactions, canary, check_guarantee, conclude, in_pool,
+    read_file,
+};
+use whitewater_history::{CheckError, HistoryReport, Newer, Options, txn};
+use whitewater_raft::event::Record;
+
+use crate::recording::bounds::LivenessBounds;
+use crate::recording::fault::{FaultRecord, Scope, add_unrecorded};
+use crate::recording::legacy::{self, facts_of_record};
+use crate::recording::observation::{ProcessEvent, StatusPoll};
+use crate::recording::raft_event::{EventRecord, EventSources, Reduction};
+use crate::recording::starvation::Starvation;
+use crate::run::conformance::{self, JournalReplay, Journals};
+use crate::run::custom::StoredResults;
+use crate::run::observed::strength::Requirements;
+use crate::run::observed::{
+    CUT_OFF, Ending, Observed, RunRequirements, has_found, link_consequences,
+};
+use crate::run::raft::{
+    ClientResponse, CommandId, EventContext, Evidence, EvidenceTexts, LineLocation, Nodes,
+    RaftChecks, ReadEvent, TraceFiles, fetch, number, stored_events,
+};
+use crate::run::ranking::{KnownFinding, Operations, apply_known, look_past};
+use crate::store::objectives::Outcomes;
+use crate::store::run_folder::{
+    CONFORMANCE, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS, Settings,
+    TRACES, event_sources, recorded, trace,
+};
+use crate::store::statistics::Statistics;
+
+/// Checks a run folder. A check whose files are missing is reported as not exercised. An incomplete
+/// last line, as a killed runner leaves it, is not an error, but such a run cannot pass.
+///
+/// # Errors
+/// Fails if a file is unreadable or malformed, or if the folder has none of the files of a run.
+pub fn check_run(folder: &Path, options: &Options) -> Result<Analysis, CheckError> {
+    check_run_with_report(folder, options, None).map(|(analysis, _)| analysis)
+}
+
+/// Like [`check_run`], but also returns the statistics of the history check. `replayed` is the
+/// result of a fresh journal replay, to be used instead of conformance.jsonl.
+///
+/// # Errors
+/// See [`check_run`].
+pub fn check_run_with_report(
+    folder: &Path,
+    options: &Options,
+    replayed: Option<Vec<JournalReplay>>,
+) -> Result<(Analysis, Option<HistoryReport>), CheckError> {
+    in_pool(options, || {
+        let mut observed = read(folder, options)?;
+        observed.journals = match replayed {
+            Some(replayed) => Journals::Replayed(replayed),
+            None => journals(folder)?,
+        };
+        let records = TraceFiles::open(folder)?;
+        if records.is_none() && observed.traced > 0 {
+            observed.missing.push("the traces are missing".to_owned());
+            observed.traced = 0;
+        }
+        let mut paths = records.as_ref().map(TraceFiles::paths).unwrap_or_default();
+        let files = u32::try_from(paths.len()).unwrap_or(u32::MAX - 2);
+        paths.extend([STATUS.path(folder), HISTORY.path(folder), EVENTS.path(folder)]);
+        let (declared, events) = (event_sources(folder)?, stored_events(folder, files + 2)?);
+        if declared.is_some() && events.is_none() {
+            observed.missing.push(format!("{EVENTS} is missing"));
+        }
+        if observed.is_empty() && records.is_none() && events.is_none() {
+            let wanted = format!("{HISTORY}, {TRACES}, {STATUS} or {PROCESSES}");
+            return Err(CheckError::NothingToCheck { path: folder.to_owned(), wanted });
+        }
+        let records = records.into_iter().flatten();
+        let records = records.map(|it| it.map(|(place, record)| (place, (&record).into())));
+        let events = (declared.unwrap_or_default(), records.chain(events.into_iter().flatten()));
+        check_all(observed, events, files, |places| fetch(&paths, places), options)
+    })
+}
+
+/// Checks a run of the bundled server as if its nodes had given only some of their events. Journals
+/// are ignored.
+///
+/// # Errors
+/// See [`check_run`].
+pub fn check_run_reduced(
+    folder: &Path,
+    options: &Options,
+    reduction: Reduction,
+) -> Result<Analysis, CheckError> {
+    check_run_reduced_with_report(folder, options, reduction).map(|(analysis, _)| analysis)
+}
+
+/// Like [`check_run_reduced`], but also returns the statistics and notes of the history check.
+///
+/// # Errors
+/// See [`check_run`].
+pub fn check_run_reduced_with_report(
+    folder: &Path,
+    options: &Options,
+    reduction: Reduction,
+) -> Result<(Analysis, Option<HistoryReport>), CheckError> {
+    in_pool(options, || {
+        let observed = Observed { traced: 0, ..read(folder, options)? };
+        let records = match reduction {
+            Reduction::Nothing => None,
+            _ => Some(TraceFiles::open(folder)?.ok_or_else(|| CheckError::NothingToCheck {
+                path: folder.to_owned(),
+                wanted: TRACES.to_owned(),
+            })?),
+        };
+        let mut paths = records.as_ref().map(TraceFiles::paths).unwrap_or_default();
+        let files = u32::try_from(paths.len()).unwrap_or(u32::MAX - 2);
+        paths.extend([STATUS.path(folder), HISTORY.path(folder)]);
+        let events = records.into_iter().flatten().flat_map(|record| match record {
+            Ok((at, record)) => {
+                reduction.reduce(&record).into_iter().map(|it| Ok((at, it))).collect()
+            }
+            Err(error) => vec![Err(error)],
+        });
+        let fetch = |places: &_| fetch(&paths, places);
+        check_all(observed, (reduction.sources(), events), files, fetch, options)
+    })
+}
+
+/// Runs only the checks of Raft's invariants and of assertions, on events in memory. `faults` shows
+/// whether the membership may have changed.
+pub fn check_events(
+    declared: &EventSources,
+    events: &[EventRecord],
+    faults: &[FaultRecord],
+) -> Analysis {
+    let mut raft = RaftChecks::new(&LivenessBounds::default(), Starvation::default(), false);
+    let at = |line| LineLocation { file: 0, line };
+    let records = (1..).zip(events).map(|(line, record)| Ok((at(line), record.clone())));
+    raft.events(context(declared.clone(), faults), records).expect("nothing is read from a file");
+    raft.end(std::iter::empty());
+    let text = |at: LineLocation| {
+        (at, format!("{EVENTS}:{}: {}", at.line, json(&events[at.line as usize - 1])))
+    };
+    let lines = raft.evidence_locations().into_iter().map(text).collect();
+    conclude(raft.results(&EvidenceTexts { lines, operations: BTreeMap::new() }))
+}
+
+fn context(declared: EventSources, faults: &[FaultRecord]) -> EventContext {
+    let changes_members = |fault: &FaultRecord| {
+        matches!(fault.scope(), Scope::Members | Scope::Other) && fault.was_injected()
+    };
+    let do_members_change = faults.iter().any(changes_members);
+    EventContext { declared, do_members_change, is_volatile: false }
+}
+
+fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
+    // Read the record first: if it is from a newer version, so are all other files.
+    let (settings, record) = recorded(folder)?.unzip();
+    let path = HISTORY.path(folder);
+    let history = path.exists().then(|| read_file(&path, options)).transpose()?;
+    let faults = FAULTS.read(folder)?.unwrap_or_default();
+    let mut faults: Vec<FaultRecord> = faults.into_iter().map(|(_, fault)| fault).collect();
+    let nemesis = history.iter().flat_map(|source| &source.history.nemesis);
+    add_unrecorded(&mut faults, nemesis.map(|(_, event)| event));
+    let plan = PlanOutline::read(folder)?;
+    let (is_planned, plan) = (plan.is_some(), plan.unwrap_or_default());
+    let (missing, traced) = missing_files(&plan, settings.as_ref(), folder);
+    let asked = plan.requirements.map_or(RunRequirements::Nothing, RunRequirements::For);
+    Ok(Observed {
+        history,
+        name: path.display().to_string(),
+        status: STATUS.read(folder)?,
+        processes: PROCESSES.read(folder)?,
+        faults,
+        requirements: if is_planned { asked } else { RunRequirements::Unknown },
+        required_faults: crate::store::run_folder::plan::read_part(folder)?.unwrap_or_default(),
+        bounds: plan.bounds,
+        target: plan.target,
+        consistency: crate::store::run_folder::plan::consistency(folder)?,
+        stored: StoredResults::read(folder)?,
+        known: KnownFinding::read_all(folder)?,
+        // The record supplies facts but no verdict. Ignore it if it was written afterwards for a
+        // killed run.
+        record: record.filter(|it| !has_found(it, CUT_OFF)).map(|record| facts_of_record(&record)),
+        missing,
+        torn: torn_ends(folder)?,
+        traced,
+        ..Observed::default()
+    })
+}
+
+fn torn_ends(folder: &Path) -> Result<Vec<String>, CheckError> {
+    let all = [
+        STATUS.torn_end(folder)?,
+        PROCESSES.torn_end(folder)?,
+        FAULTS.torn_end(folder)?,
+        EVENTS.torn_end(folder)?,
+    ];
+    Ok(all.into_iter().flatten().collect())
+}
+
+/// Returns a description of each file that the run wrote but that is now missing, and the number of
+/// nodes that wrote traces. Only the bundled server writes traces. Version 1 plans do not name the
+/// server, but their records do.
+fn missing_files(
+    plan: &PlanOutline,
+    settings: Option<&Settings>,
+    folder: &Path,
+) -> (Vec<String>, u32) {
+    let is_ours = plan.target.is_none() && settings.is_none_or(|settings| !settings.is_foreign());
+    // A run creates all of these at its start. Some get lines as soon as the servers are up.
+    let files = [
+        (HISTORY.to_string(), HISTORY.path(folder), true),
+        (STATUS.to_string(), STATUS.path(folder), is_ours),
+        (PROCESSES.to_string(), PROCESSES.path(folder), true),
+        (FAULTS.to_string(), FAULTS.path(folder), false),
+    ];
+    let gone = |(name, path, has_lines): (String, PathBuf, bool)| match path.metadata() {
+        Err(_) => Some(format!("{name} is missing")),
+        Ok(there) => (has_lines && there.len() == 0).then(|| format!("{name} is empty")),
+    };
+    // A plan without nodes was never executed.
+    let missing = files.into_iter().filter(|_| plan.nodes > 0).filter_map(gone).collect();
+    (missing, if is_ours { plan.nodes } else { 0 })
+}
+
+/// Reads the stored result of the journal replay.
+fn journals(folder: &Path) -> Result<Journals, CheckError> {
+    let Some(replays) = CONFORMANCE.read(folder)? else {
+        let has_journals = folder.join(JOURNALS).is_dir();
+        return Ok(if has_journals { Journals::Unread } else { Journals::Absent });
+    };
+    let newer = |replay: &JournalReplay| {
+        Newer::than(conformance::SCHEMA_VERSION, replay.schema_version.into())
+    };
+    match replays.iter().find_map(|(_, replay)| newer(replay)) {
+        Some(newer) => Err(CheckError::newer(&CONFORMANCE.path(folder))(newer)),
+        None => Ok(Journals::Replayed(replays.into_iter().map(|(_, replay)| replay).collect())),
+    }
+}
+
+/// Evaluates the objectives in a run's plan. The result is empty if there is no plan.
+///
+/// # Errors
+/// Fails if the plan or an objective is malformed, or if the recording is unreadable.
+pub fn objectives_of_run(folder: &Path) -> Result<Outcomes, CheckError> {
+    let objectives = PlanOutline::read(folder)?.unwrap_or_default().objectives;
+    if objectives.is_empty() {
+        return Ok(Outcomes::default());
+    }
+    let statistics = Statistics::of_run(folder).map_err(CheckError::read(folder))?;
+    Ok(Outcomes::evaluate(&objectives, &statistics))
+}
+
+/// The content of a run folder, in memory.
+#[derive(Clone, Debug, Default)]
+pub struct Recorded<'a> {
+    /// The events of the clients and the nemesis, in real-time order.
+    pub history: &'a [Event],
+    /// The nodes' trace records, ordered by time. Each node's records keep their order.
+    pub trace: &'a [Record],
+    /// The nodes' responses to status polls.
+    pub status: &'a [StatusPoll],
+    /// Process starts and exits.
+    pub processes: &'a [ProcessEvent],
+    /// The injected faults.
+    pub faults: &'a [FaultRecord],
+    /// The minimum activity that the run needs in order to pass.
+    pub requirements: Option<&'a Requirements>,
+    /// The target's liveness guarantees, if it has any.
+    pub promises: Option<LivenessBounds>,
+}
+
+/// Runs the same checks as [`crate::check_run`] on a recording. Evidence refers to the lines that a
+/// run folder would have.
+///
+/// # Errors
+/// Fails if correct clients cannot have recorded the history.
+pub fn check_recorded(recorded: &Recorded<'_>, options: &Options) -> Result<Analysis, CheckError> {
+    in_pool(options, || {
+        let nodes: BTreeSet<u64> = recorded.trace.iter().map(|record| record.node).collect();
+        let nodes: Vec<u64> = nodes.into_iter().collect();
+        let mut lines = vec![0; nodes.len()];
+        let records = recorded.trace.iter().map(|record| {
+            let file = nodes.partition_point(|node| *node < record.node);
+            lines[file] += 1;
+            Ok((LineLocation { file: file as u32, line: lines[file] }, record.into()))
+        });
+        let fetch = |places: &BTreeSet<LineLocation>| {
+            let line = |place: &LineLocation| Some((*place, recorded.line(*place, &nodes)?));
+            Ok(places.iter().filter_map(line).collect())
+        };
+        let observed = recorded.observed(options)?;
+        check_all(observed, (EventSources::default(), records), nodes.len() as u32, fetch, options)
+            .map(|(analysis, _)| analysis)
+    })
+}
+
+impl Recorded<'_> {
+    fn observed(&self, options: &Options) -> Result<Observed, CheckError> {
+        let text: String = self.history.iter().map(|event| json(event) + "\n").collect();
+        let name = "history".to_owned();
+        let source = history::read_from(&name, Box::new(std::io::Cursor::new(text)), options)?;
+        Ok(Observed {
+            history: Some(source),
+            name,
+            status: Some((1..).zip(self.status.iter().cloned()).collect()),
+            processes: Some((1..).zip(self.processes.iter().cloned()).collect()),
+            faults: self.faults.to_vec(),
+            requirements: self
+                .requirements
+                .cloned()
+                .map_or(RunRequirements::Nothing, RunRequirements::For),
+            bounds: self.promises,
+            ..Observed::default()
+        })
+    }
+
+    /// Formats a line of the files that a run folder would have: one trace per node, then the
+    /// status polls, then the history.
+    fn line(&self, place: LineLocation, nodes: &[u64]) -> Option<String> {
+        let (file, at) = (place.file as usize, place.line as usize - 1);
+        let (name, text) = match nodes.get(file) {
+            Some(node) => {
+                let mut own = self.trace.iter().filter(|record| record.node == *node);
+                (trace(&format!("n{node}")).to_string(), json(own.nth(at)?))
+            }
+            None if file == nodes.len() => (STATUS.to_string(), json(self.status.get(at)?)),
+            None => (HISTORY.to_string(), json(self.history.get(at)?)),
+        };
+        Some(format!("{name}:{}: {text}", place.line))
+    }
+}
+
+fn json<T: serde::Serialize>(item: &T) -> String {
+    serde_json::to_string(item).expect("these types have only string map keys")
+}
+
+/// Runs all checks, and also returns the statistics of the history check.
+///
+/// `events` yields the events of all nodes. Files are numbered from 0: first the `files` traces,
+/// then the status polls, the history and the stored events. `fetch` returns the text of the lines
+/// that are needed as evidence.
+fn check_all(
+    mut observed: Observed,
+    (declared, events): (EventSources, impl Iterator<Item = ReadEvent>),
+    files: u32,
+    fetch: impl FnOnce(&BTreeSet<LineLocation>) -> Result<BTreeMap<LineLocation, String>, CheckError>,
+    options: &Options,
+) -> Result<(Analysis, Option<HistoryReport>), CheckError> {
+    let history = observed.history();
+    let starvation = Starvation::from_history(history);
+    let promises = observed.bounds.unwrap_or_default();
+    let mut raft = RaftChecks::new(&promises, starvation, history.is_some());
+    let is_volatile = observed.target.as_ref().is_some_and(|target| !target.promises.persistent);
+    raft.events(EventContext { is_volatile, ..context(declared, &observed.faults) }, events)?;
+    if observed.target.as_ref().is_none_or(|target| target.tells_term) {
+        raft.polls(&observed.reliable_polls().unwrap_or_default(), files);
+    }
+    raft.end(history.into_iter().flat_map(|history| answered(history, files + 1)));
+    let (mut checks, mut report) = client_checks(&observed, &raft.nodes, options)?;
+    let lines = fetch(&raft.evidence_locations())?;
+    let operations =
+        history.map_or_else(BTreeMap::new, |it| operations(it, &raft.commands_found()));
+    let cut =
+        raft.truncated_traces(observed.traced, observed.status.as_deref().unwrap_or_default());
+    observed.nodes = raft.take_exact_nodes();
+    observed.missing.extend(raft.problems.unread_lines());
+    report.iter_mut().for_each(|report| report.notes.extend(raft.problems.notes()));
+    observed.nodes.end_with(observed.processes.as_deref().unwrap_or_default());
+    if !cut.is_empty() {
+        observed.nodes.forget_elections();
+    }
+    checks.extend(raft.results(&EvidenceTexts { lines, operations }));
+    checks.extend(observed.checks());
+    let ending = Ending::from_history(observed.history(), observed.record.as_deref());
+    ending.silence(&mut checks);
+    ending.excuse(&mut checks);
+    let is_broken = checks.iter().any(|check| check.state == CheckState::Broken);
+    let missing = cut.iter().map(|node| format!("the trace of n{node} ends before the run did"));
+    let torn = observed.torn.iter().filter(|_| ending.has_ended);
+    let missing: Vec<String> =
+        observed.missing.iter().chain(torn).cloned().chain(missing).collect();
+    let run = with_missing_files(ending.run(is_broken), &missing.join(", "));
+    checks.extend([ending.healing(&observed.faults), run]);
+    checks.extend((options.canary || ending.is_canary).then(canary));
+    link_consequences(&mut checks, observed.processes.as_deref(), observed.history());
+    apply_known(&observed.known, &mut checks);
+    Ok((conclude(checks), report))
+}
+
+/// Checks what the clients saw: linearizability, isolation, and the checks that a test stored.
+fn client_checks(
+    observed: &Observed,
+    nodes: &Nodes,
+    options: &Options,
+) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
+    let Some(source) = &observed.history else { return Ok((observed.stored.checks(false), None)) };
+    let (name, history) = (&observed.name, &source.history);
+    // The explanation of a violation uses the traces to say what happened to an operation.
+    let traces = |operation| effect(history, nodes, operation);
+    let promised = observed.target.as_ref().map(|target| target.promises).unwrap_or_default();
+    let without = |ignored: &Operations| {
+        history.without_outcomes(|it| ignored.contains(&(it.process, it.invoked_at_ns)))
+    };
+    let end = Instant::now() + options.budget;
+    let (single_key, mut report) = check_guarantee(promised, name, source, Some(&traces), options)?;
+    let mut checks = Vec::new();
+    if history.is_single_key() || single_key.state != CheckState::NotExercised {
+        checks.push(look_past(single_key, &observed.known, end, |ignored, budget| {
+            let source = Source { history: without(ignored), ..*source };
+            let options = Options { budget, ..options.clone() };
+            let (check, again) =
+                check_guarantee(promised, name, &source, Some(&traces), &options).ok()?;
+            report.undecided = again.undecided;
+            Some(check)
+        }));
+    }
+    let end = Instant::now() + options.budget;
+    if let Some(isolation) = assess_transactions(name, history, observed.consistency, options)? {
+        checks.push(look_past(isolation, &observed.known, end, |ignored, budget| {
+            let options = Options { budget, ..options.clone() };
+            assess_transactions(name, &without(ignored), observed.consistency, &options).ok()?
+        }));
+    }
+    checks.extend(observed.stored.checks(history.has(OperationKind::Custom)));
+    (report.operations, report.keys) = (history.operations.len() as u64, history.keys() as u64);
+    report.notes.extend(observed.stored.note());
+    Ok((checks, Some(report)))
+}
+
+/// Whether the analysis is based on an incomplete recording, because the runner was killed or files
+/// are missing. A violation that was found earlier may be in the missing part.
+pub fn is_partial(analysis: &Analysis) -> bool {
+    has_found(analysis, CUT_OFF) || has_found(analysis, MISSING)
+}
+
+/// The names of all checks of a run, in the order of their results.
+///
+/// They come from checking an empty run, so the list cannot go out of date.
+pub fn check_names() -> Vec<String> {
+    let events = (EventSources::default(), std::iter::empty());
+    let options = Options { canary: true, ..Options::default() };
+    let checked = check_all(Observed::default(), events, 0, |_| Ok(BTreeMap::new()), &options);
+    let checks = checked.map(|(analysis, _)| analysis.checks).unwrap_or_default();
+    let of_history =
+        [whitewater_history::internal::HEADING.name, txn::CHECK_NAME].map(str::to_owned);
+    of_history.into_iter().chain(checks.into_iter().map(|check| check.name)).collect()
+}
+
+/// The anomaly for a run whose files are partly missing.
+const MISSING: &str = "record-missing";
+
+/// Makes the `run` check undecided if files are missing, because they might show a violation.
+fn with_missing_files(run: Assessment, missing: &str) -> Assessment {
+    if missing.is_empty() || run.state == CheckState::Error {
+        return run;
+    }
+    let headline = "Parts of the run's recording are missing.";
+    let explanation = format!(
+        "Only the remaining files were checked, so a violation may have been missed: \
+             {missing}."
+    );
+    let finding = Finding::new(MISSING, headline, explanation);
+    let summary = if run.findings.is_empty() { missing.to_owned() } else { run.summary };
+    let depends_on = legacy::nodes_in(missing);
+    Assessment { summary, exercise: None, ..run }
+        .with([Problem { depends_on, ..Problem::new(CheckState::Undecided, finding) }])
+}
+
+/// Looks up an acknowledged operation's command in the traces. Returns `None` if they have no
+/// information about it.
+fn effect(history: &History, nodes: &Nodes, operation: u32) -> Option<Effect> {
+    if !nodes.is_exact() {
+        return None;
+    }
+    let place =
+        history.commands.binary_search_by_key(&operation, |command| command.operation).ok()?;
+    let command = history.commands[place];
+    let operation = &history[operation];
+    if operation.outcome != Outcome::Ok {
+        return None;
+    }
+    match nodes.effect((command.session, command.sequence)) {
+        Some(effect) => Some(Some((format!("n{}", effect.by().node()), effect.index))),
+        None => {
+            let node = number(history.node(operation)?)?;
+            let is_told = nodes.trace_continues_after(node, operation.completed_at_ns);
+            is_told.then_some(None)
+        }
+    }
+}
+
+/// The operations that issued these commands.
+fn operations(history: &History, wanted: &BTreeSet<CommandId>) -> BTreeMap<CommandId, OperationId> {
+    let given = history.commands.iter().map(|it| ((it.session, it.sequence), it.operation));
+    given
+        .filter(|(command, _)| wanted.contains(command))
+        .map(|(command, operation)| {
+            let operation = &history[operation];
+            let (process, invoked_at_ns) = (operation.process, operation.invoked_at_ns);
+            (command, OperationId { process, invoked_at_ns, part: None })
+        })
+        .collect()
+}
+
+/// The commands whose outcome was reported to a client. `file` is the number of the history file. A
+/// rejected cas is left to the linearizability check.
+fn answered(history: &History, file: u32) -> impl Iterator<Item = ClientResponse> {
+    history.commands.iter().filter_map(move |command| {
+        let operation = &history[command.operation];
+        let is_done = match operation.outcome {
+            Outcome::Ok => true,
+            Outcome::Fail => false,
+            Outcome::Rejected | Outcome::Info => return None,
+        };
+        let (node, at_ns) = (number(history.node(operation)?)?, operation.completed_at_ns);
+        let place = LineLocation { file, line: history.line(operation.completed) as u32 };
+        Some(ClientResponse {
+            command: (command.session, command.sequence),
+            is_acknowledged: is_done,
+            function: operation.function,
+            by: Evidence::new((node, 0), at_ns, place),
+        })
+    })
+}

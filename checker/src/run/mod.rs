@@ -1,0 +1,15 @@
+//! Checks a run. The entry point is [`crate::check_run`].
+//!
+//! `raft` checks Raft's invariants against the nodes' events, and `observed` has the checks that
+//! need no events. [`ranking`] then applies the known findings and orders the rest.
+
+pub mod certainty;
+pub(crate) mod check;
+pub mod conformance;
+pub mod custom;
+pub(crate) mod evidence;
+pub(crate) mod observed;
+pub(crate) mod raft;
+pub mod ranking;
+
+pub use observed::strength;

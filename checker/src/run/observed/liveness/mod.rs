@@ -1,0 +1,248 @@
+//! The `liveness` check: a running, connected majority elects a leader and serves within the plan's
+//! bounds.
+//!
+//! The check examines every interval without a successful operation. It is a violation if, for
+//! longer than the bound, the same majority of voters was running, unaffected by faults and
+//! receiving requests. Two cases do not depend on election luck and have shorter bounds: a stable
+//! leader that does not serve, and a leaderless majority in which no node campaigns (see `outage`).
+//!
+//! A leader that cannot commit may still serve reads, so the intervals without a successful write
+//! are examined in the same way.
+//!
+//! The check is conservative. Nodes only count if they are known to be healthy (see `stretches`),
+//! and time in which the clients were stalled too is not counted. If the bound is only exceeded
+//! when host stalls are included, the check is undecided ([`crate::recording::starvation`]). It does not hold
+//! if stalls or faults left it little or nothing to examine.
+//! [`crate::recording::bounds`] derives the bounds.
+
+mod outage;
+mod stretches;
+
+use outage::Outage;
+pub(crate) use stretches::Stretches;
+
+use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::history::{History, Operation, Outcome};
+use whitewater_history::internal::{Assessment, Heading, MILLISECOND, SHOWN_MAX, seconds, times};
+
+use super::stuck::is_write;
+use super::{Observed, began_ns};
+use crate::recording::spans::{Span, between, length_ns, overlap_ns};
+use crate::recording::starvation::{Starvation, unproven};
+use crate::store::run_folder::{HISTORY, PROCESSES};
+
+const HEADING: Heading =
+    Heading::new("liveness", "a healthy majority elects a leader and serves in time");
+/// An interval without a success only counts as an outage if at least this many operations were
+/// invoked in it.
+pub(crate) const OUTAGE_OPERATIONS_MIN: usize = 5;
+/// Clients time out after one second, so a longer time without any client event means that the host
+/// stalled.
+const STILL_NS: u64 = 1_500_000_000;
+/// The advice for downtime that makes a run undecided.
+pub(crate) const SLOW_ADVICE: &str = "A busy machine can cause this, so it is not a violation. Run \
+    again on an idle machine; if it recurs, look at the outages in the report's timeline.";
+
+pub(crate) fn liveness(observed: &Observed) -> Assessment {
+    if observed.bounds.is_none() && observed.target.is_some() {
+        let why = "no liveness bounds are known for this target";
+        return HEADING.not_exercised(why, "a new run, whose plan states the bounds");
+    }
+    let Some(promises) = observed.bounds else {
+        return HEADING.not_exercised(
+            "no plan with liveness bounds",
+            "whitewater run, whose plan states the bounds",
+        );
+    };
+    let (Some(leader_ms), Some(service_ms)) =
+        (promises.leader_within_ms, promises.service_within_ms)
+    else {
+        return HEADING.not_exercised(
+            "the target states no liveness bound",
+            "a plan with leader_within_ms and service_within_ms",
+        );
+    };
+    let (Some(history), Some(processes)) = (observed.history(), &observed.processes) else {
+        return HEADING.not_exercised(
+            &format!("no {HISTORY} or no {PROCESSES}"),
+            "whitewater run, which writes both",
+        );
+    };
+    let stretches = Stretches::new(processes, &observed.faults, &observed.nodes);
+    let all = Outages::of(observed, history, &history.operations, &stretches);
+    let writes = Outages::of_writes(observed, history, &stretches, &all, leader_ms * MILLISECOND);
+    let mut summary = format!("longest outage with a healthy majority {}", seconds(all.longest_ns));
+    if writes.longest_ns > all.longest_ns {
+        summary += &format!(", and {} for writes", seconds(writes.longest_ns));
+    }
+    summary += &format!(
+        "; the limit is {}, or {} without a leader",
+        seconds(service_ms * MILLISECOND),
+        seconds(leader_ms * MILLISECOND),
+    );
+    let broken = [all.broken, writes.broken].concat();
+    let late = [all.late, writes.late].concat();
+    match (broken.len() as u64, late.len() as u64) {
+        (0, 0) => return as_far_as_examined(summary, history, &stretches),
+        (0, count) => summary += &format!("; longer than expected {}", times(count)),
+        (count, _) => summary += &format!("; exceeded {}", times(count)),
+    }
+    HEADING.result(CheckState::Broken, summary, broken).with_undecided(late).listing(SHOWN_MAX)
+}
+
+/// The result if no outage was too long. The check holds only if it could examine at least half of
+/// the time in which clients ran and a majority was healthy.
+fn as_far_as_examined(summary: String, history: &History, stretches: &Stretches) -> Assessment {
+    let healthy: Vec<Span> = stretches.healthy(client_span(history)).collect();
+    let healthy_ns = length_ns(&healthy);
+    if healthy_ns == 0 {
+        let why = "no majority was healthy while the clients ran";
+        return HEADING.not_exercised(why, "a run with time between its faults");
+    }
+    let starvation = Starvation::from_history(Some(history));
+    let free_ns: u64 = healthy.iter().map(|span| length_ns(&starvation.free(*span))).sum();
+    let left_out = format!(
+        "the host machine stalled the run, which left out {} of the {} with a healthy majority",
+        seconds(healthy_ns - free_ns),
+        seconds(healthy_ns)
+    );
+    match free_ns {
+        _ if free_ns == healthy_ns => HEADING.holds(summary),
+        _ if 2 * free_ns >= healthy_ns => HEADING.holds(format!("{summary}; {left_out}")),
+        _ => HEADING.not_exercised(&left_out, "a run on a less busy machine, or a lower --rate"),
+    }
+}
+
+/// The results for all intervals without a successful operation.
+#[derive(Default)]
+struct Outages {
+    /// The longest outage during which a majority was healthy.
+    longest_ns: u64,
+    broken: Vec<Finding>,
+    /// Outages that were longer than expected but are not proven violations.
+    late: Vec<Finding>,
+}
+
+impl Outages {
+    /// Only `counted` end an outage, or show that the cluster was receiving requests in it.
+    fn of(
+        observed: &Observed,
+        history: &History,
+        counted: &[Operation],
+        stretches: &Stretches,
+    ) -> Outages {
+        let mut outages = Outages::default();
+        let gaps = gaps_between(counted, client_span(history));
+        let starvation = Starvation::from_history(Some(history));
+        for (index, gap) in gaps.iter().copied().enumerate() {
+            let Some(stretch) = stretches.longest(gap) else { continue };
+            let span = stretch.span;
+            if !has_requests(counted, span) {
+                continue;
+            }
+            outages.longest_ns = outages.longest_ns.max(stretch.length_ns());
+            let outage = Outage {
+                gap,
+                is_ended: index > 0,
+                is_over: index + 1 < gaps.len(),
+                stretch,
+                stalled_ns: stalled_ns(history, span),
+                counted,
+                observed,
+            };
+            match outage.check() {
+                Some(broken) => match starvation.describe(span) {
+                    None => outages.broken.push(broken),
+                    Some(stalls) => match outage.check_parts(history, &starvation.free(span)) {
+                        Some(broken) => outages.broken.push(broken),
+                        None => outages.late.push(unproven(broken, &stalls)),
+                    },
+                },
+                None => outages.late.extend(outage.later()),
+            }
+        }
+        outages
+    }
+
+    /// The outages that affect only writes. One that is at most `margin_ns` longer than what `all`
+    /// reports for the same time is not reported again.
+    fn of_writes(
+        observed: &Observed,
+        history: &History,
+        stretches: &Stretches,
+        all: &Outages,
+        margin_ns: u64,
+    ) -> Outages {
+        // A cas mismatch changes nothing, and a node may answer it without a majority.
+        let is_counted = |it: &&Operation| is_write(it) && it.outcome != Outcome::Rejected;
+        let writes: Vec<Operation> =
+            history.operations.iter().filter(is_counted).copied().collect();
+        let own = Outages::of(observed, history, &writes, stretches);
+        let span = |it: &Finding| (it.at_ns.unwrap_or(0), it.until_ns.unwrap_or(0));
+        let is_new = |finding: &Finding, reported: &[&[Finding]]| {
+            let own = span(finding);
+            let shared = reported.iter().copied().flatten().map(|it| overlap_ns(span(it), own));
+            let shared_ns: u64 = shared.sum();
+            shared_ns == 0 || own.1 - own.0 > shared_ns + margin_ns
+        };
+        let only_writes = |finding: Finding| Finding {
+            explanation: format!("Counting only writes: {}", finding.explanation),
+            ..finding
+        };
+        let broken = own.broken.into_iter().filter(|it| is_new(it, &[&all.broken]));
+        let broken = broken.map(|finding| Finding {
+            anomaly: "no-change".to_owned(),
+            headline: NO_CHANGE.to_owned(),
+            ..only_writes(finding)
+        });
+        let late = own.late.into_iter().filter(|it| is_new(it, &[&all.broken, &all.late]));
+        Outages { broken: broken.collect(), late: late.map(only_writes).collect(), ..own }
+    }
+}
+
+const NO_CHANGE: &str =
+    "A healthy majority served reads, but completed no write within the time limit.";
+
+/// Whether enough of these operations were invoked in `span` for it to count as an outage.
+fn has_requests(operations: &[Operation], (from_ns, to_ns): Span) -> bool {
+    let at = |time_ns| operations.partition_point(|it| it.invoked_at_ns < time_ns);
+    at(to_ns).saturating_sub(at(from_ns)) >= OUTAGE_OPERATIONS_MIN
+}
+
+/// The time in which clients were running, up to the final reads.
+fn client_span(history: &History) -> Span {
+    let begun = || history.operations.iter().map(|operation| operation.invoked_at_ns);
+    let Some(first_ns) = begun().next() else { return (0, 0) };
+    let from_ns = began_ns(history, "warm-up").unwrap_or(first_ns);
+    let end_ns = began_ns(history, "final").unwrap_or(u64::MAX);
+    (from_ns, begun().filter(|at_ns| *at_ns < end_ns).max().unwrap_or(from_ns))
+}
+
+/// The intervals between consecutive successful operations while clients were running.
+pub(crate) fn gaps(history: &History) -> Vec<Span> {
+    gaps_between(&history.operations, client_span(history))
+}
+
+fn gaps_between(operations: &[Operation], span: Span) -> Vec<Span> {
+    let successes = operations.iter().filter(|it| it.is_answered());
+    let mut gaps = between(successes.map(|it| it.completed_at_ns), span);
+    gaps.retain(|(from_ns, to_ns)| from_ns < to_ns);
+    gaps
+}
+
+/// The total time in an interval in which the clients themselves were stalled, as shown by gaps
+/// between client events that exceed the client timeout.
+fn stalled_ns(history: &History, (from_ns, to_ns): (u64, u64)) -> u64 {
+    // Fast path: nearly all intervals are too short to contain a stall.
+    if to_ns - from_ns <= STILL_NS {
+        return 0;
+    }
+    let ends = history.operations.iter().map(|operation| operation.completed_at_ns);
+    let begins = history.operations.iter().map(|operation| operation.invoked_at_ns);
+    let holes =
+        between(begins.chain(ends), (from_ns, to_ns)).into_iter().map(|hole| hole.1 - hole.0);
+    holes.filter(|hole_ns| *hole_ns > STILL_NS).sum()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,370 @@
+//! Tests of the `liveness` check on small synthetic runs.
+
+use whitewater_history::event::Event;
+use whitewater_history::internal::written::Events;
+use whitewater_raft::event::{Event as TraceEvent, Record, Role};
+use whitewater_raft::{Chain, Membership, Position};
+
+use super::*;
+use crate::recording::bounds::LivenessBounds;
+use crate::recording::fact::{Fact, StallSymptom};
+use crate::recording::fault::FaultRecord;
+use crate::recording::observation::{ProcessChange, ProcessEvent};
+use crate::run::observed::written::{S, clients, fault, five, process};
+use crate::run::raft::{Line, LineLocation, Nodes};
+
+const PROMISES: LivenessBounds = LivenessBounds {
+    leader_within_ms: Some(4_000),
+    service_within_ms: Some(6_000),
+    in_office_within_ms: None,
+    stands_within_ms: None,
+    service_expected_ms: None,
+    recovery_allowance_ms: None,
+    timeouts_ms: None,
+    undisturbed_ms: None,
+};
+
+fn exited() -> ProcessChange {
+    ProcessChange::Exited { how: "signal 9".into(), expected: true, last_words: Vec::new() }
+}
+
+/// Adds a trace event in term 1.
+fn add_trace(traced: &mut Nodes, node: u64, at_s: u64, event: TraceEvent) {
+    let (time_ns, role) = (at_s * S, Role::Leader);
+    let record = Record { node, boot: 1, seq: 1, time_ns, term: 1, role, event };
+    let record = crate::recording::raft_event::EventRecord::from(&record);
+    let by = Line::new(&record, LineLocation::default(), traced).by;
+    traced.take(&record, by);
+}
+
+/// Traces from tuples of a node, its election time and its step-down time.
+fn led(reigns: &[(u64, u64, u64)]) -> Nodes {
+    let mut traced = Nodes::default();
+    for (node, from_s, to_s) in reigns {
+        let (last, chain) = (Position::default(), Chain::default());
+        add_trace(
+            &mut traced,
+            *node,
+            *from_s,
+            TraceEvent::Leader { votes: vec![*node], last, chain },
+        );
+        add_trace(&mut traced, *node, *to_s, TraceEvent::Stepdown { cause: "told to".into() });
+    }
+    traced
+}
+
+fn observed(silent: (u64, u64), traced: &Nodes, promises: LivenessBounds) -> Observed {
+    Observed {
+        history: Some(clients(5, |at_ms| !(silent.0 * 1_000..silent.1 * 1_000).contains(&at_ms))),
+        processes: Some(five()),
+        nodes: traced.clone(),
+        bounds: Some(promises),
+        ..Observed::default()
+    }
+}
+
+fn check(
+    silent: (u64, u64),
+    processes: &[(u32, ProcessEvent)],
+    faults: &[FaultRecord],
+    traced: &Nodes,
+) -> Assessment {
+    let (processes, faults) = (Some(processes.to_vec()), faults.to_vec());
+    liveness(&Observed { processes, faults, ..observed(silent, traced, PROMISES) })
+}
+
+#[test]
+fn a_healthy_majority_that_does_not_serve_is_a_violation() {
+    let faults = [fault("partition", &[1], 10, Some(12))];
+    let found = check((10, 18), &five(), &faults, &led(&[(1, 0, 11), (2, 11, 30)]));
+    assert_eq!(found.state, CheckState::Broken, "{found:?}");
+    assert_eq!(found.findings[0].anomaly, "no-service");
+    let words = "n2, n3, n4, n5 were running, connected and free of faults for 8.2 s";
+    assert!(found.findings[0].explanation.contains(words), "{found:?}");
+    // The explanation starts with the last success, which completed at 9.9 s.
+    let text = "The outage began with the last successful operation; the next success came 8.2 s later. \
+         No fault was active at its start; fault 1 (partition: n1) was injected 0.1 s after the \
+         outage began.";
+    assert!(found.findings[0].explanation.starts_with(text), "{found:?}");
+    let leaders =
+        "During the outage, n1 led term 1 for the first 1.1 s, n2 led term 1 from 1.1 s on.";
+    assert!(found.findings[0].explanation.ends_with(leaders), "{found:?}");
+    assert_eq!(found.findings[0].at_ns, Some(99 * S / 10));
+    assert_eq!(found.findings[0].until_ns, Some(181 * S / 10));
+    // An outage within the bound is not a violation.
+    let short = check((10, 15), &five(), &faults, &led(&[(1, 0, 11), (2, 11, 30)]));
+    assert_eq!(short.state, CheckState::Holds, "{short:?}");
+}
+
+#[test]
+fn a_majority_that_serves_only_reads_is_a_violation() {
+    let checked = |silent: std::ops::Range<u64>| {
+        let mut events = Events::default();
+        events.phase(0, "warm-up");
+        for at_ns in (0..30 * S).step_by(S as usize / 5) {
+            let outcome = if silent.contains(&(at_ns / S)) { "fail" } else { "ok" };
+            events.operation((at_ns, at_ns + S / 10), "read null ok");
+            events.operation((at_ns + 1, at_ns + S / 10), &format!("write 7 {outcome}"));
+        }
+        events.phase(30 * S, "final");
+        let history = Some(events.source());
+        // A leader must keep serving after a failed leadership transfer.
+        let faults = vec![fault("transfer", &[4], 10, Some(20))];
+        let traced = led(&[(1, 0, 30)]);
+        liveness(&Observed { history, faults, ..observed((0, 0), &traced, PROMISES) })
+    };
+    let found = checked(10..18);
+    assert_eq!(found.state, CheckState::Broken, "{found:?}");
+    assert_eq!((found.findings[0].anomaly.as_str(), found.findings.len()), ("no-change", 1));
+    assert_eq!(checked(10..15).state, CheckState::Holds);
+}
+
+/// 30 s in which reads succeed, while `write` fails from second 5 to second 25. Each write takes
+/// two seconds, and `other` is one more operation beside every read.
+fn without_writes(write: &str, other: &str, bounds: LivenessBounds) -> Assessment {
+    let mut events = Events::default();
+    events.phase(0, "warm-up");
+    for at_ns in (0..30 * S).step_by(S as usize / 5) {
+        events.operation((at_ns, at_ns + S / 10), other);
+        if at_ns % (2 * S) == 0 {
+            let outcome = if (5 * S..25 * S).contains(&at_ns) { "info" } else { "ok" };
+            events.operation((at_ns + 1, at_ns + S / 10), &format!("{write} {outcome}"));
+        }
+    }
+    events.phase(30 * S, "final");
+    let history = Some(events.source());
+    liveness(&Observed { history, ..observed((0, 0), &Nodes::default(), bounds) })
+}
+
+#[test]
+fn reads_and_cas_mismatches_are_no_progress_for_writes() {
+    let transaction = r#"txn [["append","k",1]]"#;
+    for (write, other) in [
+        ("write 7", "read null ok"),
+        ("write 7", "cas [1,2] fail"),
+        ("enqueue 7", "dequeue null ok"),
+        (transaction, "read null ok"),
+    ] {
+        let found = without_writes(write, other, PROMISES);
+        assert_eq!(found.state, CheckState::Broken, "{write}, {other}: {found:?}");
+        assert_eq!(found.findings[0].anomaly, "no-change");
+    }
+}
+
+#[test]
+fn writes_that_fail_for_longer_than_expected_make_the_check_undecided() {
+    let limit = Some(60_000);
+    let lenient = LivenessBounds { leader_within_ms: limit, service_within_ms: limit, ..PROMISES };
+    let expecting = |ms| LivenessBounds { service_expected_ms: Some(ms), ..lenient };
+    let found = without_writes("write 7", "read null ok", expecting(15_000));
+    assert_eq!((found.state, found.findings.len()), (CheckState::Undecided, 1), "{found:?}");
+    let within = without_writes("write 7", "read null ok", expecting(30_000));
+    assert_eq!(within.state, CheckState::Holds);
+    assert!(within.summary.contains("22.0 s for writes"), "{within:?}");
+}
+
+#[test]
+fn the_check_holds_only_for_the_time_that_it_examined() {
+    let stalled = |for_ms: u64| {
+        let mut observed = observed((0, 0), &Nodes::default(), PROMISES);
+        let fact = Fact::Starved { for_ms, sign: StallSymptom::LateWake };
+        let nemesis = &mut observed.history.as_mut().unwrap().history.nemesis;
+        nemesis.push((0, Event { time_ns: 30 * S, ..fact.event() }));
+        liveness(&observed)
+    };
+    assert_eq!(stalled(30_000).state, CheckState::NotExercised);
+    assert_eq!(stalled(16_000).state, CheckState::NotExercised);
+    let most = stalled(10_000);
+    assert_eq!(most.state, CheckState::Holds);
+    assert!(most.summary.contains("left out 9.8 s of the 29.8 s"), "{most:?}");
+    let no_majority = [fault("kill", &[1, 2, 3], 0, None)];
+    assert_eq!(
+        check((0, 30), &five(), &no_majority, &Nodes::default()).state,
+        CheckState::NotExercised
+    );
+}
+
+#[test]
+fn a_healthy_majority_without_a_leader_has_less_time() {
+    let faults = [fault("kill", &[1], 10, Some(20))];
+    let found = check((10, 15), &five(), &faults, &led(&[(1, 0, 10), (2, 16, 30)]));
+    assert_eq!(found.findings[0].anomaly, "no-leader", "{found:?}");
+    assert!(found.findings[0].explanation.contains("The limit is 4.0 s"), "{found:?}");
+}
+
+#[test]
+fn an_outage_without_a_healthy_majority_is_allowed() {
+    let traced = led(&[(1, 0, 10), (2, 20, 30)]);
+    let cases = [
+        ("a majority is down", vec![fault("kill", &[1, 2, 3], 9, Some(20))]),
+        ("never healed", vec![fault("pause", &[1, 2, 3], 9, None)]),
+        ("an unknown kind", vec![fault("clock", &[1], 9, Some(20))]),
+        (
+            "the healthy majority keeps changing",
+            vec![
+                fault("pause", &[1, 2], 9, Some(13)),
+                fault("pause", &[3, 4], 13, Some(17)),
+                fault("pause", &[5, 1], 16, Some(20)),
+            ],
+        ),
+    ];
+    for (case, faults) in cases {
+        let found = check((10, 20), &five(), &faults, &traced);
+        assert_eq!(found.state, CheckState::Holds, "{case}: {found:?}");
+    }
+    let mut processes = five();
+    for node in 1..=3 {
+        processes.push(process(node, 10_000, exited()));
+    }
+    assert_eq!(check((10, 20), &processes, &[], &traced).state, CheckState::Holds);
+    for node in 1..=3 {
+        processes.push(process(node, 11_000, ProcessChange::Ready));
+    }
+    assert_eq!(check((10, 20), &processes, &[], &traced).state, CheckState::Broken);
+}
+
+#[test]
+fn a_majority_is_one_of_every_membership_in_force() {
+    let state = |nodes: [u64; 2], voters: [u64; 3]| {
+        let mut traced = led(&[(1, 0, 10), (2, 20, 30)]);
+        for node in nodes {
+            let membership = Membership { voters: voters.into(), ..Membership::default() };
+            add_trace(&mut traced, node, 0, TraceEvent::Config { index: 1, membership });
+        }
+        check((10, 20), &five(), &[fault("pause", &[2, 3], 9, Some(20))], &traced).state
+    };
+    assert_eq!(state([1, 2], [1, 2, 3]), CheckState::Holds);
+    assert_eq!(state([1, 4], [1, 4, 5]), CheckState::Broken);
+}
+
+#[test]
+fn without_bounds_the_check_is_not_exercised() {
+    let mut observed = observed((0, 30), &Nodes::default(), LivenessBounds::default());
+    assert_eq!(liveness(&observed).summary, "the target states no liveness bound");
+    observed.bounds = None;
+    assert_eq!(liveness(&observed).summary, "no plan with liveness bounds");
+}
+
+#[test]
+fn an_outage_longer_than_expected_but_within_the_bound_is_undecided() {
+    let state = |expected_ms| {
+        let promises = LivenessBounds { service_expected_ms: Some(expected_ms), ..PROMISES };
+        let check = liveness(&observed((10, 15), &Nodes::default(), promises));
+        (check.state, check.findings.first().map(|finding| finding.anomaly.clone()))
+    };
+    assert_eq!(state(5_500), (CheckState::Holds, None));
+    assert_eq!(state(4_500), (CheckState::Undecided, Some("too-little-service".to_owned())));
+}
+
+#[test]
+fn an_externally_stopped_majority_need_not_serve() {
+    let mut processes = five();
+    processes.extend((1..=3).map(|node| process(node, 10_000, ProcessChange::StoppedFromOutside)));
+    processes
+        .extend((1..=3).map(|node| process(node, 20_000, ProcessChange::ContinuedFromOutside)));
+    let stopped = check((10, 20), &processes, &[], &Nodes::default());
+    assert_eq!(stopped.state, CheckState::Holds, "{stopped:?}");
+    assert_eq!(check((10, 20), &five(), &[], &Nodes::default()).state, CheckState::Broken);
+}
+
+#[test]
+fn a_stable_leader_has_a_shorter_bound() {
+    let promises = LivenessBounds {
+        leader_within_ms: Some(20_000),
+        service_within_ms: Some(22_000),
+        in_office_within_ms: Some(5_000),
+        ..PROMISES
+    };
+    let state = |silent, traced: &Nodes, promises: &LivenessBounds| {
+        let faults = vec![fault("partition", &[5], 2, Some(12))];
+        liveness(&Observed { faults, ..observed(silent, traced, *promises) })
+    };
+    let found = state((10, 16), &led(&[(1, 0, 30)]), &promises);
+    assert_eq!(found.state, CheckState::Broken, "{found:?}");
+    let text = &found.findings[0].explanation;
+    assert!(text.contains("Active at its start: fault 1 (partition: n5)."), "{text}");
+    assert!(text.contains("n1 was the leader of term 1 for 6.2 s of that time"), "{text}");
+    assert!(text.contains("The limit is 5.0 s"), "{text}");
+    // The check holds if the outage is shorter, the bound is not set, or the leader changes.
+    assert_eq!(state((10, 14), &led(&[(1, 0, 30)]), &promises).state, CheckState::Holds);
+    let unbounded = LivenessBounds { in_office_within_ms: None, ..promises };
+    assert_eq!(state((10, 16), &led(&[(1, 0, 30)]), &unbounded).state, CheckState::Holds);
+    let changing = led(&[(1, 0, 13), (2, 13, 30)]);
+    assert_eq!(state((10, 16), &changing, &promises).state, CheckState::Holds);
+    // The shorter bound does not apply to a leader outside the healthy majority.
+    let outside = led(&[(5, 0, 30)]);
+    assert_eq!(state((10, 16), &outside, &promises).state, CheckState::Holds);
+}
+
+#[test]
+fn a_majority_without_a_candidate_has_the_shortest_bound() {
+    let promises = LivenessBounds {
+        leader_within_ms: Some(20_000),
+        service_within_ms: Some(22_000),
+        stands_within_ms: Some(2_000),
+        ..PROMISES
+    };
+    let state = |stood_s: &[u64]| {
+        let mut traced = led(&[(1, 0, 9), (2, 16, 30)]);
+        for at_s in stood_s {
+            add_trace(
+                &mut traced,
+                3,
+                *at_s,
+                TraceEvent::Campaign { pre_vote: true, transfer: false },
+            );
+        }
+        liveness(&observed((10, 15), &traced, promises))
+    };
+    let found = state(&[10, 11]);
+    assert_eq!(found.findings.first().map(|it| it.anomaly.as_str()), Some("no-election"));
+    let text = &found.findings[0].explanation;
+    assert!(
+        text.contains("no node campaigned for 4.1 s of that time. The limit is 2.0 s"),
+        "{text}"
+    );
+    assert!(text.ends_with("There was no leader during the outage."), "{text}");
+    assert_eq!(state(&[10, 11, 12, 13, 14]).state, CheckState::Holds, "the nodes keep campaigning");
+    assert_eq!(state(&[]).state, CheckState::Holds, "the traces record no campaigns");
+}
+
+#[test]
+fn time_in_which_the_clients_stalled_is_not_counted() {
+    let promises = LivenessBounds { in_office_within_ms: Some(5_000), ..PROMISES };
+    let state = |still: (u64, u64)| {
+        let mut observed = observed((10, 17), &led(&[(1, 0, 30)]), promises);
+        let at_work = |it: &whitewater_history::history::Operation| {
+            !(still.0 * S..still.1 * S).contains(&it.invoked_at_ns)
+        };
+        observed.history.as_mut().unwrap().history.operations.retain(at_work);
+        liveness(&observed)
+    };
+    assert_eq!(state((0, 0)).state, CheckState::Broken, "7.2 s");
+    assert_eq!(state((11, 12)).state, CheckState::Broken, "one second is not a stall");
+    assert_eq!(state((11, 14)).state, CheckState::Holds, "4.2 s without the stall");
+}
+
+#[test]
+fn an_outage_during_a_host_stall_is_undecided() {
+    let state = |held: &[(u64, u64)]| {
+        let mut observed = observed((10, 18), &led(&[(1, 0, 30)]), PROMISES);
+        let starved = held.iter().map(|(for_ms, until_ms)| {
+            let starved = Fact::Starved { for_ms: *for_ms, sign: StallSymptom::LateWake };
+            (0, Event { time_ns: until_ms * MILLISECOND, ..starved.event() })
+        });
+        observed.history.as_mut().unwrap().history.nemesis.extend(starved);
+        liveness(&observed)
+    };
+    assert_eq!(state(&[]).state, CheckState::Broken, "8.2 s, and 6 s are allowed");
+    let held = state(&[(1_800, 14_100)]);
+    assert_eq!(held.state, CheckState::Undecided, "{held:?}");
+    assert_eq!(held.findings[0].anomaly, "held-up");
+    let text = "The host machine stalled the run for 1.8 s at 12.3 s, so this is not a violation.";
+    assert!(held.findings[0].explanation.contains(text), "{held:?}");
+    // A stall is no excuse if the rest of the outage is too long by itself, or if it came long
+    // before.
+    let short = state(&[(200, 10_400)]);
+    assert_eq!((short.state, short.findings.len()), (CheckState::Broken, 1), "{short:?}");
+    assert_eq!(short.findings[0].anomaly, "no-service");
+    assert_eq!(state(&[(3_000, 8_000)]).state, CheckState::Broken);
+}

@@ -1,0 +1,252 @@
+//! Black-box checks: process exits, liveness, recovery and the final state.
+//!
+//! These checks need no trace, so they apply to every target. Each reads one of the runner's files
+//! and the phases in the history. If its file is missing, the check is not exercised.
+
+#[cfg(test)]
+mod advice_tests;
+pub(crate) mod availability;
+mod ending;
+mod final_reads;
+mod final_state;
+mod liveness;
+mod outside;
+mod processes;
+mod recovery;
+pub mod strength;
+mod stuck;
+mod terms;
+#[cfg(test)]
+mod transaction_tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use whitewater_history::event::Event;
+use whitewater_history::history::{History, OperationKind, Source};
+use whitewater_history::internal::{Assessment, Reads};
+use whitewater_history::txn::Level;
+
+use crate::recording::bounds::LivenessBounds;
+use crate::recording::fact::Fact;
+use crate::recording::fault::{FaultRecord, FaultStatus, Scope};
+use crate::recording::observation::{ProcessEvent, StatusPoll};
+use crate::recording::starvation::Starvation;
+use crate::recording::target::TargetOutline;
+use crate::run::conformance::{Journals, conformance};
+use crate::run::custom::StoredResults;
+use crate::run::raft::Nodes;
+use crate::run::ranking::KnownFinding;
+use crate::store::run_folder::Numbered;
+pub(crate) use ending::{CUT_OFF, Ending, has_found};
+use final_reads::FinalReads;
+pub(crate) use processes::link_consequences;
+pub(crate) use strength::RunRequirements;
+use strength::required_faults::RequiredFaults;
+
+/// The recorded data of a run. A field is `None` if its file is missing.
+#[derive(Debug, Default)]
+pub(crate) struct Observed {
+    pub(crate) history: Option<Source>,
+    /// The name of the history in error messages.
+    pub(crate) name: String,
+    pub(crate) status: Option<Numbered<StatusPoll>>,
+    pub(crate) processes: Option<Numbered<ProcessEvent>>,
+    pub(crate) faults: Vec<FaultRecord>,
+    pub(crate) requirements: RunRequirements,
+    pub(crate) required_faults: RequiredFaults,
+    /// The target's liveness guarantees.
+    pub(crate) bounds: Option<LivenessBounds>,
+    /// The target's declared properties. `None` for the bundled server.
+    pub(crate) target: Option<TargetOutline>,
+    /// The isolation level that the target guarantees for transactions.
+    pub(crate) consistency: Level,
+    /// The results of the checks that only the test that made the run can compute.
+    pub(crate) stored: StoredResults,
+    pub(crate) journals: Journals,
+    /// The violations that the plan marks as known.
+    pub(crate) known: Vec<KnownFinding>,
+    /// Facts recovered from `run.json`, for old histories that do not contain them. `None` if there
+    /// is no `run.json`.
+    pub(crate) record: Option<Vec<Fact>>,
+    /// Descriptions of recorded data that has since gone missing.
+    pub(crate) missing: Vec<String>,
+    /// Descriptions of last lines that could not be read. Only a finished run must have none.
+    pub(crate) torn: Vec<String>,
+    /// The number of nodes that should have written a trace.
+    pub(crate) traced: u32,
+    /// The node states reconstructed from the traces.
+    pub(crate) nodes: Nodes,
+}
+
+impl Observed {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.history.is_none() && self.status.is_none() && self.processes.is_none()
+    }
+
+    pub(crate) fn history(&self) -> Option<&History> {
+        self.history.as_ref().map(|source| &source.history)
+    }
+
+    /// The status polls that are reliable evidence of terms and leaders.
+    pub(crate) fn reliable_polls(&self) -> Option<Cow<'_, [(u32, StatusPoll)]>> {
+        let polls = self.status.as_deref()?;
+        Some(match self.target {
+            Some(_) => Cow::Owned(terms::settled(polls)),
+            None => Cow::Borrowed(polls),
+        })
+    }
+
+    /// Runs all black-box checks and returns the results in display order.
+    pub(crate) fn checks(&self) -> Vec<Assessment> {
+        let history = self.history();
+        let processes = self.processes.as_deref().map(|events| match interrupted_at_ns(history) {
+            Some(at_ns) => Cow::Owned(processes::ended_with_the_run(events, at_ns)),
+            None => Cow::Borrowed(events),
+        });
+        let outside = outside::outside(processes.as_deref());
+        let exits = processes::processes(processes.as_deref(), history);
+        let nodes = self.nodes_at_the_end();
+        let final_ns = history.and_then(|history| began_ns(history, "final"));
+        let per_key = history.map(|history| history.per_key(final_ns.unwrap_or(u64::MAX)));
+        let (per_key, reads) = (per_key.as_deref(), self.final_reads());
+        let readers = match reads {
+            FinalReads::Current => final_reads::readers(per_key),
+            _ => final_state::nodes_if_equal(self.status.as_deref().unwrap_or_default()),
+        };
+        let catching_up = self.catching_up();
+        vec![
+            final_reads::durability(per_key, reads),
+            outside::excuse(exits, &outside),
+            outside::excuse(recovery::recovery(history, &self.faults), &outside),
+            liveness::liveness(self),
+            final_state::with_differing_keys(
+                final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
+                history,
+            ),
+            final_reads::agreement(per_key, &nodes, reads),
+            terms::terms(self.reliable_polls().as_deref(), &self.faults, self.target.as_ref()),
+            outside,
+            strength::strength(self),
+            strength::failover(self),
+            conformance(&self.journals),
+        ]
+    }
+
+    /// What the final reads of this run can show.
+    fn final_reads(&self) -> FinalReads {
+        let has = |kind| self.history().is_some_and(|history| history.has(kind));
+        let is_current = self.consistency.implies(Level::StrongSnapshotIsolation)
+            && self.target.as_ref().is_none_or(|it| it.promises.reads == Reads::Linearizable);
+        if has(OperationKind::Custom) {
+            FinalReads::Custom
+        } else if has(OperationKind::Transaction) && !is_current {
+            FinalReads::MayBeStale
+        } else {
+            FinalReads::Current
+        }
+    }
+
+    /// The time bound for followers to catch up at the end of the run. It starts after the last
+    /// host stall. `None` if a membership change was not undone, because a removed node receives no
+    /// entries.
+    fn catching_up(&self) -> Option<final_state::CatchingUp> {
+        let quiesce = began_ns(self.history()?, "quiesce")?;
+        let within_ms = self.bounds?.leader_within_ms?;
+        let is_back = |fault: &FaultRecord| {
+            fault.status == FaultStatus::Installed && fault.healed_at_ns.is_some()
+        };
+        let is_settled =
+            self.faults.iter().all(|fault| fault.scope() != Scope::Members || is_back(fault));
+        let since_ns = quiesce.max(Starvation::from_history(self.history()).over_ns());
+        is_settled.then_some(final_state::CatchingUp { since_ns, within_ms })
+    }
+
+    /// All nodes that were started or that responded, except permanently removed ones.
+    fn nodes_at_the_end(&self) -> BTreeSet<String> {
+        let started = self.processes.iter().flatten().map(|(_, event)| &event.node);
+        let answered = self.status.iter().flatten().map(|(_, poll)| &poll.node);
+        let mut nodes: BTreeSet<String> = started.chain(answered).cloned().collect();
+        for (_, fact) in self.history().into_iter().flat_map(facts) {
+            if let Fact::Left { node } = fact {
+                nodes.remove(&node);
+            }
+        }
+        nodes
+    }
+}
+
+/// When a signal interrupted the run. The fact is only recorded after the servers have exited, so
+/// the start of the `end` phase is used if it is earlier.
+fn interrupted_at_ns(history: Option<&History>) -> Option<u64> {
+    let history = history?;
+    let (noted_ns, _) = facts(history).find(|it| matches!(it.1, Fact::Interrupted { .. }))?;
+    Some(began_ns(history, "end").map_or(noted_ns, |end_ns| end_ns.min(noted_ns)))
+}
+
+/// The facts that the runner recorded, with their times.
+fn facts(history: &History) -> impl Iterator<Item = (u64, Fact)> {
+    history.nemesis.iter().filter_map(|(_, event)| Some((event.time_ns, Fact::from_event(event)?)))
+}
+
+/// The names of the run's phases, with the events that started them.
+fn phases(history: &History) -> impl Iterator<Item = (&str, &Event)> {
+    let events = history.nemesis.iter().map(|(_, event)| event).filter(|event| event.f == "phase");
+    events.filter_map(|event| Some((event.value["name"].as_str()?, event)))
+}
+
+/// The start time of a phase.
+fn began_ns(history: &History, name: &str) -> Option<u64> {
+    phases(history).find(|(known, _)| *known == name).map(|(_, event)| event.time_ns)
+}
+
+/// Builders of small histories, faults and process events for tests.
+#[cfg(test)]
+mod written {
+    use whitewater_history::history::Source;
+    use whitewater_history::internal::MILLISECOND;
+    use whitewater_history::internal::written::Events;
+
+    use crate::recording::fault::FaultRecord;
+    use crate::recording::observation::{ProcessChange, ProcessEvent};
+
+    pub(super) const S: u64 = 1_000_000_000;
+
+    /// A 30 s history of `per_s` reads per second. A read succeeds if `is_served` returns true for
+    /// its time in milliseconds.
+    pub(super) fn clients(per_s: u64, is_served: impl Fn(u64) -> bool) -> Source {
+        let mut events = Events::default();
+        events.phase(0, "warm-up");
+        for at_ns in (0..30 * S).step_by((S / per_s) as usize) {
+            let is_served = is_served(at_ns / MILLISECOND);
+            let what = if is_served { "read null ok" } else { "read null fail" };
+            events.operation((at_ns, at_ns + S / per_s / 2), what);
+        }
+        events.phase(30 * S, "final");
+        events.source()
+    }
+
+    pub(super) fn fault(kind: &str, nodes: &[u64], from_s: u64, to_s: Option<u64>) -> FaultRecord {
+        FaultRecord {
+            id: 1,
+            kind: kind.into(),
+            name: kind.into(),
+            nodes: nodes.iter().map(|node| format!("n{node}")).collect(),
+            started_at_ns: Some(from_s * S),
+            effective_at_ns: Some(from_s * S),
+            healed_at_ns: to_s.map(|to_s| to_s * S),
+            effective: true,
+            ..FaultRecord::default()
+        }
+    }
+
+    pub(super) fn process(node: u64, at_ms: u64, change: ProcessChange) -> (u32, ProcessEvent) {
+        let (node, time_ns) = (format!("n{node}"), at_ms * MILLISECOND);
+        (1, ProcessEvent { node, time_ns, pid: 1, change })
+    }
+
+    /// Five nodes that are ready from the start.
+    pub(super) fn five() -> Vec<(u32, ProcessEvent)> {
+        (1..=5).map(|node| process(node, 0, ProcessChange::Ready)).collect()
+    }
+}

@@ -1,0 +1,313 @@
+//! Groups process events by process, and describes how each process failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::history::History;
+use whitewater_history::internal::{Crash, Problem, grouped, readable, seconds};
+
+use crate::recording::legacy;
+use crate::recording::observation::{ProcessChange, ProcessEvent};
+use crate::recording::spans::Span;
+use crate::run::observed::liveness::OUTAGE_OPERATIONS_MIN;
+use crate::run::observed::outside::{is_disk_full, is_sent, machine, signal};
+use crate::store::run_folder::PROCESSES;
+
+/// Markers of a panic in Rust (after the thread name) and Go logs.
+const PANICS: [&str; 3] = ["panicked at ", "panic: ", "fatal error: "];
+
+/// The most characters of a log line that an explanation quotes. The evidence has all of it.
+const QUOTED_MAX: usize = 400;
+
+/// One process of a node, from start to exit.
+#[derive(Default)]
+pub(super) struct Life<'a> {
+    pub(super) node: &'a str,
+    started_ns: Option<u64>,
+    /// Its fatal log lines: the line number in `processes.jsonl`, the time it was read, and the
+    /// text.
+    said: Vec<(u32, u64, &'a str)>,
+    exit: Option<Exit<'a>>,
+}
+
+/// How a process ended.
+#[derive(Clone, Copy)]
+struct Exit<'a> {
+    line: u32,
+    at_ns: u64,
+    how: &'a str,
+    is_expected: bool,
+    last_words: &'a [String],
+}
+
+/// Groups events by process. Failures of the host are left to the `outside` check.
+pub(super) fn lives(events: &[(u32, ProcessEvent)]) -> Vec<Life<'_>> {
+    let is_full = is_disk_full(events);
+    let events = events.iter().filter(|(_, it)| machine(&it.change, is_full).is_none());
+    let mut by_node: BTreeMap<&str, Vec<Life<'_>>> = BTreeMap::new();
+    for (line, event) in events {
+        let own = by_node.entry(&event.node).or_default();
+        let is_new = match &event.change {
+            ProcessChange::Started => true,
+            ProcessChange::Exited { .. } => own.last().is_none_or(|life| life.exit.is_some()),
+            ProcessChange::Complained { .. } => own.is_empty(),
+            _ => continue,
+        };
+        if is_new {
+            own.push(Life { node: &event.node, ..Life::default() });
+        }
+        let Some(last) = own.len().checked_sub(1) else { continue };
+        match &event.change {
+            ProcessChange::Exited { how, expected, last_words } => {
+                let (line, at_ns, is_expected) = (*line, event.time_ns, *expected);
+                own[last].exit = Some(Exit { line, at_ns, how, is_expected, last_words });
+            }
+            ProcessChange::Complained { line: said } => {
+                // Logs are read with a delay, so the node may have been restarted in the meantime.
+                // The same line may also be a repeat by the new process.
+                let own_words = own.iter().rposition(|life| life.has_last_words(said));
+                let own_words = own_words.filter(|at| own[*at].said.iter().all(|it| it.2 != said));
+                own[own_words.unwrap_or(last)].said.push((*line, event.time_ns, said));
+            }
+            _ => own[last].started_ns = Some(event.time_ns),
+        }
+    }
+    by_node.into_values().flatten().collect()
+}
+
+/// Whether a process ended with SIGILL, SIGABRT, SIGBUS, SIGFPE or SIGSEGV.
+fn is_crash(how: &str) -> bool {
+    signal(how).is_some_and(|number| [4, 6, 7, 8, 11].contains(&number))
+}
+
+fn is_panic(said: &str) -> bool {
+    PANICS.iter().any(|mark| said.contains(mark))
+}
+
+impl Life<'_> {
+    fn has_last_words(&self, said: &str) -> bool {
+        let words = self.exit.iter().flat_map(|exit| exit.last_words);
+        words.map(|word| word.trim()).any(|word| !word.is_empty() && said.starts_with(word))
+    }
+
+    /// This process's distinct failures, the first one first. Each is a panic, another fatal log
+    /// line, or an exit that no panic explains.
+    pub(super) fn failures(&self, history: Option<&History>) -> Vec<Problem> {
+        let exited_ns = self.exit.map_or(u64::MAX, |exit| exit.at_ns);
+        let read = self.said.iter().map(|(line, at_ns, said)| match is_panic(said) {
+            true => self.panic(said, *line, Some(*at_ns), history),
+            false => self.complaint(said, *line, exited_ns.min(*at_ns)),
+        });
+        let mut all: Vec<Problem> = read.collect();
+        if let Some(exit) = self.exit {
+            for (first, words) in panics_in(exit.last_words) {
+                if !self.said.iter().any(|(_, _, said)| said.starts_with(first)) {
+                    all.push(self.panic(&words, exit.line, None, history));
+                }
+            }
+        }
+        all.extend(self.wrong_exit());
+        let mut seen = BTreeSet::new();
+        all.retain(|finding| seen.insert(identity(finding)));
+        all
+    }
+
+    /// The time from which this process no longer served, because of its failure at `failed_ns`.
+    /// `None` if it went on serving until the run stopped it.
+    pub(super) fn out_since_ns(&self, failed_ns: u64, history: Option<&History>) -> Option<u64> {
+        let exited_ns = self.exit.map_or(u64::MAX, |exit| exit.at_ns);
+        match served(history, self.node, (failed_ns, exited_ns)) {
+            (_, 0) => Some(failed_ns),
+            _ => self.exit.filter(|exit| !exit.is_expected).map(|exit| exit.at_ns),
+        }
+    }
+
+    /// The finding for a panic, even if the process kept running or was killed afterwards. `read`
+    /// is when it was read from the log, or `None` if it was only found after the exit.
+    fn panic(
+        &self,
+        words: &str,
+        line: u32,
+        read: Option<u64>,
+        history: Option<&History>,
+    ) -> Problem {
+        // If the time of the panic is unknown, the exit time is an upper bound.
+        let exited_ns = self.exit.map(|exit| exit.at_ns);
+        let at_ns = read.into_iter().chain(exited_ns).min().unwrap_or_default();
+        let own_end = self.exit.filter(|exit| !exit.is_expected);
+        let since = self.started_ns.filter(|_| read.is_some() || own_end.is_some());
+        let since = since.map(|from_ns| {
+            format!(" {} after it was started", seconds(at_ns.saturating_sub(from_ns)))
+        });
+        let (headline, then) = match own_end {
+            Some(exit) => ("A server panicked.", format!("It ended with {}.", named(exit.how))),
+            None => self.lived_on(read.map(|_| at_ns), history),
+        };
+        let (node, since) = (self.node, since.unwrap_or_default());
+        let explanation = format!("{node} panicked{since}: {} {then}", sentence(words));
+        self.finding(Finding::new("panic", headline, explanation), at_ns, (line, logged(words)))
+    }
+
+    /// The headline and description for a process that survived its panic. `read_ns` is when the
+    /// panic was read from the log, or `None` if it was only found after the exit.
+    fn lived_on(&self, read_ns: Option<u64>, history: Option<&History>) -> (&'static str, String) {
+        let exit = self.exit.map(|exit| (exit.at_ns, named(exit.how)));
+        let Some(read_ns) = read_ns else {
+            let how = exit.map(|(_, how)| how).unwrap_or_default();
+            return ("A server panicked.", format!("The run stopped it later ({how})."));
+        };
+        let end_ns = exit.as_ref().map_or(u64::MAX, |(at_ns, _)| *at_ns);
+        let lived = match exit {
+            Some((at_ns, how)) => {
+                let lived = seconds(at_ns.saturating_sub(read_ns));
+                format!("The process kept running for {lived}, until the run stopped it ({how})")
+            }
+            None => "The process kept running".to_owned(),
+        };
+        let then = match served(history, self.node, (read_ns, end_ns)) {
+            (0, _) => format!("{lived}."),
+            (asked, 0) if asked >= OUTAGE_OPERATIONS_MIN => {
+                let asked = grouped(asked as u64);
+                let then = format!(
+                    "{lived}, and none of the {asked} operations sent to it in that time \
+                     succeeded."
+                );
+                return ("A server panicked and kept running without serving requests.", then);
+            }
+            (asked, served) => {
+                format!("{lived}, and served {served} of {asked} operations in that time.")
+            }
+        };
+        ("A server panicked.", then)
+    }
+
+    /// The finding for an unexpected exit or a crash that no panic explains.
+    fn wrong_exit(&self) -> Option<Problem> {
+        let exit = self.exit?;
+        let has_panicked = exit.last_words.iter().any(|words| is_panic(words))
+            || self.said.iter().any(|(_, _, said)| is_panic(said));
+        // The `outside` check reports processes that were killed externally.
+        if has_panicked || is_sent(exit.how) || exit.is_expected && !is_crash(exit.how) {
+            return None;
+        }
+        let (node, how) = (self.node, named(exit.how));
+        let (anomaly, headline, ended) = match exit.is_expected {
+            true => (
+                "crash-on-stop",
+                "A server crashed when it was asked to stop.",
+                format!("{node} was asked to stop, and ended with {how}."),
+            ),
+            false => (
+                "unexpected-exit",
+                "A server exited unexpectedly.",
+                format!("{node} ended with {how}, although the run had not stopped it."),
+            ),
+        };
+        // The runner puts the most specific line last.
+        let last_words = exit.last_words.last();
+        let explanation = match last_words {
+            Some(words) => format!("{ended} Last error in its log: {}", sentence(words)),
+            None => format!("{ended} Its log shows no fatal error."),
+        };
+        let message = last_words.map(|words| words.trim().to_owned());
+        let crash = Crash { exit: Some(exit.how.to_owned()), message };
+        Some(self.finding(
+            Finding::new(anomaly, headline, explanation),
+            exit.at_ns,
+            (exit.line, crash),
+        ))
+    }
+
+    /// The finding for a fatal log line other than a panic.
+    fn complaint(&self, said: &str, line: u32, at_ns: u64) -> Problem {
+        let explanation = format!(
+            "{} logged a line that matches a `panics` pattern of its target: {}",
+            self.node,
+            sentence(said)
+        );
+        let finding = Finding::new("complaint", "A server logged a fatal error.", explanation);
+        self.finding(finding, at_ns, (line, logged(said)))
+    }
+
+    /// Adds the time, the node and the evidence to a finding. `line` is where the crash is recorded.
+    fn finding(&self, finding: Finding, at_ns: u64, (line, crash): (u32, Crash)) -> Problem {
+        let node = self.node;
+        let mut evidence = vec![legacy::crash_line(&format!("{PROCESSES}:{line}"), node, &crash)];
+        if let Some(exit) = self.exit {
+            if crash.exit.is_none() {
+                evidence.push(format!("{PROCESSES}:{}: {node} {}", exit.line, exit.how));
+            }
+            evidence.extend(exit.last_words.iter().cloned());
+        }
+        let nodes = vec![node.to_owned()];
+        let finding = Finding { at_ns: Some(at_ns), nodes, evidence, ..finding };
+        Problem { crash: Some(crash), ..Problem::new(CheckState::Broken, finding) }
+    }
+}
+
+/// What repeats of a failure have in common.
+pub(super) fn identity(failure: &Problem) -> String {
+    failure.as_cause().signature
+}
+
+fn logged(words: &str) -> Crash {
+    Crash { exit: None, message: Some(words.trim().to_owned()) }
+}
+
+/// A log line for an explanation: shortened, and ending like a sentence.
+fn sentence(line: &str) -> String {
+    let text = readable(line);
+    match text.char_indices().nth(QUOTED_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None if text.ends_with(['.', '!', '?']) => text,
+        None => text + ".",
+    }
+}
+
+/// The number of operations invoked in `span` whose last attempt went to `node`, and the number of
+/// those that it served.
+fn served(history: Option<&History>, node: &str, span: Span) -> (usize, usize) {
+    let Some(history) = history else { return (0, 0) };
+    let own = history.invoked_during(span).iter().filter(|it| history.node(it) == Some(node));
+    own.fold((0, 0), |(asked, served), it| (asked + 1, served + usize::from(it.is_answered())))
+}
+
+/// The panics in a process's last words, each as its first line and its whole message. A Rust panic
+/// has its text on the line after its location, followed by indented lines.
+fn panics_in(last_words: &[String]) -> impl Iterator<Item = (&str, String)> {
+    let firsts = last_words.iter().enumerate().filter(|(_, line)| is_panic(line));
+    firsts.map(|(at, first)| {
+        let rest = last_words[at + 1..].iter().enumerate();
+        let rest = rest.take_while(|(at, line)| {
+            first.ends_with(':') && !is_panic(line) && (*at == 0 || line.starts_with(' '))
+        });
+        let lines = std::iter::once(first).chain(rest.map(|(_, line)| line));
+        (first.trim(), lines.map(|line| line.trim()).collect::<Vec<_>>().join(" "))
+    })
+}
+
+/// The Linux numbers of the fatal signals that servers commonly receive (signal(7)).
+const SIGNALS: [(u8, &str); 15] = [
+    (1, "SIGHUP"),
+    (2, "SIGINT"),
+    (3, "SIGQUIT"),
+    (4, "SIGILL"),
+    (5, "SIGTRAP"),
+    (6, "SIGABRT"),
+    (7, "SIGBUS"),
+    (8, "SIGFPE"),
+    (9, "SIGKILL"),
+    (11, "SIGSEGV"),
+    (13, "SIGPIPE"),
+    (14, "SIGALRM"),
+    (15, "SIGTERM"),
+    (24, "SIGXCPU"),
+    (25, "SIGXFSZ"),
+];
+
+/// Adds the signal's name to a text like `signal 6`. Other texts are returned unchanged.
+fn named(how: &str) -> String {
+    let is_it = |(number, _): &&(u8, &str)| how == format!("signal {number}");
+    let name = SIGNALS.iter().find(is_it);
+    name.map_or_else(|| how.to_owned(), |(_, name)| format!("{name} ({how})"))
+}

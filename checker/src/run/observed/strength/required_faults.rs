@@ -1,0 +1,131 @@
+//! The specific faults that a pass requires, such as a partition of the leader that lasted until
+//! another leader had acknowledged a write.
+
+use serde::{Deserialize, Serialize};
+use whitewater_history::history::{Function, History, Outcome};
+use whitewater_history::internal::seconds;
+
+use crate::recording::fault::FaultRecord;
+
+/// A fault that must have had an effect at least once. Plans list these in `requirements.faults`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RequiredFault {
+    /// The fault's name in plans, such as `pause-leader`.
+    pub fault: String,
+    /// Whether a node that the fault did not affect must have acknowledged a write during it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub failover: bool,
+}
+
+impl RequiredFault {
+    /// Requires this fault, with or without a failover.
+    pub fn new(fault: &str, failover: bool) -> Self {
+        Self { fault: fault.to_owned(), failover }
+    }
+}
+
+/// The part of a plan that says which faults are required, and which planned faults qualify.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct RequiredFaults {
+    requirements: Option<Listed>,
+    faults: Vec<Planned>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct Listed {
+    faults: Vec<RequiredFault>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct Planned {
+    id: u32,
+    fault: String,
+}
+
+/// Describes each required fault that the run lacks.
+pub(crate) fn shortfalls(
+    plan: &RequiredFaults,
+    faults: &[FaultRecord],
+    history: Option<&History>,
+) -> Vec<String> {
+    let shortfall = |required: &RequiredFault| {
+        let is_it = |record: &&FaultRecord| {
+            let is_planned_so = |it: &Planned| it.id == record.id && it.fault == required.fault;
+            record.effective && plan.faults.iter().any(is_planned_so)
+        };
+        let own: Vec<&FaultRecord> = faults.iter().filter(is_it).collect();
+        let Some(first) = own.first() else {
+            return Some(format!(
+                "The required fault `{}` never had an effect. Look at the fault table in the \
+                 report for the reason.",
+                required.fault
+            ));
+        };
+        let is_met =
+            |it: &&FaultRecord| history.is_some_and(|history| has_failed_over(it, history));
+        let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.effective_at_ns?);
+        (required.failover && !own.iter().any(is_met)).then(|| {
+            format!(
+                "No other leader acknowledged a write during the fault `{}`, which lasted up to \
+                 {}. If the server needs longer to fail over, raise `[times] election` in the \
+                 target file; otherwise look at the client errors in the report.",
+                first.name,
+                seconds(own.iter().filter_map(lasted).max().unwrap_or(0)),
+            )
+        })
+    };
+    plan.requirements.iter().flat_map(|it| &it.faults).filter_map(shortfall).collect()
+}
+
+/// Whether a node that the fault did not affect acknowledged a write that began and ended during it.
+fn has_failed_over(fault: &FaultRecord, history: &History) -> bool {
+    let Some(from_ns) = fault.effective_at_ns else { return false };
+    let to_ns = fault.healed_at_ns.unwrap_or(u64::MAX);
+    history.invoked_during((from_ns, to_ns)).iter().any(|operation| {
+        let is_elsewhere = |node: &str| fault.nodes.iter().all(|affected| affected != node);
+        operation.outcome == Outcome::Ok
+            && operation.function != Function::Read
+            && operation.completed_at_ns <= to_ns
+            && history.node(operation).is_some_and(is_elsewhere)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use whitewater_history::internal::written::Events;
+
+    use super::*;
+    use crate::run::observed::written::{S, fault};
+
+    /// The shortfalls of a run with a pause of n1 from second 2 to second 4, and one operation.
+    fn checked(f: &str, node: &str, (from_s, to_s): (u64, u64), is_effective: bool) -> Vec<String> {
+        let plan = r#"{"faults": [{"id": 1, "fault": "pause-leader"}],
+            "requirements": {"faults": [{"fault": "pause-leader", "failover": true}]}}"#;
+        let mut events = Events::default();
+        events.operation((from_s * S, to_s * S + 1), &format!("{f} 1 ok {node}"));
+        let pause = FaultRecord { effective: is_effective, ..fault("pause", &[1], 2, Some(4)) };
+        shortfalls(&serde_json::from_str(plan).unwrap(), &[pause], Some(&events.source().history))
+    }
+
+    #[test]
+    fn only_a_new_write_through_another_node_proves_a_failover() {
+        assert_eq!(checked("write", "n2", (3, 3), true), [""; 0]);
+        for (f, node, span) in [
+            ("read", "n2", (3, 3)),
+            ("write", "n1", (3, 3)),
+            ("write", "n2", (1, 3)),
+            ("write", "n2", (3, 5)),
+        ] {
+            let found = checked(f, node, span, true).concat();
+            assert!(
+                found.starts_with("No other leader acknowledged a write"),
+                "{f} {node} {span:?}"
+            );
+        }
+        assert!(checked("write", "n2", (3, 3), false).concat().contains("never had an effect"));
+    }
+}

@@ -1,0 +1,289 @@
+//! The `terms` check: a node's term never decreases, and a new leader has a new term.
+//!
+//! It uses status polls, so it also applies to targets without traces. A node whose term decreases
+//! has lost durable state, including its vote (Raft paper, section 5.2: the current term is
+//! persisted before responding). If a killed leader is replaced but no node ever reports a
+//! different term, the target file must be reading the wrong value. The check is then undecided.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::internal::{Assessment, Heading, grouped};
+
+use crate::recording::fault::{FaultRecord, Scope};
+use crate::recording::observation::{GroupPoll, StatusPoll};
+use crate::recording::target::TargetOutline;
+use crate::store::run_folder::STATUS;
+
+const HEADING: Heading =
+    Heading::new("terms", "terms never decrease, and a new leader has a new term");
+
+/// Checks the status polls of a target that reports its term.
+pub(crate) fn terms(
+    polls: Option<&[(u32, StatusPoll)]>,
+    faults: &[FaultRecord],
+    target: Option<&TargetOutline>,
+) -> Assessment {
+    let idle = |why: &str| {
+        HEADING.not_exercised(why, "a [status.*] section with `term` in the target file")
+    };
+    // `None` means the bundled server, which reports its term.
+    let has_term = target.is_none_or(|target| target.tells_term);
+    let polls = polls.unwrap_or_default();
+    if polls.is_empty() {
+        return idle(&format!("no {STATUS} polls"));
+    }
+    if !has_term {
+        return idle("the nodes do not report their term");
+    }
+    let is_logged = target.is_some_and(|target| target.logs_term);
+    let decreases = if is_logged { Vec::new() } else { decreases(polls, faults, target) };
+    let groups = polls.iter().flat_map(|(_, poll)| poll.of_groups());
+    let terms: BTreeSet<(&str, u64)> = groups.map(|(group, own)| (group, own.term)).collect();
+    let lost = faults.iter().filter(|fault| is_leader_replaced(fault, polls)).count() as u64;
+    let mut summary =
+        format!("{} polls, {} terms", grouped(polls.len() as u64), grouped(terms.len() as u64));
+    if !decreases.is_empty() {
+        summary.push_str(&format!(", {} term decreases", grouped(decreases.len() as u64)));
+        return HEADING.broken(summary, decreases.into_iter().map(went_back));
+    }
+    if terms.len() < 2 && lost > 0 {
+        return HEADING.result(CheckState::Undecided, summary, vec![never_changed(lost)]);
+    }
+    if is_logged {
+        let why = "the term is read from a log, where it may appear before it is durable";
+        return HEADING.not_exercised(
+            why,
+            "a target file that reads `term` through [status.http], [status.command] or \
+             [status.resp]",
+        );
+    }
+    HEADING.result(CheckState::Holds, summary, Vec::new())
+}
+
+/// A reported term: the group, the term, the poll and its line number.
+type ReportedTerm<'a> = (&'a str, u64, &'a StatusPoll, u32);
+
+/// The pairs of consecutive polls in which a node's term decreased.
+fn decreases<'a>(
+    polls: &'a [(u32, StatusPoll)],
+    faults: &[FaultRecord],
+    target: Option<&TargetOutline>,
+) -> Vec<[ReportedTerm<'a>; 2]> {
+    let (mut last, mut found) = (BTreeMap::new(), Vec::new());
+    // A node without persistence starts from scratch after a restart.
+    let forgets = target.is_some_and(|target| !target.promises.persistent);
+    for (line, poll) in polls {
+        for (group, own) in poll.of_groups() {
+            let reported = (group, own.term, poll, *line);
+            let before = last.insert((&poll.node, group), reported);
+            let before = before.filter(|before| before.1 > own.term && !forgets);
+            if let Some(before) = before.filter(|_| !is_replaced(faults, poll)) {
+                found.push([before, reported]);
+            }
+        }
+    }
+    found
+}
+
+/// Whether a membership change may have replaced the node by an empty one with the same name.
+fn is_replaced(faults: &[FaultRecord], poll: &StatusPoll) -> bool {
+    faults.iter().any(|fault| {
+        let has_begun = fault.started_at_ns.is_some_and(|at_ns| at_ns <= poll.time_ns);
+        fault.scope() == Scope::Members && has_begun && fault.nodes.contains(&poll.node)
+    })
+}
+
+/// Whether this fault killed the leader and a different node led afterwards. A restarted leader may
+/// resume in its old term: openraft, for example, persists that it was elected.
+fn is_leader_replaced(fault: &FaultRecord, polls: &[(u32, StatusPoll)]) -> bool {
+    let is_lost =
+        fault.effective && fault.leader_hit == Some(true) && fault.scope() == Scope::ProcessDown;
+    let leads = |poll: &StatusPoll| poll.of_groups().any(|(_, own)| own.leads);
+    let is_next = |poll: &StatusPoll| {
+        fault.effective_at_ns.is_some_and(|at_ns| at_ns < poll.time_ns)
+            && !fault.nodes.contains(&poll.node)
+            && leads(poll)
+    };
+    is_lost && polls.iter().any(|(_, poll)| is_next(poll))
+}
+
+fn went_back(reported: [ReportedTerm<'_>; 2]) -> Finding {
+    let [(_, before, ..), (group, after, poll, _)] = reported;
+    let node = &poll.node;
+    let of_group = if group.is_empty() { String::new() } else { format!(" of group {group}") };
+    let line = |(_, term, poll, line): ReportedTerm<'_>| match group.is_empty() {
+        true => format!("{STATUS}:{line}: {node} is {} in term {term}", poll.role),
+        false => format!("{STATUS}:{line}: {node} is in term {term}{of_group}"),
+    };
+    let explanation = format!(
+        "{node} reported term {before}{of_group}, and later term {after}. It has forgotten its \
+         state in the higher term, including its vote. It can therefore vote twice, which can \
+         produce two leaders in one term."
+    );
+    let headline = &format!("{node} went back from term {before} to term {after}{of_group}.");
+    Finding {
+        at_ns: Some(poll.time_ns),
+        nodes: vec![node.clone()],
+        evidence: reported.map(line).to_vec(),
+        ..Finding::new("term-went-back", headline, explanation)
+    }
+}
+
+fn never_changed(lost: u64) -> Finding {
+    let explanation = format!(
+        "{} leaders were killed and replaced, so the term must have increased. The value that \
+         the target file reads is therefore not the Raft term, and leaders could not be checked. \
+         Fix `term` in its `[status.*]` section.",
+        grouped(lost)
+    );
+    let headline = "Leaders were replaced, but no node ever reported a new term.";
+    Finding::new("term-never-changed", headline, explanation)
+}
+
+/// Keeps the polls in which a node repeats its previous term and leadership status, for each group.
+///
+/// A third-party server may read its role and term non-atomically while it steps down, or report a
+/// term that is not yet durable. Its status therefore only counts once two consecutive polls agree.
+/// The bundled server responds from one durable state, so its polls do not need this filter.
+pub(crate) fn settled(polls: &[(u32, StatusPoll)]) -> Vec<(u32, StatusPoll)> {
+    let mut reported: BTreeMap<(&str, &str), GroupPoll> = BTreeMap::new();
+    let mut settled = Vec::new();
+    for (line, poll) in polls {
+        let mut repeats =
+            |(group, own)| reported.insert((poll.node.as_str(), group), own) == Some(own);
+        let repeated: Vec<&str> =
+            poll.of_groups().filter(|it| repeats(*it)).map(|(group, _)| group).collect();
+        if !repeated.is_empty() {
+            let mut poll = poll.clone();
+            poll.groups.retain(|group, _| repeated.contains(&group.as_str()));
+            settled.push((*line, poll));
+        }
+    }
+    settled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::observed::written::fault;
+
+    fn poll(node: &str, role: &str, term: u64, groups: &[(&str, u64)]) -> (u32, StatusPoll) {
+        let group = |(name, term): &(&str, u64)| {
+            ((*name).to_owned(), GroupPoll { term: *term, leads: true })
+        };
+        let (node, role) = (node.to_owned(), role.to_owned());
+        let groups = groups.iter().map(group).collect();
+        (1, StatusPoll { node, role, term, groups, ..StatusPoll::default() })
+    }
+
+    fn polls(terms: &[(&str, u64)]) -> Vec<(u32, StatusPoll)> {
+        let followers = terms.iter().map(|(node, term)| poll(node, "follower", *term, &[]).1);
+        let at =
+            |(at, poll): (u64, StatusPoll)| (at as u32 + 1, StatusPoll { time_ns: at, ..poll });
+        (0..).zip(followers).map(at).collect()
+    }
+
+    fn led_by(leader: &str, mut polls: Vec<(u32, StatusPoll)>) -> Vec<(u32, StatusPoll)> {
+        for (_, poll) in polls.iter_mut().filter(|(_, poll)| poll.node == leader) {
+            poll.role = "leader".to_owned();
+        }
+        polls
+    }
+
+    fn kill_of_a_leader() -> FaultRecord {
+        FaultRecord { leader_hit: Some(true), ..fault("kill", &[1], 0, Some(1)) }
+    }
+
+    #[test]
+    fn a_term_that_goes_back_is_broken_and_another_nodes_lower_term_is_not() {
+        let fine = polls(&[("n1", 3), ("n2", 2), ("n1", 3), ("n2", 4)]);
+        assert_eq!(terms(Some(&fine), &[], None).state, CheckState::Holds);
+        let back = polls(&[("n1", 3), ("n2", 3), ("n1", 2)]);
+        let found = terms(Some(&back), &[], None);
+        assert_eq!(found.state, CheckState::Broken);
+        assert_eq!(found.findings[0].headline, "n1 went back from term 3 to term 2.");
+        assert!(found.findings[0].evidence[1].contains(":3: n1 is follower in term 2"));
+    }
+
+    #[test]
+    fn every_group_has_terms_of_its_own() {
+        let of = |a: u64, b: u64| poll("n1", "follower", 0, &[("a", a), ("b", b)]);
+        assert_eq!(terms(Some(&[of(7, 2), of(7, 3)]), &[], None).state, CheckState::Holds);
+        let found = terms(Some(&[of(7, 2), of(8, 1)]), &[], None);
+        let headline = "n1 went back from term 2 to term 1 of group b.";
+        assert_eq!(found.findings[0].headline, headline);
+    }
+
+    #[test]
+    fn a_logged_term_need_not_be_durable() {
+        let back = polls(&[("n1", 3), ("n1", 2)]);
+        let target =
+            TargetOutline { tells_term: true, logs_term: true, ..TargetOutline::default() };
+        assert_eq!(terms(Some(&back), &[], Some(&target)).state, CheckState::NotExercised);
+        let same = led_by("n2", polls(&[("n1", 3), ("n1", 3), ("n1", 3), ("n2", 3)]));
+        let found = terms(Some(&same), &[kill_of_a_leader()], Some(&target));
+        assert_eq!(found.state, CheckState::Undecided, "the value is not a term");
+    }
+
+    #[test]
+    fn nodes_without_persistence_or_terms_are_not_violations() {
+        let back = polls(&[("n1", 3), ("n1", 2)]);
+        let mut target = TargetOutline { tells_term: true, ..TargetOutline::default() };
+        target.promises.persistent = false;
+        assert_eq!(terms(Some(&back), &[], Some(&target)).state, CheckState::Holds);
+        let silent = TargetOutline::default();
+        assert_eq!(terms(Some(&back), &[], Some(&silent)).state, CheckState::NotExercised);
+        assert_eq!(terms(None, &[], None).state, CheckState::NotExercised);
+    }
+
+    #[test]
+    fn a_replaced_node_may_restart_its_terms() {
+        let back = polls(&[("n1", 3), ("n2", 3), ("n1", 0)]);
+        let replaced = |node: &str| {
+            let scope = Some(Scope::Members);
+            FaultRecord { scope, nodes: vec![node.to_owned()], ..kill_of_a_leader() }
+        };
+        assert_eq!(terms(Some(&back), &[replaced("n1")], None).state, CheckState::Holds);
+        assert_eq!(terms(Some(&back), &[replaced("n2")], None).state, CheckState::Broken);
+        assert_eq!(terms(Some(&back), &[kill_of_a_leader()], None).state, CheckState::Broken);
+    }
+
+    #[test]
+    fn a_term_that_never_changes_across_leaders_is_undecided() {
+        let same = polls(&[("n1", 3), ("n2", 3), ("n2", 3), ("n1", 3), ("n2", 3)]);
+        let succeeded = led_by("n2", same.clone());
+        assert_eq!(terms(Some(&succeeded), &[], None).state, CheckState::Holds);
+        let found = terms(Some(&succeeded), &[kill_of_a_leader()], None);
+        assert_eq!(found.state, CheckState::Undecided);
+        let came_back = led_by("n1", same);
+        assert_eq!(terms(Some(&came_back), &[kill_of_a_leader()], None).state, CheckState::Holds);
+        let later = polls(&[("n1", 3), ("n2", 4)]);
+        assert_eq!(terms(Some(&later), &[kill_of_a_leader()], None).state, CheckState::Holds);
+    }
+
+    #[test]
+    fn a_single_poll_is_not_trusted() {
+        let torn = [
+            poll("n1", "leader", 1, &[]),
+            poll("n1", "leader", 1, &[]),
+            // The role was read before the node stepped down, and the term afterwards.
+            poll("n1", "leader", 2, &[]),
+            poll("n2", "leader", 2, &[]),
+            poll("n1", "follower", 2, &[]),
+            poll("n2", "leader", 2, &[]),
+        ];
+        let kept: Vec<(String, u64)> =
+            settled(&torn).into_iter().map(|(_, it)| (it.node, it.term)).collect();
+        assert_eq!(kept, [("n1".to_owned(), 1), ("n2".to_owned(), 2)]);
+    }
+
+    #[test]
+    fn each_group_is_confirmed_separately() {
+        let polls =
+            [poll("n1", "", 0, &[("a", 1), ("b", 1)]), poll("n1", "", 0, &[("a", 2), ("b", 1)])];
+        let settled = settled(&polls);
+        let groups: Vec<&String> = settled.iter().flat_map(|(_, it)| it.groups.keys()).collect();
+        assert_eq!(groups, ["b"]);
+    }
+}

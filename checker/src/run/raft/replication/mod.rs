@@ -1,0 +1,8 @@
+//! The invariants of the replicated log: its content, its commitment and its durability.
+
+pub(super) mod commit;
+pub(super) mod completeness;
+pub(super) mod durability;
+pub(super) mod log_matching;
+pub(super) mod majority;
+pub(super) mod members;
