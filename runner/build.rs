@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The binary's sources. A commit that changes none of them does not cause a rebuild.
-const SOURCES: [&str; 17] = [
+const SOURCES: [&str; 18] = [
     "src",
     "crates/bench/src",
     "crates/client/src",
@@ -16,6 +16,7 @@ const SOURCES: [&str; 17] = [
     "crates/targets/src",
     "crates/targets/builtin",
     "../Cargo.lock",
+    "../checker/history/src",
     "../checker/src",
     "../proto",
     "../reports/src",

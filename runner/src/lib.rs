@@ -5,9 +5,12 @@
 //! linearizability, and writes an HTML report. It needs Linux, but no Docker, SSH or root, and no
 //! other program. The server need not use Raft, and may be a single node.
 //!
+//! The crates are not on crates.io. Clone the repository into a folder named `whitewater` beside
+//! your package, and add:
+//!
 //! ```toml
 //! [dev-dependencies]
-//! whitewater = { version = "0.1", default-features = false }
+//! whitewater = { path = "../whitewater/runner", default-features = false }
 //! ```
 //!
 //! The default feature `cli` builds the `whitewater` command, which a test does not need. The
@@ -117,10 +120,8 @@ pub use api::{
 #[doc(hidden)]
 pub use cli::main;
 #[doc(inline)]
-pub use whitewater_checker::{
-    Verdict,
-    custom::{Call, CallOutcome, Model, Violation},
-    txn::Level,
-};
+pub use whitewater_checker::Verdict;
+pub use whitewater_history::custom::{Call, CallOutcome, Model, Violation};
+pub use whitewater_history::txn::Level;
 #[doc(inline)]
 pub use whitewater_target::TransactionStep;

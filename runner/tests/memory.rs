@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use nix::sys::resource::{UsageWho, getrusage};
-use whitewater_checker::generate::Random;
+use whitewater_history::generate::Random;
 
 /// A history that is too hard for any search: one register, 40 clients, four values, some writes
 /// with an unknown outcome, and a stale read at the end.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value;
-use whitewater_checker::fact::Fact;
+use whitewater_checker::recording::fact::Fact;
 
 const RECORDING: Fact = Fact::Recording { schema_version: 2, canary: false };
 const ID: &str = "2026-11-28T04-42-15Z-1516";

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use whitewater_checker::custom::{Call, Model, Violation, check_with};
+use whitewater_history::custom::{Call, Model, Violation, check_with};
 use whitewater_target::Level;
 
 use super::adapter::{Callback, RustParts, SharedState, Workload};
@@ -78,7 +78,7 @@ impl ChaosTest {
             seed: None,
             runs_dir: None,
             fail_fast: false,
-            check_budget: whitewater_checker::options::BUDGET_DEFAULT,
+            check_budget: whitewater_history::options::BUDGET_DEFAULT,
             checks: Vec::new(),
             progress: None,
         })

@@ -2,7 +2,7 @@
 
 #![expect(async_fn_in_trait, reason = "each client has its own thread, so no future must be Send")]
 
-use whitewater_checker::custom::Model;
+use whitewater_history::custom::Model;
 use whitewater_target::TransactionStep;
 
 use super::error::ClientError;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use whitewater_checker::custom::Test;
+use whitewater_checker::run::custom::Test;
 use whitewater_reports::quoted;
 
 use super::error::Error;

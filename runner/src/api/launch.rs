@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_checker::Options;
-use whitewater_checker::analysis::CheckResult;
-use whitewater_checker::custom::{Call, Test, read_calls};
-use whitewater_checker::ranking::KnownFinding;
+use whitewater_checker::run::custom::{Test, read_calls};
+use whitewater_checker::run::ranking::KnownFinding;
+use whitewater_history::analysis::CheckResult;
+use whitewater_history::custom::Call;
 use whitewater_processes::PORT_DEFAULT;
 use whitewater_target::Target;
 

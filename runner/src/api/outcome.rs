@@ -3,9 +3,10 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use whitewater_checker::custom::CHECK_PREFIX;
-use whitewater_checker::run_folder::REPORT;
-use whitewater_checker::{Verdict, ranking};
+use whitewater_checker::Verdict;
+use whitewater_checker::run::ranking;
+use whitewater_checker::store::run_folder::REPORT;
+use whitewater_history::custom::CHECK_PREFIX;
 use whitewater_reports::TerminalStyle;
 
 use crate::engine::run::FinishedRun;

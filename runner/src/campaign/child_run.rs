@@ -17,7 +17,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tokio::process::Command;
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::{Part, RunRecord};
+use whitewater_checker::store::run_folder::{Part, RunRecord};
 use whitewater_processes::{OWN_PROGRAM, helper_command};
 
 use crate::console::exit::Exit;

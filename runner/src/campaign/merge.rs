@@ -12,8 +12,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use tempfile::NamedTempFile;
-use whitewater_checker::run_folder::night::{Campaign, ShardRecord};
-use whitewater_checker::run_folder::{LINKS, NIGHTS, RUN, RUN_LINES, RunLine, RunRecord, is_run};
+use whitewater_checker::store::run_folder::night::{Campaign, ShardRecord};
+use whitewater_checker::store::run_folder::{
+    LINKS, NIGHTS, RUN, RUN_LINES, RunLine, RunRecord, is_run,
+};
 
 use crate::campaign::nightly::plan::LOCK;
 use crate::console::exit::Exit;
@@ -253,8 +255,10 @@ fn precedence(record: Option<&ShardRecord>) -> Option<(bool, bool, &str, usize, 
 mod tests {
     use std::os::unix::fs::symlink;
 
-    use whitewater_checker::run_folder::night::{CampaignRun, CampaignRunResult, SCHEMA_VERSION};
-    use whitewater_checker::run_folder::write_json;
+    use whitewater_checker::store::run_folder::night::{
+        CampaignRun, CampaignRunResult, SCHEMA_VERSION,
+    };
+    use whitewater_checker::store::run_folder::write_json;
 
     use super::*;
 

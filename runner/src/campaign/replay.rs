@@ -14,14 +14,15 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
-use whitewater_checker::analysis::Finding;
-use whitewater_checker::custom::Test;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::{
+use whitewater_checker::Verdict;
+use whitewater_checker::run::custom::Test;
+use whitewater_checker::run::ranking;
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::{
     Environment, FAULTS, HISTORY, LAST_FAILED, PLAN, Part, REPLAY_RUNS, REPLAYS, REPORT, RunRecord,
     WITNESS_PLAN,
 };
-use whitewater_checker::{Verdict, ranking};
+use whitewater_history::analysis::Finding;
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_server::AnyMutant;
 
@@ -474,8 +475,8 @@ impl std::fmt::Display for Reproduction {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::run_folder::Settings;
-    use whitewater_checker::target::BUNDLED;
+    use whitewater_checker::recording::target::BUNDLED;
+    use whitewater_checker::store::run_folder::Settings;
 
     use super::*;
 

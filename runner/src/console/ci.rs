@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::{RunRecord, SUMMARY};
+use whitewater_checker::store::run_folder::{RunRecord, SUMMARY};
 
 /// GitHub drops a step summary that is larger than this. All commands in a step share one summary.
 const SUMMARY_BYTES_MAX: usize = 1 << 20;
@@ -124,7 +124,7 @@ mod tests {
         assert!(line(Verdict::Error).unwrap().contains("Seed 7, report runs/x/report.html"));
         let mut missed = record(Verdict::Pass);
         missed.objectives.objectives_missed.push(
-            whitewater_checker::objectives::MeasuredObjective {
+            whitewater_checker::store::objectives::MeasuredObjective {
                 objective: "served>=99%".to_owned(),
                 seen: "97.1%".to_owned(),
             },

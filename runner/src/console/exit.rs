@@ -6,7 +6,7 @@
 use std::io;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::objectives::Outcomes;
+use whitewater_checker::store::objectives::Outcomes;
 pub(crate) use whitewater_processes::SetupError;
 
 use crate::engine::error::is_malformed;
@@ -211,7 +211,7 @@ pub(crate) fn expected(
 #[cfg(test)]
 mod tests {
     use anyhow::Context;
-    use whitewater_checker::statistics::{Latency, Statistics};
+    use whitewater_checker::store::statistics::{Latency, Statistics};
 
     use super::*;
 

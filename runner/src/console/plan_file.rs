@@ -3,9 +3,9 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use whitewater_checker::custom::Test;
-use whitewater_checker::run_folder::{LATEST, PLAN};
-use whitewater_checker::text_of;
+use whitewater_checker::internal::text_of;
+use whitewater_checker::run::custom::Test;
+use whitewater_checker::store::run_folder::{LATEST, PLAN};
 
 use crate::console::exit::SetupError;
 use crate::console::invocation;

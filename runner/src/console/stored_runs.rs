@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use whitewater_checker::CheckError;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     HISTORY, LAST_FAILED, LATEST, PLAN, RUN, RunRecord, TRACES, is_run,
 };
 use whitewater_processes::SetupError;

@@ -10,8 +10,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::Analysis;
-use whitewater_checker::ranking;
+use whitewater_checker::run::ranking;
+use whitewater_history::analysis::Analysis;
 use whitewater_processes::SetupError;
 use whitewater_server::AnyMutant;
 use whitewater_target::{BUNDLED, ServerBuild, by_name};

@@ -5,9 +5,8 @@
 //! different behavior.
 
 use serde::Serialize;
-use whitewater_checker::LivenessBounds;
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::promises::ElectionSettings;
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::bounds::{ElectionSettings, LivenessBounds};
 
 use super::network::LinkProfile;
 use super::rng::SimRng;

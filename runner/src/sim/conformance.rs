@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use crate::console::task_progress::TaskProgress;
 use anyhow::Context;
-use whitewater_checker::conformance::{self, JournalDivergence, JournalReplay};
-use whitewater_checker::run_folder::{CONFORMANCE, JOURNALS};
+use whitewater_checker::run::conformance::{self, JournalDivergence, JournalReplay};
+use whitewater_checker::store::run_folder::{CONFORMANCE, JOURNALS};
 use whitewater_server::journal::{Divergence, EXTENSION, JournalError, UnderRules, replay};
 
 /// A run's journals, sorted by node and boot.
@@ -149,6 +149,6 @@ mod tests {
             whitewater_checker::check_run(run.path(), &whitewater_checker::Options::default())
                 .unwrap();
         let check = analysis.checks.iter().find(|check| check.name == "conformance").unwrap();
-        assert_eq!(check.state, whitewater_checker::analysis::CheckState::Error);
+        assert_eq!(check.state, whitewater_history::analysis::CheckState::Error);
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     BACKGROUND_FAULTS, DATA, FAULTS, HISTORY, PLAN, PROCESSES, STATUS, log, trace, write_whole,
 };
 use whitewater_checker::{Options, check_run};

@@ -23,9 +23,9 @@ mod world;
 
 use std::collections::BTreeSet;
 
-use whitewater_checker::analysis::Analysis;
-use whitewater_checker::statistics::{Recording as Cluster, StateCoverage, Statistics};
+use whitewater_checker::store::statistics::{Recording as Cluster, StateCoverage, Statistics};
 use whitewater_checker::{Options, Recorded, check_recorded};
+use whitewater_history::analysis::Analysis;
 use whitewater_server::AnyMutant;
 
 use crate::engine::phases::{Ending, PhaseLog};

@@ -9,10 +9,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context;
-use whitewater_checker::event::Event;
-use whitewater_checker::fault::FaultRecord;
-use whitewater_checker::observation::{ProcessEvent, StatusPoll};
-use whitewater_checker::run_folder::JOURNALS;
+use whitewater_checker::recording::fault::FaultRecord;
+use whitewater_checker::recording::observation::{ProcessEvent, StatusPoll};
+use whitewater_checker::store::run_folder::JOURNALS;
+use whitewater_history::event::Event;
 use whitewater_raft::NodeId;
 use whitewater_raft::event::Record;
 use whitewater_server::journal::{EXTENSION, Recorder, path_of_boot};

@@ -98,6 +98,7 @@ fn dependencies_point_down() {
             &["whitewater_server", "whitewater_checker", "whitewater_reports", "tokio"][..],
         ),
         ("server/src/", &["whitewater_checker", "whitewater_reports"]),
+        ("checker/history/", &["whitewater_checker", "whitewater_raft", "nix", "tokio"]),
         ("checker/src/", &["whitewater_server", "whitewater_reports", "tokio"]),
         ("reports/src/", &["whitewater_server", "tokio"]),
         ("runner/src/engine/", &[&OPTIONAL[..], &["crate::api"]].concat()),
@@ -183,10 +184,11 @@ fn the_checker_takes_only_event_types_from_the_protocol() {
 }
 
 /// The sources of each crate.
-const CRATES: [&str; 12] = [
+const CRATES: [&str; 13] = [
     "server/raft/src",
     "server/src",
     "checker/src",
+    "checker/history/src",
     "checker/trace/src",
     "reports/src",
     "runner/src",
@@ -292,9 +294,12 @@ fn faults_workloads_and_targets_are_named_only_by_their_specs() {
 
 #[test]
 fn only_the_run_folder_names_its_files() {
-    let owner = Path::new("checker/src/run_folder/mod.rs");
+    let owner = Path::new("checker/src/store/run_folder/mod.rs");
     let text = fs::read_to_string(root().join(owner)).unwrap();
-    let names: Vec<String> = literals::of(owner, &text).into_iter().map(|(_, name)| name).collect();
+    // The history crate names its own file, because its findings cite lines of it.
+    let owners = [owner, Path::new("checker/history/src/event.rs")];
+    let own = literals::of(owner, &text).into_iter().map(|(_, name)| name);
+    let names: Vec<String> = own.chain([whitewater_history::internal::FILE_NAME.into()]).collect();
     let (files, others): (Vec<&str>, Vec<&str>) = names
         .iter()
         .map(String::as_str)
@@ -302,7 +307,7 @@ fn only_the_run_folder_names_its_files() {
         .partition(|name| name.contains('.'));
     assert!(files.contains(&"run.json") && others.contains(&"trace"), "{files:?} {others:?}");
     let mut offenders = Vec::new();
-    for (path, text) in sources().iter().filter(|(path, _)| path != owner) {
+    for (path, text) in sources().iter().filter(|(path, _)| !owners.contains(&path.as_path())) {
         for (line, literal) in literals::of(path, text) {
             // Example commands for the user may spell out the path.
             let said = literal.replace("runs/latest/plan.json", "");

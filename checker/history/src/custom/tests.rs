@@ -10,11 +10,11 @@ use super::adapter::Object;
 use super::call::CallOutcome;
 use super::window::{Reduced, smallest};
 use super::*;
+use crate::Options;
 use crate::analysis::{CheckResult, CheckState};
 use crate::event::{Event, EventType, Process};
 use crate::history::NEVER;
 use crate::linear::search::Budget;
-use crate::Options;
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Request {

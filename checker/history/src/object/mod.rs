@@ -398,7 +398,7 @@ mod tests {
 
     #[test]
     fn the_documentation_has_every_model_with_its_operations() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/workloads.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/workloads.md");
         let text = std::fs::read_to_string(path).unwrap();
         let mut lines = text.lines().skip_while(|line| !line.starts_with("| `--model` |")).skip(2);
         for spec in MODELS {

@@ -12,7 +12,6 @@ use std::path::Path;
 
 use memchr::memmem;
 use whitewater_history::event::EventType;
-use whitewater_history::history::{OperationKind};
 use whitewater_history::internal::{ClientEvent, Skimmer};
 use whitewater_raft::event::{Event as TraceEvent, Record};
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use whitewater_checker::raft_event::{EventKind, EventSources, Source};
+use whitewater_checker::recording::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::Launch;
 
 use crate::bundled::Bundled;

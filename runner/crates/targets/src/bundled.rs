@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tonic::transport::Channel;
-use whitewater_checker::LivenessBounds;
-use whitewater_checker::promises::ElectionSettings;
+use whitewater_checker::recording::bounds::{ElectionSettings, LivenessBounds};
 use whitewater_client::Node;
 
 use super::{

@@ -1,6 +1,6 @@
 //! The properties of a target that the engine adapts to, beyond its [`Profile`](crate::Profile).
 
-use whitewater_checker::LivenessBounds;
+use whitewater_checker::recording::bounds::LivenessBounds;
 
 /// What a target supports or needs. The engine reads this instead of testing the target's name or
 /// the keys of its file. The default describes a server about which nothing is known.

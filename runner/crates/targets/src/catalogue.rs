@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::description::{ClientSection, FileError, TargetFile, read, read_without_client};
 use super::third_party::{Programs, ThirdPartyTarget};
 use super::{ServerBuild, build};
-use whitewater_checker::text_of;
+use whitewater_checker::internal::text_of;
 use whitewater_processes::Spawner;
 
 /// Why a target could not be loaded or built.

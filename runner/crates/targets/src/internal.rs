@@ -1,4 +1,4 @@
 //! Items that only Whitewater's own crates use. They may change in any release.
 
 pub use crate::capabilities::Capabilities;
-pub use crate::description::known_entries;
+pub use crate::description::known::known_entries;

@@ -34,18 +34,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use whitewater_checker::LivenessBounds;
 use whitewater_checker::internal::SourceProblem;
-use whitewater_checker::raft_event::{EventSources, RaftEvent, Source};
+use whitewater_checker::recording::bounds::LivenessBounds;
+use whitewater_checker::recording::raft_event::{EventSources, RaftEvent, Source};
 /// The name of the bundled server, the only target that writes journals.
-pub use whitewater_checker::target::BUNDLED;
-pub use whitewater_checker::target::{Guarantees, Reads};
-pub use whitewater_checker::txn::Level;
+pub use whitewater_checker::recording::target::BUNDLED;
+pub use whitewater_checker::recording::target::{Guarantees, Reads};
 pub use whitewater_client::{
     ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, GroupStatus, Members, Next,
     NodeStatus, Request,
 };
 pub use whitewater_client::{Committed, ListValue, Transaction, TransactionStep};
+pub use whitewater_history::txn::Level;
 
 #[cfg(feature = "bundled")]
 use black_box::BlackBox;
@@ -328,9 +328,10 @@ pub trait Target: Send + Sync {
 
     /// Like [`Target::known_findings`], with the owner, link and expiry of each.
     #[doc(hidden)]
-    fn known_entries(&self) -> Vec<whitewater_checker::ranking::KnownFinding> {
-        let entry =
-            |(signature, reason)| whitewater_checker::ranking::KnownFinding::new(signature, reason);
+    fn known_entries(&self) -> Vec<whitewater_checker::run::ranking::KnownFinding> {
+        let entry = |(signature, reason)| {
+            whitewater_checker::run::ranking::KnownFinding::new(signature, reason)
+        };
         self.known_findings().into_iter().map(entry).collect()
     }
 
@@ -382,7 +383,7 @@ pub trait Client: Send {
     }
 
     /// Executes an operation of a test's own model on `key`. `invocation` and the result are the
-    /// values of its events in the history; see [`whitewater_checker::custom::EventValue`].
+    /// values of its events in the history; see [`whitewater_history::custom::EventValue`].
     fn invoke(
         &mut self,
         _node: u32,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use whitewater_checker::target::Guarantees;
+use whitewater_checker::recording::target::Guarantees;
 use whitewater_processes::{Ports, Reservation};
 
 use crate::node::NodeAddress;

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use whitewater_checker::internal::SourceProblem;
-use whitewater_checker::raft_event::{EventKind, EventSources, Source};
+use whitewater_checker::recording::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::{Launch, Spawner};
 use whitewater_target::internal::Capabilities;
 use whitewater_target::{
@@ -253,7 +253,7 @@ impl Target for TestTarget {
         self.inner.known_findings()
     }
 
-    fn known_entries(&self) -> Vec<whitewater_checker::ranking::KnownFinding> {
+    fn known_entries(&self) -> Vec<whitewater_checker::run::ranking::KnownFinding> {
         self.inner.known_entries()
     }
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use whitewater_checker::Options;
-use whitewater_checker::analysis::CheckResult;
-use whitewater_checker::custom::{Call, EventValue, Model};
 use whitewater_checker::internal::check_model_past_known;
-use whitewater_checker::ranking::KnownFinding;
+use whitewater_checker::run::ranking::KnownFinding;
+use whitewater_history::analysis::CheckResult;
+use whitewater_history::custom::{Call, EventValue, Model};
 use whitewater_target::{
     Answer, Answered, BoxFuture, Change, Client as EngineClient, ClientError, Committed, Level,
     ListValue, Next, Request, Transaction,

@@ -1,6 +1,6 @@
 //! `whitewater compare`: runs two builds alternately under the same plans and compares the results.
 //!
-//! The statistics are in `whitewater_checker::comparison`; this module schedules the runs. The
+//! The statistics are in `whitewater_checker::store::comparison`; this module schedules the runs. The
 //! record is rewritten after every run, so an interrupted comparison still has a result.
 
 mod side;
@@ -15,14 +15,14 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, Args, Command};
-use whitewater_checker::comparison::{broken, evaluate, may_end_at};
-use whitewater_checker::run_folder::comparison::{
+use whitewater_checker::recording::target::BUNDLED;
+use whitewater_checker::store::comparison::{broken, evaluate, may_end_at};
+use whitewater_checker::store::run_folder::comparison::{
     self, ComparedBuild, ComparedRun, ComparisonOutcome, ComparisonRecord, Measure, Measured,
     SCHEMA_VERSION, Side,
 };
-use whitewater_checker::run_folder::{PLAN, Part, REPORT, SHRUNK_PLAN, Shrunk, write_json};
-use whitewater_checker::statistics::Statistics;
-use whitewater_checker::target::BUNDLED;
+use whitewater_checker::store::run_folder::{PLAN, Part, REPORT, SHRUNK_PLAN, Shrunk, write_json};
+use whitewater_checker::store::statistics::Statistics;
 use whitewater_processes::Spawner;
 use whitewater_reports::{
     TerminalStyle, comparison_headline, comparison_line, comparison_text, write_comparison,

@@ -19,9 +19,10 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value as Json, json};
 use toml::{Spanned, Value};
-use whitewater_checker::ranking::KnownFinding;
-use whitewater_checker::run_folder::night::KnownFailure;
-use whitewater_target::description::{FileError, from_toml, known_entries, suggest_names};
+use whitewater_checker::run::ranking::KnownFinding;
+use whitewater_checker::store::run_folder::night::KnownFailure;
+use whitewater_target::description::{FileError, from_toml, suggest_names};
+use whitewater_target::internal::known_entries;
 
 use crate::console::exit::SetupError;
 use crate::console::flags::{self, Arity, Flag, PLAN_FLAGS, configurable, duration, find};
@@ -70,7 +71,7 @@ pub(crate) struct Configuration {
 impl Configuration {
     pub(crate) fn read(file: &Path) -> Result<Configuration, SetupError> {
         let shown = file.display();
-        let text = whitewater_checker::text_of(file).map_err(|error| {
+        let text = whitewater_checker::internal::text_of(file).map_err(|error| {
             let text = failed(&format!("read {shown}"), &error);
             SetupError::Usage(match error.kind() {
                 ErrorKind::NotFound => {

@@ -1,8 +1,9 @@
 //! Measures how often and how quickly a set of real or simulated runs detected a bug.
 
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::{PowerRun, RunRecord};
-use whitewater_checker::{Verdict, ranking};
+use whitewater_checker::Verdict;
+use whitewater_checker::run::ranking;
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::{PowerRun, RunRecord};
 
 use crate::campaign::child_run::RunResult;
 use crate::console::exit::Exit;
@@ -126,7 +127,7 @@ impl Detection {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
+    use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 
     use super::*;
 

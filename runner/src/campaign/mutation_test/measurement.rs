@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
-use whitewater_checker::run_folder::{PLAN, POWER, POWER_PAGE, PowerRun, write_json};
+use whitewater_checker::store::run_folder::{PLAN, POWER, POWER_PAGE, PowerRun, write_json};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{Power, PowerRow, write_power};
 use whitewater_server::Mutant;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::PowerRun;
+use whitewater_checker::store::run_folder::PowerRun;
 
 use super::detection::Detection;
 use crate::console::exit::Exit;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::{POWER, PowerRun};
+use whitewater_checker::store::run_folder::{POWER, PowerRun};
 use whitewater_server::AnyMutant;
 
 use super::detection::Detection;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::night::{Shard, ShardRecord, shards};
-use whitewater_checker::run_folder::{Part, RunLine};
+use whitewater_checker::store::run_folder::night::{Shard, ShardRecord, shards};
+use whitewater_checker::store::run_folder::{Part, RunLine};
 use whitewater_reports::group_by_key;
 
 use crate::campaign::nightly::plan::Failure;
@@ -128,8 +128,8 @@ fn last_pass<'a>(earlier: &'a [ShardRecord], scenario: &str) -> Option<&'a str> 
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::run_folder::Figures;
-    use whitewater_checker::run_folder::night::{CampaignRun, CampaignRunResult};
+    use whitewater_checker::store::run_folder::Figures;
+    use whitewater_checker::store::run_folder::night::{CampaignRun, CampaignRunResult};
 
     use super::*;
 

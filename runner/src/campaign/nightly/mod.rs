@@ -19,13 +19,12 @@ use clap::{Args, FromArgMatches};
 use tokio::task::JoinSet;
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::violation_signatures;
-use whitewater_checker::run_folder::night::Campaign as StoredCampaign;
-use whitewater_checker::run_folder::night::{
-    CampaignRun, CampaignRunResult, Investigation, KnownFailure, SCHEMA_VERSION, Shard,
-    ShardRecord, shards,
+use whitewater_checker::store::run_folder::night::{
+    Campaign as StoredCampaign, CampaignRun, CampaignRunResult, Investigation, KnownFailure,
+    SCHEMA_VERSION, Shard, ShardRecord, shards,
 };
-use whitewater_checker::run_folder::plan::PlanOutline;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::plan::PlanOutline;
+use whitewater_checker::store::run_folder::{
     INDEX, PLAN, Part, REPORT, RunRecord, SHRUNK_PLAN, Shrunk, replays, write_whole,
 };
 use whitewater_reports::Night;

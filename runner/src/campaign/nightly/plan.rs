@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::Context;
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::is_covered;
-use whitewater_checker::run_folder::night::{CampaignRun, KnownFailure, Shard, ShardRecord};
+use whitewater_checker::store::run_folder::night::{CampaignRun, KnownFailure, Shard, ShardRecord};
 
 use crate::campaign::configuration::{CONTROLS, Scenario};
 use crate::console::exit::{Exit, SetupError};
@@ -372,7 +372,7 @@ pub(crate) fn lock(runs_dir: &Path, campaign: &str, shard: Shard) -> anyhow::Res
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::run_folder::night::CampaignRunResult;
+    use whitewater_checker::store::run_folder::night::CampaignRunResult;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 //! Schedulers count from 0, from 1 or from an arbitrary number; shards here are 1 to n. Sources
 //! that disagree are an error, because if one shard runs twice, another does not run at all.
 
-use whitewater_checker::run_folder::night::Shard;
+use whitewater_checker::store::run_folder::night::Shard;
 
 pub(crate) type Variable<'a> = &'a dyn Fn(&str) -> Option<String>;
 

@@ -15,8 +15,8 @@ use anyhow::Context;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::{
     LAST_FAILED, Part, REPORT, RunRecord, SHRINK_CANDIDATE, SHRINK_RUNS, SHRINK_STEPS, SHRUNK,
     SHRUNK_PLAN, Shrunk,
 };

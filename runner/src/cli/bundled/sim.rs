@@ -9,8 +9,8 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use whitewater_checker::Verdict;
-use whitewater_checker::objectives::Outcomes;
-use whitewater_checker::run_folder::REPORT;
+use whitewater_checker::store::objectives::Outcomes;
+use whitewater_checker::store::run_folder::REPORT;
 use whitewater_server::AnyMutant;
 use whitewater_target::{BUNDLED, ServerBuild};
 

@@ -7,12 +7,12 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 use whitewater_checker::Options;
-use whitewater_checker::generate::{Generate, Transactions};
-use whitewater_checker::history::Assumption;
-use whitewater_checker::object::ModelKind;
-use whitewater_checker::options::{FailedCas, Format, Initial, MEMORY_BYTES_DEFAULT};
-use whitewater_checker::raft_event::Reduction;
-use whitewater_checker::txn::Level;
+use whitewater_checker::recording::raft_event::Reduction;
+use whitewater_history::generate::{Generate, Transactions};
+use whitewater_history::history::Assumption;
+use whitewater_history::object::ModelKind;
+use whitewater_history::options::{FailedCas, Format, Initial, MEMORY_BYTES_DEFAULT};
+use whitewater_history::txn::Level;
 use whitewater_reports::Outputs;
 
 use crate::console::exit::Expectation;

@@ -13,15 +13,13 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::Context;
-use whitewater_checker::generate::generate;
-use whitewater_checker::history::History;
 use whitewater_checker::internal::check_run_reduced_with_report;
-use whitewater_checker::options::{Progress, ProgressSink};
-use whitewater_checker::run_folder::{HISTORY, RUN};
-use whitewater_checker::{
-    CheckError, Options, Verdict, check_run_with_report, check_source, check_source_at, history,
-    objectives_of_run,
-};
+use whitewater_checker::store::run_folder::{HISTORY, RUN};
+use whitewater_checker::{CheckError, Options, Verdict, check_run_with_report, objectives_of_run};
+use whitewater_history::generate::generate;
+use whitewater_history::history::{self, History};
+use whitewater_history::options::{Progress, ProgressSink};
+use whitewater_history::{check_source, check_source_at};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{write_checked, write_history};
 
@@ -49,7 +47,8 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     // Reading uses the global pool, so --threads must limit that too.
     let _ = rayon::ThreadPoolBuilder::new().num_threads(arguments.threads).build_global();
     let path = Path::new(&arguments.subject);
-    let in_store = history::in_store(path);
+    let in_store =
+        history::in_store(path).filter(|_| !whitewater_checker::store::run_folder::is_run(path));
     let path = in_store.as_deref().unwrap_or(path);
     let is_standard_input = arguments.subject == STANDARD_INPUT;
     if is_standard_input && (arguments.generate.is_some() || arguments.export.is_some()) {

@@ -5,12 +5,12 @@
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use whitewater_checker::HistoryReport;
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding, WitnessOperation};
-use whitewater_checker::objectives::Outcomes;
-use whitewater_checker::ranking::{self, Found};
-use whitewater_checker::run_folder::RUN;
-use whitewater_checker::txn::{Level, Levels};
+use whitewater_checker::run::ranking::{self, Found};
+use whitewater_checker::store::objectives::Outcomes;
+use whitewater_checker::store::run_folder::RUN;
+use whitewater_history::HistoryReport;
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding, WitnessOperation};
+use whitewater_history::txn::{Level, Levels};
 use whitewater_reports::{counted, group_by_key, isolation_lines};
 
 use super::record::{StoredVerdict, must_keep};
@@ -247,7 +247,8 @@ fn location(finding: &Finding, operation: &WitnessOperation) -> String {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::{Options, check_reader};
+    use whitewater_checker::Options;
+    use whitewater_history::check_reader;
 
     use super::*;
 

@@ -2,11 +2,11 @@
 
 use anyhow::Context;
 use serde::Serialize;
-use whitewater_checker::analysis::Analysis;
-use whitewater_checker::conformance::JournalReplay;
-use whitewater_checker::objectives::Outcomes;
-use whitewater_checker::run_folder::{CheckedBy, INDEX, RUN, RunRecord};
+use whitewater_checker::run::conformance::JournalReplay;
+use whitewater_checker::store::objectives::Outcomes;
+use whitewater_checker::store::run_folder::{CheckedBy, INDEX, RUN, RunRecord};
 use whitewater_checker::{Verdict, is_partial};
+use whitewater_history::analysis::Analysis;
 
 use crate::console::progress::print_error;
 use crate::engine::store::{RunFolder, Store, retention};

@@ -15,7 +15,7 @@ use std::time::Instant;
 use clap::Args;
 use nix::sys::resource::{Resource, getrlimit};
 use serde_json::json;
-use whitewater_checker::fault::Scope;
+use whitewater_checker::recording::fault::Scope;
 use whitewater_processes::{OWN_PROGRAM, PORT_DEFAULT, Ports, Reservation};
 use whitewater_target::{BUNDLED, ServerBuild, Target};
 

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use indicatif::{MultiProgress, ProgressBar};
 use serde_json::{Value, json};
-use whitewater_checker::fault::FaultRecord;
+use whitewater_checker::recording::fault::FaultRecord;
 
 use crate::console::progress::{Verbosity, print_error};
 use crate::console::task_progress::TaskProgress;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
-use whitewater_checker::run_folder::REPORT;
+use whitewater_checker::store::run_folder::REPORT;
 use whitewater_checker::{Options, Verdict};
 
 use crate::campaign::{child_run, shrink};

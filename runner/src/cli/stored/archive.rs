@@ -15,7 +15,7 @@ use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     BACKGROUND_FAULTS, CONFORMANCE, EVENT_SOURCES, EVENTS, EXPLANATION, FAULTS, FIGURES, HISTORY,
     JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY,
     TEST, TRACES, WITNESS, log, plain_name, trace,

@@ -15,7 +15,7 @@ use anyhow::Context;
 use clap::Args;
 use jiff::Timestamp;
 use regex::{Captures, Regex};
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     EXPLANATION, Environment, FAULTS, JUNIT, LATEST, LOGS, PLAN, REPORT, RUN, RunRecord,
     SHRUNK_PLAN, SUMMARY, file_text, write_json, write_whole,
 };

@@ -10,8 +10,8 @@ mod web;
 use clap::Args;
 use serde_json::json;
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::{LATEST, REPORT, RUN, RunRecord};
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::store::run_folder::{LATEST, REPORT, RUN, RunRecord};
+use whitewater_checker::store::statistics::Statistics;
 use whitewater_reports::verdict_without_record;
 
 use crate::cli::check::checks;
@@ -149,7 +149,7 @@ pub(crate) fn show(arguments: &ShowArguments) -> anyhow::Result<Exit> {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::objectives::MeasuredObjective;
+    use whitewater_checker::store::objectives::MeasuredObjective;
 
     use super::*;
 

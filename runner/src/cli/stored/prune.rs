@@ -14,7 +14,7 @@ use clap::Args;
 use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp};
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::is_covered;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     INDEX, LAST_FAILED, LATEST, Part, RunRecord, SHRUNK_PLAN, night,
 };
 

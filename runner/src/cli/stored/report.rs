@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Args;
-use whitewater_checker::run_folder::night::{Campaign, ShardFile, ShardRecord};
-use whitewater_checker::run_folder::{INDEX, REPORT};
+use whitewater_checker::store::run_folder::night::{Campaign, ShardFile, ShardRecord};
+use whitewater_checker::store::run_folder::{INDEX, REPORT};
 
 use crate::campaign::merge::merge;
 use crate::campaign::nightly::report_campaign;
@@ -124,8 +124,8 @@ fn exits_of(record: &ShardRecord) -> Vec<Exit> {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::run_folder::night::{CampaignRun, CampaignRunResult, Shard};
-    use whitewater_checker::run_folder::{RUN, RunRecord};
+    use whitewater_checker::store::run_folder::night::{CampaignRun, CampaignRunResult, Shard};
+    use whitewater_checker::store::run_folder::{RUN, RunRecord};
 
     use super::*;
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, Resettable};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use whitewater_checker::objectives::Objective;
-use whitewater_checker::run_folder::Part;
-use whitewater_checker::txn::Level;
+use whitewater_checker::store::objectives::Objective;
+use whitewater_checker::store::run_folder::Part;
+use whitewater_history::txn::Level;
 use whitewater_processes::{Block, PORT_DEFAULT};
 use whitewater_server::AnyMutant;
 use whitewater_target::{BUNDLED, EtcdReads};
@@ -239,7 +239,7 @@ fn signature(text: &str) -> Result<String, SignatureError> {
 
 fn known_signature(text: &str) -> Result<String, SignatureError> {
     let check = text.split(['/', '=']).next().unwrap_or_default();
-    let is_users = check.starts_with(whitewater_checker::custom::CHECK_PREFIX);
+    let is_users = check.starts_with(whitewater_history::custom::CHECK_PREFIX);
     match is_users || whitewater_checker::check_names().iter().any(|name| name == check) {
         true => Ok(text.to_owned()),
         false => Err(SignatureError::UnknownCheck { check: check.to_owned() }),

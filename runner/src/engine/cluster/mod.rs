@@ -25,9 +25,9 @@ use std::{fs, io};
 
 use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
-use whitewater_checker::fact::Fact;
 use whitewater_checker::internal::Exit;
-use whitewater_checker::observation::ProcessChange;
+use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::recording::observation::ProcessChange;
 use whitewater_disk::{Disks, LossKind};
 
 pub(crate) use control_error::ControlError;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use tokio::time::sleep;
-use whitewater_checker::fact::Fact;
 use whitewater_checker::internal::Exit;
+use whitewater_checker::recording::fact::Fact;
 use whitewater_processes::{Child, Launch, Spawner, listening_in};
 use whitewater_target::{Preparation, SetupStep};
 

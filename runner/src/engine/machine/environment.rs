@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use whitewater_checker::Options;
-use whitewater_checker::run_folder::{CheckedBy, Environment};
+use whitewater_checker::store::run_folder::{CheckedBy, Environment};
 
 use whitewater_processes::Launch;
 

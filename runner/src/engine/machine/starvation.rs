@@ -3,7 +3,7 @@
 //!
 //! A thread repeatedly sleeps for 10 ms. If it wakes late, other processes were delayed too. A fair
 //! scheduler wakes a mostly idle thread on time even under overload, so the kernel's CPU pressure
-//! statistics are read as well, if available. [`whitewater_checker::starvation`] interprets the
+//! statistics are read as well, if available. [`whitewater_checker::recording::starvation`] interprets the
 //! results.
 //!
 //! On each wake-up, the thread also measures the CPU time of a fixed calibration loop. Other
@@ -18,9 +18,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::event::Event;
-use whitewater_checker::fact::{Fact, StallSymptom};
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::fact::{Fact, StallSymptom};
+use whitewater_history::event::Event;
 use whitewater_processes::monotonic_ns;
 
 use crate::engine::record::Recorder;

@@ -2,9 +2,9 @@
 //! the observed effects.
 
 use serde_json::json;
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::event::{Event, EventType, Process};
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+use whitewater_history::event::{Event, EventType, Process};
 
 use super::act::{Act, ActiveActs, DesiredState, ProcessState};
 use super::backend::{FaultBackend, LinkWatch};

@@ -3,8 +3,8 @@
 
 use std::mem;
 
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
 
 use super::act::{ActiveActs, ProcessState};
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 
 use super::act::{ActiveActs, DesiredState, ProcessState};
 use super::backend::FaultBackend;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use whitewater_checker::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
 
 use super::trigger::{Trigger, TriggerKind};
 use super::*;

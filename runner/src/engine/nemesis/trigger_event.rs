@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::event::{Event as HistoryEvent, EventType};
-use whitewater_checker::raft_event::{EventKind, EventRecord};
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::raft_event::{EventKind, EventRecord};
+use whitewater_history::event::{Event as HistoryEvent, EventType};
 use whitewater_raft::event::{Record, Role};
 use whitewater_target::NodeStatus;
 
@@ -232,7 +232,7 @@ impl BurstDetector {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::raft_event::{RaftEvent, Source};
+    use whitewater_checker::recording::raft_event::{RaftEvent, Source};
     use whitewater_raft::event::Event;
     use whitewater_raft::{Chain, Position};
 

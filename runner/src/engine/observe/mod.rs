@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use whitewater_checker::internal::ProbeRequest;
-use whitewater_checker::observation::{GroupPoll, ProcessChange, StatusPoll};
-use whitewater_checker::raft_event::{EventRecord, RaftEvent, Source};
+use whitewater_checker::recording::observation::{GroupPoll, ProcessChange, StatusPoll};
+use whitewater_checker::recording::raft_event::{EventRecord, RaftEvent, Source};
 
 use crate::engine::cluster::{Cluster, NotReady, node_name};
 use crate::engine::observe::replicas::Replicas;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
-use whitewater_checker::fact::Fact;
+use whitewater_checker::recording::fact::Fact;
 use whitewater_target::{NodeStatus, Probe};
 
 use crate::engine::cluster::node_name;
@@ -134,7 +134,7 @@ fn are_equal(copies: &Copies) -> bool {
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use whitewater_checker::event::Event;
+    use whitewater_history::event::Event;
     use whitewater_target::BoxFuture;
 
     use super::*;

@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::fact::Fact;
-use whitewater_checker::strength::PhaseMinimum;
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::run::strength::PhaseMinimum;
 
 use crate::engine::observe::ClusterView;
 use crate::engine::plan::Plan;

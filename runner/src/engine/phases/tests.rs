@@ -1,7 +1,7 @@
 //! Tests of the phases against a scripted cluster and a fake clock.
 
 use serde_json::Value;
-use whitewater_checker::event::Event;
+use whitewater_history::event::Event;
 
 use super::*;
 use crate::engine::plan::timing::Timing;

@@ -1,7 +1,7 @@
 //! The reasons why a plan cannot be read, generated or executed.
 
 use serde_json::Number;
-use whitewater_checker::version::Newer;
+use whitewater_history::Newer;
 
 use crate::engine::nemesis::TriggerError;
 

@@ -5,10 +5,10 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use whitewater_checker::LivenessBounds;
-use whitewater_checker::objectives::Objective;
-use whitewater_checker::ranking::KnownFinding;
-use whitewater_checker::target::TargetOutline;
+use whitewater_checker::recording::bounds::LivenessBounds;
+use whitewater_checker::recording::target::TargetOutline;
+use whitewater_checker::run::ranking::KnownFinding;
+use whitewater_checker::store::objectives::Objective;
 use whitewater_processes::SetupError;
 use whitewater_target::{Level, Target};
 

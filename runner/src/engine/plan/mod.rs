@@ -24,13 +24,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use whitewater_checker::LivenessBounds;
-use whitewater_checker::fault::Scope;
-use whitewater_checker::objectives::Objective;
-use whitewater_checker::ranking::KnownFinding;
-use whitewater_checker::run_folder::plan::SCHEMA_VERSION;
-use whitewater_checker::target::TargetOutline;
-use whitewater_checker::version::Newer;
+use whitewater_checker::recording::bounds::LivenessBounds;
+use whitewater_checker::recording::fault::Scope;
+use whitewater_checker::recording::target::TargetOutline;
+use whitewater_checker::run::ranking::KnownFinding;
+use whitewater_checker::store::objectives::Objective;
+use whitewater_checker::store::run_folder::plan::SCHEMA_VERSION;
+use whitewater_history::Newer;
 
 use crate::engine::nemesis::{
     AdminSupport, CUSTOM, Family, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find,

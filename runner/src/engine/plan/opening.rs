@@ -4,8 +4,8 @@
 //! away lasts until another leader has acknowledged a write, however long the target file says that
 //! an election takes. These faults therefore also measure the server's speed.
 
-use whitewater_checker::fault::Scope;
-use whitewater_checker::strength::RequiredFault;
+use whitewater_checker::recording::fault::Scope;
+use whitewater_checker::run::strength::RequiredFault;
 
 use super::pools::{CatalogueEntry, ClusterTraits, named, with_role};
 use super::sequences::{LEADER_FAULTS, LEADER_FAULTS_FOR_FEW_CLIENTS, MAJORITY_KILLS};

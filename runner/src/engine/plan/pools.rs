@@ -1,6 +1,6 @@
 //! Selects the faults of the catalogue that a cluster can have, and the durations that suit it.
 
-use whitewater_checker::fault::Scope;
+use whitewater_checker::recording::fault::Scope;
 
 use super::error::PlanError;
 use crate::engine::nemesis::{AdminSupport, Family, Fault, Targeting, family};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
-use whitewater_checker::strength::{FamilyMinimum, PhaseMinimum, RequiredFault, Requirements};
+use whitewater_checker::run::strength::{FamilyMinimum, PhaseMinimum, RequiredFault, Requirements};
 
 use super::error::{PlanError, WorkloadTooSmall};
 use super::pools::{ClusterTraits, with_role};

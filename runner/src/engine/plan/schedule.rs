@@ -9,7 +9,7 @@
 //! same schedule that a fast one gets. Some faults end before any election, and others outlast one,
 //! because a leader that returns in its own term exposes different bugs than one that was replaced.
 
-use whitewater_checker::fault::Scope;
+use whitewater_checker::recording::fault::Scope;
 use whitewater_target::Rejoin;
 
 use super::pools::{CatalogueEntry, ClusterTraits, takes_nodes_away};

@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 
 use serde::{Deserialize, Serialize};
-use whitewater_checker::LivenessBounds;
+use whitewater_checker::recording::bounds::LivenessBounds;
 
 use super::error::PlanError;
 use crate::engine::plan::timing::Timing;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use whitewater_checker::run_folder::{PLAN, PlanOutline, write_json};
-use whitewater_checker::strength::FamilyMinimum;
+use whitewater_checker::run::strength::FamilyMinimum;
+use whitewater_checker::store::run_folder::{PLAN, PlanOutline, write_json};
 
 use super::*;
 use crate::engine::nemesis::{Targeting, default_families, family_names};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use whitewater_checker::LivenessBounds;
+use whitewater_checker::recording::bounds::LivenessBounds;
 use whitewater_target::Target;
 
 /// Minimum timeouts, in milliseconds. They apply even to fast servers, because the machine may be

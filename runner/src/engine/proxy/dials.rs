@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use whitewater_checker::fact::Fact;
+use whitewater_checker::recording::fact::Fact;
 use whitewater_redirect::{Dial, Dials};
 
 use super::{Endpoint, Network};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
-use whitewater_checker::event::{Event, EventType, Process};
+use whitewater_history::event::{Event, EventType, Process};
 
 #[derive(Debug, Default)]
 pub(crate) struct AcknowledgedWrites {

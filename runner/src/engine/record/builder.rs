@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use whitewater_checker::analysis::Analysis;
-use whitewater_checker::run_folder::{
+use whitewater_checker::run::ranking;
+use whitewater_checker::store::run_folder::{
     Environment, FinalStatus, Part, RunRecord, SCHEMA_VERSION, Settings,
 };
-use whitewater_checker::{Options, objectives_of_run, ranking};
+use whitewater_checker::{Options, objectives_of_run};
+use whitewater_history::analysis::Analysis;
 
 use crate::engine::cluster::node_name;
 use crate::engine::machine::environment;

@@ -21,14 +21,14 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::{broadcast, watch};
-use whitewater_checker::event::{Event, EventType, Process};
-use whitewater_checker::fact::Fact;
-use whitewater_checker::fault::FaultRecord;
-use whitewater_checker::observation::{ProcessChange, ProcessEvent, StatusPoll};
-use whitewater_checker::raft_event::{EventRecord, EventSources, Source};
-use whitewater_checker::run_folder::{
+use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::recording::fault::FaultRecord;
+use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
+use whitewater_checker::recording::raft_event::{EventRecord, EventSources, Source};
+use whitewater_checker::store::run_folder::{
     EVENT_SOURCES, EVENTS, FAULTS, HISTORY, Lines, PROCESSES, STATUS, write_json,
 };
+use whitewater_history::event::{Event, EventType, Process};
 use whitewater_processes::monotonic_ns;
 
 use crate::engine::record::acknowledged::AcknowledgedWrites;

@@ -9,11 +9,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
-use whitewater_checker::fault::Scope;
-use whitewater_checker::run_folder::{DATA, REPORT, RunRecord};
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::recording::fault::Scope;
+use whitewater_checker::store::run_folder::{DATA, REPORT, RunRecord};
+use whitewater_checker::store::statistics::Statistics;
 use whitewater_checker::{Options, Verdict, check_run};
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_processes::monotonic_ns;
 use whitewater_reports::TerminalStyle;
 

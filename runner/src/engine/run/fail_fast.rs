@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use whitewater_checker::certainty::{Certainty, Look};
+use whitewater_checker::run::certainty::{Certainty, Look};
 use whitewater_checker::{Options, check_run};
 
 use super::options::ANY;

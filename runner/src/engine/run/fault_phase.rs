@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc;
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::fact::Fact;
-use whitewater_checker::run_folder::{PLAN, TRACES, write_json};
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::store::run_folder::{PLAN, TRACES, write_json};
 use whitewater_processes::monotonic_ns;
 use whitewater_target::Target;
 

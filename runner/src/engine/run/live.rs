@@ -9,8 +9,8 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use whitewater_checker::certainty::Certainty;
-use whitewater_checker::fault::Scope;
+use whitewater_checker::recording::fault::Scope;
+use whitewater_checker::run::certainty::Certainty;
 use whitewater_processes::monotonic_ns;
 
 use super::fail_fast::check_continuously;

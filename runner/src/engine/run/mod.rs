@@ -24,9 +24,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use tokio::sync::watch;
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::run_folder::{LOGS, RUNNER_LOG};
-use whitewater_checker::starvation::Starvation;
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::starvation::Starvation;
+use whitewater_checker::store::run_folder::{LOGS, RUNNER_LOG};
 use whitewater_processes::monotonic_ns;
 use whitewater_target::Reads;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use whitewater_checker::Options;
-use whitewater_checker::run_folder::Part;
+use whitewater_checker::store::run_folder::Part;
 use whitewater_processes::Block;
 use whitewater_target::{ServerBuild, Target};
 

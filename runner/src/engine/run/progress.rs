@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_processes::monotonic_ns;
 
 use crate::engine::nemesis::FaultUpdate;

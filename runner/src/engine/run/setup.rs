@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
-use whitewater_checker::fact::Fact;
-use whitewater_checker::run_folder::{
+use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::store::run_folder::{
     Environment, JOURNALS, PLAN, SCHEMA_VERSION, data, log, trace,
 };
 

@@ -18,7 +18,7 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use serde::Serialize;
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     LAST_FAILED, LATEST, LOGS, PLAN, PROCESSES, Part, RUN, RunRecord, TRACES, data, is_run,
     write_json,
 };
@@ -354,7 +354,7 @@ mod tests {
     #[test]
     fn last_failed_is_the_newest_violation_whatever_came_after() {
         use whitewater_checker::Verdict;
-        use whitewater_checker::run_folder::Part;
+        use whitewater_checker::store::run_folder::Part;
         let (store, _folder) = store();
         let complete = |minute: i64, verdict| {
             let time = jiff::Timestamp::from_second(minute * 60).unwrap();
@@ -432,7 +432,7 @@ mod tests {
         fs::write(run.join(RUN), "{\"schema_version\": 1,").unwrap();
         let error = read_record(&run).unwrap_err().to_string();
         assert!(error.contains("run.json:1:"), "{error}");
-        let schema_version = whitewater_checker::run_folder::SCHEMA_VERSION + 1;
+        let schema_version = whitewater_checker::store::run_folder::SCHEMA_VERSION + 1;
         let newer = RunRecord { schema_version, ..RunRecord::default() };
         run.write_json(RUN, &newer).unwrap();
         let error = read_record(&run).unwrap_err().to_string();

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use nix::fcntl::{FallocateFlags, fallocate};
-use whitewater_checker::run_folder::{DATA, DATA_LEFT_OUT, compress, write_whole};
+use whitewater_checker::store::run_folder::{DATA, DATA_LEFT_OUT, compress, write_whole};
 
 use crate::engine::store::RunFolder;
 

@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use serde_json::json;
-use whitewater_checker::analysis::{Analysis, Finding};
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
-use whitewater_checker::statistics::Recording;
-use whitewater_checker::{Options, Verdict, check_history, check_run, ranking};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::run::ranking;
+use whitewater_checker::store::statistics::Recording;
+use whitewater_checker::{Options, Verdict, check_run};
+use whitewater_history::analysis::{Analysis, Finding};
+use whitewater_history::check_history;
 use whitewater_raft::event::{Event, Record};
 use whitewater_server::Mutant;
 use whitewater_server::journal::{Divergence, UnderRules, replay_bytes};
@@ -205,7 +207,7 @@ fn a_server_that_panics_ends_and_the_run_goes_on() {
     let plan = batch(None, "register", 20_000).plan(3).unwrap();
     let run = simulate(&plan, Some(Mutant::SnapshotInPlace.into()));
     let exits = run.recording.processes.iter().filter(|event| {
-        use whitewater_checker::observation::ProcessChange::Exited;
+        use whitewater_checker::recording::observation::ProcessChange::Exited;
         matches!(&event.change, Exited { expected: false, .. })
     });
     assert!(exits.count() > 0, "a half-written snapshot must keep a server from starting");
@@ -224,7 +226,7 @@ fn a_saved_run_gets_the_same_verdicts_from_its_folder() {
     let folder = save(&store, &plan, &run, &origin).unwrap();
     let again = check_run(&folder.path, &Options::default()).unwrap();
     let verdicts = |analysis: &Analysis| {
-        let of = |check: &whitewater_checker::analysis::CheckResult| {
+        let of = |check: &whitewater_history::analysis::CheckResult| {
             (check.name.clone(), check.state, check.findings.len())
         };
         analysis.checks.iter().map(of).collect::<Vec<_>>()

@@ -9,12 +9,13 @@ use std::ops::Range;
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
-use whitewater_checker::analysis::CheckState;
-use whitewater_checker::fault::FaultRecord;
-use whitewater_checker::raft_event::{
+use whitewater_checker::check_events;
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::fault::FaultRecord;
+use whitewater_checker::recording::raft_event::{
     EventKind, EventRecord, EventSources, Guarantee, RaftEvent, Reduction, Source,
 };
-use whitewater_checker::{MILLISECOND, check_events};
+use whitewater_history::analysis::CheckState;
 use whitewater_raft::event::{Event, Record};
 
 use crate::engine::plan::WorkloadPlan;

@@ -4,7 +4,7 @@
 use std::mem;
 use std::time::Duration;
 
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_server::answer::{self, Failure, FailureKind, Outcome};
 use whitewater_server::command::{Command, Operation};
 use whitewater_server::kv::Effect;

@@ -11,10 +11,10 @@ use std::mem;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use whitewater_checker::MILLISECOND;
-use whitewater_checker::fact::Fact;
-use whitewater_checker::observation::{ProcessChange, ProcessEvent};
-use whitewater_checker::run_folder::{LOGS, SCHEMA_VERSION};
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent};
+use whitewater_checker::store::run_folder::{LOGS, SCHEMA_VERSION};
 use whitewater_raft::{Body, Entry, Message, NodeId, Payload, Status};
 use whitewater_server::node::{Effects, Node};
 use whitewater_server::storage::Report;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use tokio::sync::oneshot;
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_disk::LossKind;
 use whitewater_raft::event::{Event, Record};
 use whitewater_raft::{MembershipChange, NodeId, Status};

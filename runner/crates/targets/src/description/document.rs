@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue};
-use whitewater_checker::ranking::KnownFinding;
-use whitewater_checker::target::{Guarantees, Reads};
-use whitewater_checker::txn::Level;
+use whitewater_checker::recording::target::{Guarantees, Reads};
+use whitewater_checker::run::ranking::KnownFinding;
+use whitewater_history::txn::Level;
 
 use super::admin::AdminSection;
 use super::client::{ClientSection, TXN};

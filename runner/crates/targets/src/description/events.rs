@@ -1,7 +1,7 @@
 //! Parses `[events]`, which maps log lines to Raft events, and the presets that it can name.
 
 use toml::de::{DeTable, DeValue};
-use whitewater_checker::raft_event::{EventKind, Guarantee};
+use whitewater_checker::recording::raft_event::{EventKind, Guarantee};
 
 use super::error::FileError;
 use super::notation::Pattern;

@@ -1,7 +1,7 @@
 //! Parses `[[known]]`, which is the same in a target file and in `whitewater.toml`.
 
 use toml::de::{DeTable, DeValue};
-use whitewater_checker::ranking::KnownFinding;
+use whitewater_checker::run::ranking::KnownFinding;
 
 use super::error::FileError;
 use super::reader::{Reader, Value, optional};

@@ -12,7 +12,7 @@ mod document;
 mod error;
 mod events;
 mod exchange;
-mod known;
+pub(crate) mod known;
 mod notation;
 mod policy;
 #[cfg(feature = "postgres")]
@@ -30,8 +30,6 @@ pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};
 pub(crate) use events::LinePattern;
 pub(crate) use exchange::NUMBER_FIELDS;
-#[doc(hidden)]
-pub use known::known_entries;
 pub(crate) use notation::{Arguments, Pattern, PatternError};
 #[cfg(feature = "postgres")]
 pub(crate) use postgres::{PostgresSection, Statement};

@@ -13,9 +13,9 @@
 mod tests;
 
 use serde::{Deserialize, Serialize};
-use whitewater_checker::analysis::Witness;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::target::BUNDLED;
+use whitewater_checker::recording::target::BUNDLED;
+use whitewater_checker::store::rate::Rate;
+use whitewater_history::analysis::Witness;
 
 use crate::engine::nemesis::{PlannedFault, find};
 use crate::engine::plan::Plan;

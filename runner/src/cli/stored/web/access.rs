@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::path::{Component, Path, PathBuf};
 
 use axum::http::{HeaderMap, HeaderName, header};
-use whitewater_checker::run_folder::{DATA, INDEX, plain_name};
+use whitewater_checker::store::run_folder::{DATA, INDEX, plain_name};
 
 pub(super) const COOKIE: &str = "whitewater";
 

@@ -3,10 +3,10 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use whitewater_checker::Verdict;
-use whitewater_checker::event::{Event, EventType, Process};
-use whitewater_checker::fault::Scope;
-use whitewater_checker::observation::{ProcessChange, ProcessEvent, StatusPoll};
-use whitewater_checker::run_folder::{HISTORY, PROCESSES, PlanOutline, STATUS};
+use whitewater_checker::recording::fault::Scope;
+use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
+use whitewater_checker::store::run_folder::{HISTORY, PROCESSES, PlanOutline, STATUS};
+use whitewater_history::event::{Event, EventType, Process};
 
 use crate::console::stored_runs::read_record;
 use crate::engine::record::tail::Tail;

@@ -18,7 +18,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use tokio::net::TcpListener;
-use whitewater_checker::run_folder::file_text;
+use whitewater_checker::store::run_folder::file_text;
 
 pub(crate) use access::{Access, TOKEN_LENGTH_MIN};
 use access::{Admission, COOKIE, ServedFile};

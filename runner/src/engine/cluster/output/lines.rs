@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::unistd::{Whence, lseek};
-use whitewater_checker::raft_event::LINE_BYTES_MAX;
+use whitewater_checker::recording::raft_event::LINE_BYTES_MAX;
 use whitewater_processes::monotonic_ns;
 
 /// If a file uses more disk space than this, its beginning is discarded.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::internal::SourceProblem;
-use whitewater_checker::raft_event::{EventKind, EventSources, Source};
+use whitewater_checker::recording::raft_event::{EventKind, EventSources, Source};
 
 /// The kinds of event that a node gave, with their sources.
 type Seen = BTreeSet<(Source, EventKind)>;

@@ -18,11 +18,13 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use regex::bytes::RegexSet;
-use whitewater_checker::fact::Fact;
 use whitewater_checker::internal::{EvidenceLimit, SourceProblem};
-use whitewater_checker::observation::ProcessChange;
-use whitewater_checker::raft_event::{EventKind, EventRecord, LINE_BYTES_MAX, RaftEvent, Source};
-use whitewater_checker::run_folder::{SERVER_OUTPUT, source_file};
+use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::recording::observation::ProcessChange;
+use whitewater_checker::recording::raft_event::{
+    EventKind, EventRecord, LINE_BYTES_MAX, RaftEvent, Source,
+};
+use whitewater_checker::store::run_folder::{SERVER_OUTPUT, source_file};
 use whitewater_processes::monotonic_ns;
 use whitewater_target::{LogObserver, NodeSetup, Target};
 

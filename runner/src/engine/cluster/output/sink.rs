@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::BuildHasher;
 
 use whitewater_checker::internal::{EvidenceLimit, NodeLookup, SourceProblem, assertions_in};
-use whitewater_checker::raft_event::{EventError, EventKind, EventRecord, RaftEvent, Source};
+use whitewater_checker::recording::raft_event::{
+    EventError, EventKind, EventRecord, RaftEvent, Source,
+};
 use whitewater_processes::monotonic_ns;
 use whitewater_target::NodeSetup;
 

@@ -4,8 +4,8 @@ use std::fs::{File, OpenOptions};
 use std::io::Write;
 
 use tempfile::TempDir;
-use whitewater_checker::raft_event::{EventSources, LINE_BYTES_MAX};
-use whitewater_checker::run_folder::EVENTS;
+use whitewater_checker::recording::raft_event::{EventSources, LINE_BYTES_MAX};
+use whitewater_checker::store::run_folder::EVENTS;
 use whitewater_target::{BUNDLED, NodeAddress, ServerBuild, by_name};
 
 use super::sink::BAD_LINES_MAX;

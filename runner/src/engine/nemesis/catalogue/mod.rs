@@ -16,7 +16,7 @@ mod storage;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use whitewater_checker::fault::Scope;
+use whitewater_checker::recording::fault::Scope;
 use whitewater_target::{AdminRequest, Rejoin, Target};
 
 use super::act::{Act, DirectedLink};

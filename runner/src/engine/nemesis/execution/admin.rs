@@ -6,7 +6,7 @@
 
 use std::fmt::Display;
 
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_target::{AdminRequest, Members, NodeStatus, Rejoin};
 
 use super::context::{Context, Observation};

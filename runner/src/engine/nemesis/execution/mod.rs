@@ -9,7 +9,7 @@ mod removal;
 use std::fmt::Display;
 
 use tokio::sync::oneshot::error::TryRecvError;
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_processes::ClockChange;
 use whitewater_target::{CustomFault, Rejoin};
 

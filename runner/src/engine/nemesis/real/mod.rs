@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_disk::LossKind;
 use whitewater_processes::monotonic_ns;
 

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use tokio::sync::broadcast::error::TryRecvError;
 use tokio::sync::{broadcast, mpsc};
-use whitewater_checker::raft_event::EventRecord;
+use whitewater_checker::recording::raft_event::EventRecord;
 use whitewater_processes::monotonic_ns;
 use whitewater_raft::event::Record;
 

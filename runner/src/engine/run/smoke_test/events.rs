@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use whitewater_checker::enabled_checks;
 use whitewater_checker::internal::{Severity, SourceProblems};
-use whitewater_checker::raft_event::{EventKind, EventRecord, EventSources, Source};
-use whitewater_checker::run_folder::EVENTS;
+use whitewater_checker::recording::raft_event::{EventKind, EventRecord, EventSources, Source};
+use whitewater_checker::store::run_folder::EVENTS;
 
 use super::SmokeTest;
 use super::results::TestResults;
@@ -81,7 +81,7 @@ fn report_problems<'a>(facts: &mut TestResults, records: impl Iterator<Item = &'
 #[cfg(test)]
 mod tests {
     use whitewater_checker::internal::SourceProblem;
-    use whitewater_checker::raft_event::RaftEvent;
+    use whitewater_checker::recording::raft_event::RaftEvent;
 
     use super::*;
 

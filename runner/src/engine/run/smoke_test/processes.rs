@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use whitewater_checker::internal::Exit;
-use whitewater_checker::observation::ProcessChange;
-use whitewater_checker::run_folder::PROCESSES;
+use whitewater_checker::recording::observation::ProcessChange;
+use whitewater_checker::store::run_folder::PROCESSES;
 use whitewater_processes::members;
 
 use super::results::TestResults;

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::oneshot::error::TryRecvError;
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_target::{Members, NodeStatus};
 
 use crate::engine::nemesis::backend::{AdminResponse, FaultBackend};
