@@ -44,10 +44,12 @@ impl ClientPool {
         self.busy.is_empty()
     }
 
-    /// Starts all idle clients on the current work. `each_ns` sets a new operation timeout.
-    pub(crate) fn work(&mut self, each_ns: Option<u64>) {
+    /// Starts all idle clients on the current work. `timeout_ns` sets a new operation timeout.
+    pub(crate) fn work(&mut self, timeout_ns: Option<u64>) {
         for mut worker in self.idle.drain(..) {
-            each_ns.into_iter().for_each(|each_ns| worker.client.setup.deadline_ns = each_ns);
+            timeout_ns
+                .into_iter()
+                .for_each(|timeout_ns| worker.client.setup.deadline_ns = timeout_ns);
             self.busy.spawn(drive(worker, self.shared.clone()));
         }
     }
@@ -78,7 +80,8 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker
                 Input::Woken
             }
             Step::Send { node, request, deadline_ns } => {
-                let (connections, time) = (&mut worker.connections, time_until(deadline_ns));
+                let connections = &mut worker.connections;
+                let time = time_until(deadline_ns);
                 Input::Response(match request {
                     Call::Single(it) => connections.ask(node, it, time).await.map(Reply::Single),
                     Call::Custom(key, it) => {

@@ -9,184 +9,24 @@ mod client;
 mod custom;
 mod driver;
 mod generator;
+mod plan;
 mod probing;
+mod shared;
+mod tally;
 mod transactions;
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use whitewater_target::{Change, TransactionStep};
 
-use whitewater_reports::group_by_key;
-use whitewater_target::{Change, Level, OperationKind, SupportedOperations, TransactionStep};
-
-use catalogue::{Need, WeightedOperation, WorkloadSpec, number};
+use catalogue::number;
 pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Reply, Step};
 pub(crate) use custom::{CustomOperation, CustomWorkload};
 pub(crate) use driver::{ClientPool, Worker};
-pub(crate) use generator::{Counts, SharedWorkload, Tally, Task, Work};
+pub(crate) use plan::{WorkloadPlan, adapt_to_target, adaptation_note, kinds};
 pub(crate) use probing::Probing;
-
-/// The workload section of a plan.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct WorkloadPlan {
-    /// One workload, or a comma-separated list of workloads that divide the keys among them.
-    pub(crate) name: String,
-    pub(crate) clients: u32,
-    pub(crate) keys: u32,
-    /// Total operations per second, or 0 for no limit.
-    pub(crate) rate: u32,
-    /// The timeout for one operation.
-    pub(crate) operation_deadline_ms: u64,
-    /// A key is retired after this many operations, so that its history stays cheap to check.
-    pub(crate) operations_per_key: u32,
-    /// A key is also retired after this many operations with an unknown outcome, which make
-    /// checking expensive.
-    pub(crate) unknown_per_key: u32,
-    /// The workload's kinds of operation that the target does not support.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) without: Vec<String>,
-    /// The kinds of operation that the target lacks and that are emulated with a read and a CAS.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) by_cas: Vec<String>,
-    /// Read every key through every node at the end. This is needed if nothing else shows whether
-    /// the nodes agree.
-    #[serde(default, skip_serializing_if = "is_false")]
-    pub(crate) reads_at_every_node: bool,
-    /// Extra client behaviours that expose wrong responses.
-    #[serde(default, skip_serializing_if = "Probing::is_none")]
-    pub(crate) scrutiny: Probing,
-    /// The isolation level that transactions are checked against. Other workloads have none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) consistency: Option<Level>,
-}
-
-impl WorkloadPlan {
-    pub(crate) fn named(name: &str) -> Self {
-        let specs = catalogue::specs(name);
-        let least = |of: fn(&&WorkloadSpec) -> u32| specs.iter().map(of).min().unwrap_or(1);
-        Self {
-            name: name.into(),
-            clients: 10,
-            keys: 20,
-            rate: 1_000,
-            operation_deadline_ms: 1_000,
-            operations_per_key: least(|spec| spec.operations_per_key),
-            unknown_per_key: least(|spec| spec.unknown_per_key),
-            without: Vec::new(),
-            by_cas: Vec::new(),
-            reads_at_every_node: false,
-            scrutiny: Probing::default(),
-            consistency: specs.iter().any(|spec| spec.is_transactional()).then(Level::default),
-        }
-    }
-
-    pub(crate) fn is_transactional(&self) -> bool {
-        self.name == catalogue::TXN
-    }
-
-    /// Rejects unknown workloads and invalid combinations.
-    pub(crate) fn validate(&self) -> Result<(), String> {
-        let Self { name, keys, .. } = self;
-        let specs = catalogue::specs(name);
-        let count = name.split(',').count();
-        if specs.len() < count {
-            let known = catalogue::names().join(", ");
-            return Err(format!("workload.name `{name}` is unknown; expected one of {known}"));
-        }
-        let distinct: BTreeSet<&str> = name.split(',').collect();
-        match specs.iter().find(|spec| !spec.has_reads()) {
-            _ if count == 1 => Ok(()),
-            _ if distinct.len() < count => {
-                Err(format!("--workload {name}: list each workload only once"))
-            }
-            _ if distinct.contains(catalogue::TXN) => Err(format!(
-                "--workload {name}: `txn` cannot be combined with other workloads; run it separately"
-            )),
-            Some(WorkloadSpec { name: alone, .. }) => Err(format!(
-                "--workload {name}: `{alone}` cannot be combined with other workloads, because \
-                 it has no reads and half of the clients only read; run it separately"
-            )),
-            None if (*keys as usize) < count => Err(format!(
-                "--workload {name}: each workload needs a key; use at least --keys {count}"
-            )),
-            None => Ok(()),
-        }
-    }
-
-    #[cfg(test)]
-    pub(crate) fn for_tests() -> Self {
-        Self::named(catalogue::DEFAULT)
-    }
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn is_false(flag: &bool) -> bool {
-    !flag
-}
-
-/// The workload's kinds of operation that the target supports, with their shares in percent.
-pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
-    let specs = catalogue::specs(&workload.name);
-    let all = specs.iter().flat_map(|spec| spec.kinds);
-    let is_there = |kind: &&WeightedOperation| {
-        !workload.without.iter().any(|missing| missing == kind.function)
-    };
-    let shares = group_by_key(all.filter(is_there).map(|kind| (kind.function, kind.percent)));
-    let mean = |percents: Vec<u32>| percents.iter().sum::<u32>() / specs.len() as u32;
-    shares.into_iter().map(|(word, percents)| (word, mean(percents))).collect()
-}
-
-/// Adapts a workload to a target. Unsupported operations are emulated with CAS or left out.
-///
-/// # Errors
-/// Fails if the workload needs an operation that the target cannot provide.
-pub(crate) fn adapt_to_target(
-    workload: WorkloadPlan,
-    offers: &SupportedOperations,
-) -> Result<WorkloadPlan, String> {
-    let (mut without, mut by_cas) = (Vec::new(), Vec::new());
-    for kind in catalogue::specs(&workload.name).iter().flat_map(|spec| spec.kinds) {
-        match kind.needs {
-            Need::Nothing | Need::Transactions => {}
-            Need::Optional(offer) | Need::OrCas(offer) | Need::Required(offer)
-                if offers.has(offer) => {}
-            Need::Optional(_) => without.push(kind.function.to_owned()),
-            Need::OrCas(_) if offers.has(OperationKind::Cas) => {
-                by_cas.push(kind.function.to_owned())
-            }
-            Need::OrCas(offer) | Need::Required(offer) => {
-                let or = if kind.needs == Need::Required(offer) { "" } else { ", or cas" };
-                return Err(format!(
-                    "--workload {} needs a target whose clients can {}{or}; add that request to \
-                     the target file, or use --workload register",
-                    workload.name,
-                    offer.name(),
-                ));
-            }
-        }
-    }
-    // Both sets and counters have an `add` operation.
-    by_cas.sort_unstable();
-    by_cas.dedup();
-    Ok(WorkloadPlan { without, by_cas, ..workload })
-}
-
-/// Describes how the workload was adapted to the target, or returns `None` if it is unchanged.
-pub(crate) fn adaptation_note(workload: &WorkloadPlan) -> Option<String> {
-    let WorkloadPlan { name, without, by_cas, .. } = workload;
-    let has_none = |words: &[String], treatment: &str| {
-        let sentence =
-            format!("{} {treatment}, because the target has no such request", words.join(", "));
-        (!words.is_empty()).then_some(sentence)
-    };
-    let made = has_none(by_cas, "is emulated with a read and a cas");
-    let left_out = has_none(without, "is left out");
-    let sentences: Vec<String> = made.into_iter().chain(left_out).collect();
-    (!sentences.is_empty()).then(|| format!("workload {name}: {}", sentences.join("; ")))
-}
+pub(crate) use shared::{SharedWorkload, Task, Work};
+pub(crate) use tally::{Counts, Tally};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Operation {
@@ -200,6 +40,14 @@ pub(crate) struct Operation {
     pub(crate) node: Option<u32>,
 }
 
+impl Operation {
+    /// A plain read of a key, through any node.
+    fn read(key: String) -> Self {
+        Self { key, slot: 0, action: Action::Read, method: Method::Native, node: None }
+    }
+}
+
+/// How an operation is performed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Method {
     /// With the target's native request.
@@ -288,15 +136,15 @@ impl Action {
         }
     }
 
-    /// The key's value after applying this operation to `held`. Returns `None` if it cannot be
+    /// The key's value after applying this operation to `current`. Returns `None` if it cannot be
     /// applied.
-    fn applied_to(&self, held: Option<&Bytes>) -> Option<Bytes> {
+    fn applied_to(&self, current: Option<&Bytes>) -> Option<Bytes> {
         let Action::Change(change) = self else { return None };
-        let held_bytes = held.map_or(&[][..], |it| it);
+        let current_bytes = current.map_or(&[][..], |it| it);
         match change {
-            Change::Append(word) => Some([held_bytes, word].concat().into()),
-            Change::Add(element) => Some([held_bytes, element, b";"].concat().into()),
-            Change::Increment(_) => catalogue::incremented(held),
+            Change::Append(word) => Some([current_bytes, word].concat().into()),
+            Change::Add(element) => Some([current_bytes, element, b";"].concat().into()),
+            Change::Increment(_) => catalogue::incremented(current),
             Change::Put(value) | Change::Cas { new: value, .. } => Some(value.clone()),
             _ => None,
         }

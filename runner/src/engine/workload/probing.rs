@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::rng::SeededRng;
 
 /// The RNG stream for these settings.
-const PURPOSE: u64 = 3;
+const RNG_STREAM: u64 = 3;
 
 /// Client behaviours in addition to the plain load. The default disables all of them, as in older
 /// plans.
@@ -45,7 +45,7 @@ pub(crate) struct Probing {
 impl Probing {
     /// Generates the settings from a seed. A run with few clients also gets few watchers.
     pub(crate) fn from_seed(seed: u64, clients: u32) -> Self {
-        let mut rng = SeededRng::new(seed, PURPOSE);
+        let mut rng = SeededRng::new(seed, RNG_STREAM);
         let mut between = |from, to| u32::try_from(rng.between(from, to)).unwrap_or(u32::MAX);
         Self {
             hot_keys: between(1, 4),

@@ -8,12 +8,19 @@ use std::collections::{BTreeSet, VecDeque};
 use std::error::Error;
 use std::time::Duration;
 
-use whitewater_target::{ListValue, TransactionStep};
+use bytes::Bytes;
+use whitewater_checker::event::{Event, Process};
+use whitewater_target::{
+    Answer, Answered, Change, ClientError, Committed, ListValue, Next, Request, Transaction,
+    TransactionStep,
+};
 
+use super::follow_up::DRAIN_TRIES;
+use super::progress::OperationProgress;
 use super::*;
 use crate::engine::plan::WorkloadPlan;
-use crate::engine::workload::Probing;
 use crate::engine::workload::catalogue::bytes;
+use crate::engine::workload::{Action, Method, Probing, Task, Work, transactions};
 
 /// The script commands. Times are in milliseconds.
 #[derive(Debug, goldenscript::Command)]
@@ -89,6 +96,11 @@ enum Line {
     Wrong,
 }
 
+/// A script gives a response although the client has sent nothing.
+#[derive(Debug, thiserror::Error)]
+#[error("no request is pending")]
+struct NoPendingRequest;
+
 /// Runs one script.
 struct Script {
     client: Client,
@@ -130,21 +142,21 @@ impl goldenscript::Runner for Script {
             Line::Value(value) => self.answer(Answered::Value(Some(value.clone().into()))),
             Line::Mismatch(value) => self.answer(Answered::Mismatch(Some(value.clone().into()))),
             Line::Redirect(node) => {
-                no(Next::Leader { node: *node, address: String::new() }, "not leader")
+                definite_error(Next::Leader { node: *node, address: String::new() }, "not leader")
             }
-            Line::Another => no(Next::Reread, "it holds another value"),
-            Line::Later => no(Next::Later, "no leader"),
-            Line::Refused => no(Next::Elsewhere, "connection refused"),
-            Line::Lost => no(Next::NewSession, "unknown session"),
-            Line::Wrong => no(Next::GiveUp, "invalid"),
+            Line::Another => definite_error(Next::Reread, "it holds another value"),
+            Line::Later => definite_error(Next::Later, "no leader"),
+            Line::Refused => definite_error(Next::Elsewhere, "connection refused"),
+            Line::Lost => definite_error(Next::NewSession, "unknown session"),
+            Line::Wrong => definite_error(Next::GiveUp, "invalid"),
             Line::Reset => Input::Response(Err(ClientError::unreachable(true, "connection reset"))),
             Line::Silent => {
                 let Step::Send { deadline_ns, .. } = self.step else {
-                    return Err("no request is pending")?;
+                    return Err(NoPendingRequest.into());
                 };
-                let patience = Duration::from_nanos(deadline_ns - self.now_ns);
+                let timeout = Duration::from_nanos(deadline_ns - self.now_ns);
                 self.now_ns = deadline_ns;
-                Input::Response(Err(ClientError::silence(true, patience)))
+                Input::Response(Err(ClientError::silence(true, timeout)))
             }
             other => return Ok(self.arrange(other)),
         };
@@ -152,14 +164,15 @@ impl goldenscript::Runner for Script {
     }
 }
 
-fn no(next: Next, reason: &str) -> Input {
+fn definite_error(next: Next, reason: &str) -> Input {
     Input::Response(Err(ClientError { is_indefinite: false, next, reason: reason.into() }))
 }
 
 impl Script {
     fn new() -> Self {
-        let scrutiny = Probing { reads_back_once_in: 1, ..Probing::default() };
-        let plan = WorkloadPlan { keys: 2, rate: 0, scrutiny, ..WorkloadPlan::for_tests() };
+        let probing = Probing { reads_back_once_in: 1, ..Probing::default() };
+        let plan =
+            WorkloadPlan { keys: 2, rate: 0, scrutiny: probing, ..WorkloadPlan::for_tests() };
         let shared = SharedWorkload::new(&plan, 3);
         Self { client: client(0, 3), shared, now_ns: 0, step: Step::Idle }
     }
@@ -194,8 +207,7 @@ impl Script {
                 return self.step(Input::Woken);
             }
             Line::Acknowledged(node) => {
-                let (key, action, way) = ("k2".into(), Action::Read, Method::Native);
-                let operation = Operation { key, slot: 1, action, method: way, node: None };
+                let operation = Operation { slot: 1, ..Operation::read("k2".into()) };
                 self.shared.generator.acknowledged(&operation, *node);
             }
             Line::Load => self.shared.work = Work::Load,
@@ -226,9 +238,9 @@ impl Script {
 
     fn list(&mut self, key: &str, action: Action) {
         let is_loop = matches!(action, Action::Change(Change::Add(_)));
-        let way = if is_loop { Method::ByCas } else { Method::Native };
+        let method = if is_loop { Method::ByCas } else { Method::Native };
         let task = Task {
-            operation: Operation { key: key.into(), slot: 0, action, method: way, node: None },
+            operation: Operation { key: key.into(), slot: 0, action, method, node: None },
             tried: 0,
         };
         match &mut self.shared.work {
@@ -312,13 +324,13 @@ fn client(number: u32, nodes: u32) -> Client {
 
 #[test]
 fn pinned_clients_cover_every_node() {
-    let homes: BTreeSet<u32> = (0..10)
+    let pinned_nodes: BTreeSet<u32> = (0..10)
         .filter_map(|client| match Routing::for_client(client, 5) {
-            Routing::Pinned(home) => Some(home),
+            Routing::Pinned(node) => Some(node),
             Routing::Roaming => None,
         })
         .collect();
-    assert_eq!(homes, (1..=5).collect());
+    assert_eq!(pinned_nodes, (1..=5).collect());
 }
 
 #[test]
@@ -329,8 +341,9 @@ fn grouped_clients_are_due_together_even_if_one_was_delayed() {
         let setup =
             ClientSetup { pause_ns: 10 * MILLISECOND, is_grouped: true, ..setup(number, 3) };
         let mut client = Client { due_ns: due_ms * MILLISECOND, ..Client::new(setup) };
-        let (now_ns, history) = (client.due_ns, &mut Vec::new());
-        client.rest(&StepContext { now_ns, shared: &mut shared, history });
+        let now_ns = client.due_ns;
+        let history = &mut Vec::new();
+        client.wait_until_due(&StepContext { now_ns, shared: &mut shared, history });
         client.due_ns / MILLISECOND
     };
     assert_eq!([next_due(0, 100), next_due(2, 107)], [110, 110]);
@@ -394,14 +407,14 @@ fn a_cas_loop_retries_until_there_is_no_conflict() {
         let expected = expected.map(|it| Bytes::from(it.to_owned()));
         Ok(Some(Change::Cas { expected, new: new.to_owned().into() }))
     };
-    let course = OperationProgress::new(&add, Method::ByCas);
-    assert_eq!(course.change(&add), Ok(None));
-    let course = course.after(&Answered::Value(Some("3;".into()))).unwrap();
-    assert_eq!(course.change(&add), cas(Some("3;"), "3;7;"));
-    let course = course.after(&Answered::Mismatch(Some("3;5;".into()))).unwrap();
-    assert_eq!(course.change(&add), cas(Some("3;5;"), "3;5;7;"));
-    assert_eq!(course.after(&Answered::Written), None);
-    let lost = course.after(&Answered::Mismatch(None)).unwrap();
+    let progress = OperationProgress::new(&add, Method::ByCas);
+    assert_eq!(progress.change(&add), Ok(None));
+    let progress = progress.after(&Answered::Value(Some("3;".into()))).unwrap();
+    assert_eq!(progress.change(&add), cas(Some("3;"), "3;7;"));
+    let progress = progress.after(&Answered::Mismatch(Some("3;5;".into()))).unwrap();
+    assert_eq!(progress.change(&add), cas(Some("3;5;"), "3;5;7;"));
+    assert_eq!(progress.after(&Answered::Written), None);
+    let lost = progress.after(&Answered::Mismatch(None)).unwrap();
     assert_eq!(lost.change(&add), cas(None, "7;"));
 }
 
@@ -455,6 +468,6 @@ fn a_drain_continues_after_unknown_outcomes_until_the_queue_is_empty() {
 
 #[test]
 fn a_drain_that_keeps_failing_is_reported_with_its_key_and_error() {
-    let shared = drained(&[None; DRAIN_ATTEMPTS as usize]);
+    let shared = drained(&[None; DRAIN_TRIES as usize]);
     assert_eq!((shared.unanswered, shared.failures), (1, vec!["dequeue of k1: reset".to_owned()]));
 }

@@ -1,0 +1,54 @@
+//! The values that pass between a client and its driver.
+
+use whitewater_target::{Answer, ClientError, Committed, Request, Transaction};
+
+use crate::engine::workload::CustomOperation;
+
+/// What a client sends to a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Call {
+    /// A request for a session or about one key.
+    Single(Request),
+    Transaction(Transaction),
+    /// A test's own operation on a key.
+    Custom(String, CustomOperation),
+}
+
+impl Call {
+    /// Whether it may change data. If so, its outcome is unknown without a response.
+    pub(crate) fn is_write(&self) -> bool {
+        match self {
+            Call::Single(request) => matches!(request, Request::Write { .. }),
+            Call::Custom(_, operation) => !operation.is_read_only,
+            Call::Transaction(transaction) => !transaction.is_read_only(),
+        }
+    }
+}
+
+/// The successful response to a [`Call`] of the same kind.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    Single(Answer),
+    Committed(Committed),
+    /// The value of the completion in the history.
+    Custom(serde_json::Value),
+}
+
+/// The event that ended a wait.
+#[derive(Debug)]
+pub(crate) enum Input {
+    /// A [`Step::Wait`] has elapsed.
+    Woken,
+    /// The result of a [`Step::Send`].
+    Response(Result<Reply, ClientError>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Send a request to a node, with this deadline.
+    Send { node: u32, request: Call, deadline_ns: u64 },
+    /// Wait until this time.
+    Wait { until_ns: u64 },
+    /// There is no work. The client looks for new work when it is woken.
+    Idle,
+}

@@ -1,0 +1,64 @@
+//! The settings of one client, derived from the plan.
+
+use whitewater_checker::MILLISECOND;
+
+use crate::engine::plan::Plan;
+use crate::engine::workload::Probing;
+
+/// A watcher sends requests this many times less often than a client. Most of its reads reveal
+/// nothing.
+const WATCHER_SLOWDOWN: u64 = 5;
+/// The shortest interval between two reads of a watcher.
+const WATCHER_PAUSE_MIN_NS: u64 = 50 * MILLISECOND;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientSetup {
+    /// The client's number, starting at 0.
+    pub(crate) number: u32,
+    pub(crate) clients: u32,
+    /// The number of nodes, which are numbered from 1.
+    pub(crate) nodes: u32,
+    pub(crate) seed: u64,
+    pub(crate) deadline_ns: u64,
+    /// The interval between the starts of two operations, or 0 for no rate limit.
+    pub(crate) pause_ns: u64,
+    /// Whether clients start their operations in groups. On a fast server, evenly spaced
+    /// transactions would never overlap, and so would not test isolation.
+    pub(crate) is_grouped: bool,
+    /// Extra client behaviours. Watchers are numbered after the ordinary clients.
+    pub(crate) probing: Probing,
+    /// Idle periods that let the session expire, if any.
+    pub(crate) idle: Option<IdlePeriod>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct IdlePeriod {
+    /// The probability of an idle period after an operation, per million.
+    pub(crate) in_a_million: u32,
+    pub(crate) for_ns: u64,
+}
+
+impl ClientSetup {
+    pub(crate) fn from_plan(plan: &Plan, number: u32) -> Self {
+        let workload = &plan.workload;
+        let pause_ns = match workload.rate {
+            0 => 0,
+            rate => 1_000 * MILLISECOND * u64::from(workload.clients) / u64::from(rate),
+        };
+        let pause_ns = match number < workload.clients {
+            true => pause_ns,
+            false => (pause_ns * WATCHER_SLOWDOWN).max(WATCHER_PAUSE_MIN_NS),
+        };
+        Self {
+            number,
+            clients: workload.clients,
+            nodes: plan.nodes,
+            seed: plan.seed,
+            deadline_ns: workload.operation_deadline_ms * MILLISECOND,
+            pause_ns,
+            is_grouped: workload.is_transactional(),
+            probing: workload.scrutiny,
+            idle: None,
+        }
+    }
+}

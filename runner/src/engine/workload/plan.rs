@@ -1,0 +1,199 @@
+//! The workload section of a plan: its defaults, its validation, and its adaptation to a target.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use whitewater_reports::group_by_key;
+use whitewater_target::{Level, OperationKind, SupportedOperations};
+
+use super::Probing;
+use super::catalogue::{self, Need, WeightedOperation, WorkloadSpec};
+
+/// Why a workload cannot run. `name` is the plan's comma-separated list of workloads.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum WorkloadError {
+    #[error("workload.name `{name}` is unknown; expected one of {}", catalogue::names().join(", "))]
+    Unknown { name: String },
+    #[error("--workload {name}: list each workload only once")]
+    Repeated { name: String },
+    #[error("--workload {name}: `txn` cannot be combined with other workloads; run it separately")]
+    CombinedWithTransactions { name: String },
+    #[error(
+        "--workload {name}: `{without_reads}` cannot be combined with other workloads, because it \
+         has no reads and half of the clients only read; run it separately"
+    )]
+    CombinedWithoutReads { name: String, without_reads: &'static str },
+    #[error("--workload {name}: each workload needs a key; use at least --keys {workloads}")]
+    TooFewKeys { name: String, workloads: usize },
+    #[error(
+        "--workload {name} needs a target whose clients can {}{}; add that request to the target \
+         file, or use --workload register",
+        operation.name(),
+        if *can_use_cas { ", or cas" } else { "" }
+    )]
+    Unsupported { name: String, operation: OperationKind, can_use_cas: bool },
+}
+
+/// The workload section of a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WorkloadPlan {
+    /// One workload, or a comma-separated list of workloads that divide the keys among them.
+    pub(crate) name: String,
+    pub(crate) clients: u32,
+    pub(crate) keys: u32,
+    /// Total operations per second, or 0 for no limit.
+    pub(crate) rate: u32,
+    /// The timeout for one operation.
+    pub(crate) operation_deadline_ms: u64,
+    /// A key is retired after this many operations, so that its history stays cheap to check.
+    pub(crate) operations_per_key: u32,
+    /// A key is also retired after this many operations with an unknown outcome, which make
+    /// checking expensive.
+    pub(crate) unknown_per_key: u32,
+    /// The workload's kinds of operation that the target does not support.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) without: Vec<String>,
+    /// The kinds of operation that the target lacks and that are emulated with a read and a CAS.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) by_cas: Vec<String>,
+    /// Read every key through every node at the end. This is needed if nothing else shows whether
+    /// the nodes agree.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(crate) reads_at_every_node: bool,
+    /// Extra client behaviours that expose wrong responses.
+    #[serde(default, skip_serializing_if = "Probing::is_none")]
+    pub(crate) scrutiny: Probing,
+    /// The isolation level that transactions are checked against. Other workloads have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) consistency: Option<Level>,
+}
+
+impl WorkloadPlan {
+    pub(crate) fn named(name: &str) -> Self {
+        let specs = catalogue::specs(name);
+        let minimum = |of: fn(&&WorkloadSpec) -> u32| specs.iter().map(of).min().unwrap_or(1);
+        Self {
+            name: name.into(),
+            clients: 10,
+            keys: 20,
+            rate: 1_000,
+            operation_deadline_ms: 1_000,
+            operations_per_key: minimum(|spec| spec.operations_per_key),
+            unknown_per_key: minimum(|spec| spec.unknown_per_key),
+            without: Vec::new(),
+            by_cas: Vec::new(),
+            reads_at_every_node: false,
+            scrutiny: Probing::default(),
+            consistency: specs.iter().any(|spec| spec.is_transactional()).then(Level::default),
+        }
+    }
+
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.name == catalogue::TXN
+    }
+
+    /// Like [`Self::check`], with the error as its message.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        self.check().map_err(|error| error.to_string())
+    }
+
+    /// Rejects unknown workloads and invalid combinations.
+    pub(crate) fn check(&self) -> Result<(), WorkloadError> {
+        let name = self.name.clone();
+        let specs = catalogue::specs(&self.name);
+        let workloads = self.name.split(',').count();
+        let distinct: BTreeSet<&str> = self.name.split(',').collect();
+        if specs.len() < workloads {
+            Err(WorkloadError::Unknown { name })
+        } else if workloads == 1 {
+            Ok(())
+        } else if distinct.len() < workloads {
+            Err(WorkloadError::Repeated { name })
+        } else if distinct.contains(catalogue::TXN) {
+            Err(WorkloadError::CombinedWithTransactions { name })
+        } else if let Some(spec) = specs.iter().find(|spec| !spec.has_reads()) {
+            Err(WorkloadError::CombinedWithoutReads { name, without_reads: spec.name })
+        } else if (self.keys as usize) < workloads {
+            Err(WorkloadError::TooFewKeys { name, workloads })
+        } else {
+            Ok(())
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn for_tests() -> Self {
+        Self::named(catalogue::DEFAULT)
+    }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_false(flag: &bool) -> bool {
+    !flag
+}
+
+/// The workload's kinds of operation that the target supports, with their shares in percent.
+pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
+    let specs = catalogue::specs(&workload.name);
+    let all = specs.iter().flat_map(|spec| spec.kinds);
+    let is_supported = |kind: &&WeightedOperation| {
+        !workload.without.iter().any(|missing| missing == kind.function)
+    };
+    let shares = group_by_key(all.filter(is_supported).map(|kind| (kind.function, kind.percent)));
+    let mean = |percents: Vec<u32>| percents.iter().sum::<u32>() / specs.len() as u32;
+    shares.into_iter().map(|(function, percents)| (function, mean(percents))).collect()
+}
+
+/// Like [`adapt`], with the error as its message.
+pub(crate) fn adapt_to_target(
+    workload: WorkloadPlan,
+    supported: &SupportedOperations,
+) -> Result<WorkloadPlan, String> {
+    adapt(workload, supported).map_err(|error| error.to_string())
+}
+
+/// Adapts a workload to a target. Unsupported operations are emulated with CAS or left out.
+///
+/// # Errors
+/// Fails if the workload needs an operation that the target cannot provide.
+pub(crate) fn adapt(
+    workload: WorkloadPlan,
+    supported: &SupportedOperations,
+) -> Result<WorkloadPlan, WorkloadError> {
+    let mut without = Vec::new();
+    let mut by_cas = Vec::new();
+    for kind in catalogue::specs(&workload.name).iter().flat_map(|spec| spec.kinds) {
+        match kind.needs {
+            Need::Nothing | Need::Transactions => {}
+            Need::Optional(operation) | Need::OrCas(operation) | Need::Required(operation)
+                if supported.has(operation) => {}
+            Need::Optional(_) => without.push(kind.function.to_owned()),
+            Need::OrCas(_) if supported.has(OperationKind::Cas) => {
+                by_cas.push(kind.function.to_owned())
+            }
+            Need::OrCas(operation) | Need::Required(operation) => {
+                let can_use_cas = kind.needs == Need::OrCas(operation);
+                let name = workload.name;
+                return Err(WorkloadError::Unsupported { name, operation, can_use_cas });
+            }
+        }
+    }
+    // Both sets and counters have an `add` operation.
+    by_cas.sort_unstable();
+    by_cas.dedup();
+    Ok(WorkloadPlan { without, by_cas, ..workload })
+}
+
+/// Describes how the workload was adapted to the target, or returns `None` if it is unchanged.
+pub(crate) fn adaptation_note(workload: &WorkloadPlan) -> Option<String> {
+    let WorkloadPlan { name, without, by_cas, .. } = workload;
+    let describe = |functions: &[String], treatment: &str| {
+        let sentence =
+            format!("{} {treatment}, because the target has no such request", functions.join(", "));
+        (!functions.is_empty()).then_some(sentence)
+    };
+    let emulated = describe(by_cas, "is emulated with a read and a cas");
+    let left_out = describe(without, "is left out");
+    let sentences: Vec<String> = emulated.into_iter().chain(left_out).collect();
+    (!sentences.is_empty()).then(|| format!("workload {name}: {}", sentences.join("; ")))
+}

@@ -1,0 +1,71 @@
+//! The state that a run's clients share: the operation generator, the current work and the outcome
+//! counts.
+
+use std::collections::VecDeque;
+
+use super::generator::Generator;
+use super::{Operation, Tally, WorkloadPlan};
+
+/// The most failed final operations that are described in the report.
+const FAILURES_SHOWN_MAX: usize = 3;
+
+/// The clients' shared state. The driver must give it to one client at a time.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedWorkload {
+    pub(crate) generator: Generator,
+    pub(crate) tally: Tally,
+    pub(crate) work: Work,
+    /// The number of listed operations that did not succeed in any attempt.
+    pub(crate) unanswered: usize,
+    /// The key, node and last error of the first few of those operations.
+    pub(crate) failures: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// Stop after the current operation.
+    Nothing,
+    /// Generated operations, at the plan's rate.
+    Load,
+    /// The remaining operations of a fixed list.
+    List(VecDeque<Task>),
+}
+
+/// An operation of a fixed list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Task {
+    pub(crate) operation: Operation,
+    /// The number of earlier tries.
+    pub(crate) tried: u32,
+}
+
+impl SharedWorkload {
+    /// The initial state, with no work.
+    pub(crate) fn new(plan: &WorkloadPlan, nodes: u32) -> Self {
+        Self {
+            generator: Generator::new(plan, nodes),
+            tally: Tally::default(),
+            work: Work::Nothing,
+            unanswered: 0,
+            failures: Vec::new(),
+        }
+    }
+
+    /// Records that a listed operation has failed for good.
+    pub(super) fn give_up(&mut self, operation: &Operation, error: &str) {
+        self.unanswered += operation.action.key_count();
+        if self.failures.len() < FAILURES_SHOWN_MAX {
+            let through = operation.node.map(|node| format!(" through n{node}"));
+            let name = operation.action.f();
+            let key = &operation.key;
+            self.failures.push(format!("{name} of {key}{}: {error}", through.unwrap_or_default()));
+        }
+    }
+}
+
+impl Work {
+    pub(crate) fn list(operations: Vec<Operation>) -> Self {
+        let task = |operation| Task { operation, tried: 0 };
+        Work::List(operations.into_iter().map(task).collect())
+    }
+}

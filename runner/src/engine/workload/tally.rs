@@ -1,0 +1,68 @@
+//! Counts the outcomes of each kind of operation.
+
+use std::collections::BTreeMap;
+
+use super::Outcome;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tally {
+    pub(crate) counts: BTreeMap<&'static str, Counts>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    /// Successful operations.
+    pub(crate) ok: u64,
+    /// Operations that had no effect, including rejected CAS operations.
+    pub(crate) fail: u64,
+    pub(crate) info: u64,
+}
+
+impl Tally {
+    pub(crate) fn count(&mut self, f: &'static str, outcome: &Outcome) {
+        let counts = self.counts.entry(f).or_default();
+        match outcome {
+            Outcome::Ok(_) => counts.ok += 1,
+            Outcome::Mismatch(_) | Outcome::Fail => counts.fail += 1,
+            Outcome::Info => counts.info += 1,
+        }
+    }
+
+    pub(crate) fn total(&self) -> Counts {
+        self.counts.values().fold(Counts::default(), |sum, counts| Counts {
+            ok: sum.ok + counts.ok,
+            fail: sum.fail + counts.fail,
+            info: sum.info + counts.info,
+        })
+    }
+
+    /// Whether each of `kinds` has succeeded at least `minimum` times since `since`.
+    pub(crate) fn has_served(
+        &self,
+        kinds: &[(&'static str, u32)],
+        since: &Tally,
+        minimum: u64,
+    ) -> bool {
+        let ok = |tally: &Tally, kind| tally.counts.get(kind).map_or(0, |counts| counts.ok);
+        kinds.iter().all(|(kind, _)| ok(self, *kind) >= ok(since, *kind) + minimum)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn enough_is_served_when_every_kind_was_ok_often_enough() {
+        let mut tally = Tally::default();
+        tally.count("read", &Outcome::Ok(None));
+        let since = tally.clone();
+        let kinds = [("read", 50), ("write", 50)];
+        tally.count("read", &Outcome::Ok(None));
+        tally.count("write", &Outcome::Fail);
+        assert!(!tally.has_served(&kinds, &since, 1), "no write succeeded");
+        tally.count("write", &Outcome::Ok(None));
+        assert!(tally.has_served(&kinds, &since, 1));
+        assert_eq!(tally.total(), Counts { ok: 3, fail: 1, info: 0 });
+    }
+}
