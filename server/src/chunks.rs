@@ -215,7 +215,7 @@ mod tests {
 
     /// The ways in which a network can treat a chunk and its reply.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    enum Fate {
+    enum Delivery {
         Arrives,
         ArrivesTwice,
         IsLost,
@@ -227,23 +227,25 @@ mod tests {
     /// snapshot.
     #[test]
     fn a_snapshot_arrives_intact_or_is_abandoned() {
-        use Fate::{AnswerIsLost, Arrives, ArrivesTwice, IsLost, ReceiverRestarts};
-        const FATES: [Fate; 5] = [Arrives, ArrivesTwice, IsLost, AnswerIsLost, ReceiverRestarts];
+        use Delivery::{AnswerIsLost, Arrives, ArrivesTwice, IsLost, ReceiverRestarts};
+        const DELIVERIES: [Delivery; 5] =
+            [Arrives, ArrivesTwice, IsLost, AnswerIsLost, ReceiverRestarts];
         let data = Machine::default().save();
         let chunk_bytes = data.len().div_ceil(3);
         let (mut arrived, mut given_up) = (0, 0);
-        for case in 0..FATES.len().pow(5) {
-            let fate_of = |number: u32| FATES[case / FATES.len().pow(number) % FATES.len()];
+        for case in 0..DELIVERIES.len().pow(5) {
+            let delivery_of =
+                |number: u32| DELIVERIES[case / DELIVERIES.len().pow(number) % DELIVERIES.len()];
             let (mut outgoing, mut incoming) =
                 (Outgoing::new(data.clone(), chunk_bytes), Incoming::default());
             let mut is_whole = false;
             for number in 0.. {
-                let fate = if number < 5 { fate_of(number) } else { Arrives };
-                if fate == ReceiverRestarts {
+                let delivery = if number < 5 { delivery_of(number) } else { Arrives };
+                if delivery == ReceiverRestarts {
                     incoming = Incoming::default();
                 }
                 let mut answer = None;
-                let deliveries = [0, 1, 2][match fate {
+                let deliveries = [0, 1, 2][match delivery {
                     IsLost => 0,
                     ArrivesTwice => 2,
                     _ => 1,
@@ -257,7 +259,7 @@ mod tests {
                     }
                     answer = answer.or(Some(received));
                 }
-                let answer = answer.filter(|_| fate != AnswerIsLost);
+                let answer = answer.filter(|_| delivery != AnswerIsLost);
                 if answer.as_ref().is_some_and(|answer| answer.complete.is_some()) {
                     arrived += 1;
                     break;
@@ -272,8 +274,9 @@ mod tests {
                 }
                 assert!(number < 20, "case {case} does not end");
             }
-            let is_calm = (0..5).all(|number| matches!(fate_of(number), Arrives | ArrivesTwice));
-            assert!(is_whole || !is_calm, "case {case}");
+            let is_lossless =
+                (0..5).all(|number| matches!(delivery_of(number), Arrives | ArrivesTwice));
+            assert!(is_whole || !is_lossless, "case {case}");
         }
         assert!(arrived > 100 && given_up > 100, "{arrived} arrived, {given_up} were given up");
     }

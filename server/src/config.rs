@@ -9,9 +9,9 @@ use anstream::ColorChoice;
 use whitewater_raft::{NodeId, ReadMode};
 
 use crate::ServeError;
+use crate::event_loop::slowness::Slowness;
 use crate::mutants::{AnyMutant, Mutant};
 use crate::node::SnapshotPolicy;
-use crate::slowness::Slowness;
 
 #[derive(Clone, Debug)]
 pub struct Config {

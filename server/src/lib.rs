@@ -20,21 +20,18 @@ pub mod answer;
 pub mod chunks;
 pub mod clock;
 pub mod command;
+mod compat;
 mod config;
 mod event_loop;
-mod inbox;
 pub mod intake;
 pub mod journal;
 pub mod kv;
-mod lease_clock;
 pub mod log;
 pub mod machine;
-mod metrics;
 pub mod mutants;
 pub mod node;
 mod rpc;
 pub mod session;
-mod slowness;
 pub mod storage;
 pub mod trace;
 pub mod transaction;
@@ -44,9 +41,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 
 pub use config::{Config, TlsFiles};
+pub use event_loop::slowness::Slowness;
 pub use mutants::{AnyMutant, Mutant, TransactionMutant};
 pub use rpc::Tls;
-pub use slowness::Slowness;
 
 /// An error that prevents a server from starting or continuing.
 #[derive(Debug, thiserror::Error)]

@@ -25,8 +25,8 @@ const COLORS: [AnsiColor; 6] = [
 
 /// The colour of a node.
 pub fn node_style(node: NodeId) -> Style {
-    let place = usize::try_from(node.saturating_sub(1)).unwrap_or(0) % COLORS.len();
-    COLORS[place].on_default()
+    let color_index = usize::try_from(node.saturating_sub(1)).unwrap_or(0) % COLORS.len();
+    COLORS[color_index].on_default()
 }
 
 /// The log of one node. Clones share the same output.

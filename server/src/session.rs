@@ -154,13 +154,15 @@ fn session_hash(id: SessionId, session: &Session) -> u64 {
     xxh3_64_with_seed(&bytes, id)
 }
 
-/// The former name of [`CommandStatus`].
+#[allow(deprecated, reason = "keeps a released path")]
 #[deprecated(note = "renamed to `CommandStatus`")]
-pub use self::CommandStatus as Seen;
+#[doc(hidden)]
+pub use crate::compat::Seen;
 
-/// The former name of [`CorrectSessions`].
+#[allow(deprecated, reason = "keeps a released path")]
 #[deprecated(note = "renamed to `CorrectSessions`")]
-pub use self::CorrectSessions as Faithful;
+#[doc(hidden)]
+pub use crate::compat::Faithful;
 
 #[cfg(test)]
 mod tests {

@@ -42,7 +42,7 @@ impl Raft {
         let votes = BTreeMap::from([(self.config.id, true)]);
         self.state = State::Candidate(Candidate { pre_vote: true, votes });
         self.emit(Event::Campaign { pre_vote: true, transfer: false });
-        self.ask_for_votes(true, false);
+        self.request_votes(true, false);
         self.count_votes();
     }
 
@@ -57,10 +57,10 @@ impl Raft {
         self.emit_after(Event::Term { old });
         self.emit_after(Event::Vote { candidate: id, candidate_last: own_last, own_last });
         self.emit_after(Event::Campaign { pre_vote: false, transfer });
-        self.ask_for_votes(false, transfer);
+        self.request_votes(false, transfer);
     }
 
-    fn ask_for_votes(&mut self, pre_vote: bool, transfer: bool) {
+    fn request_votes(&mut self, pre_vote: bool, transfer: bool) {
         let last = self.log.last();
         let term = self.hard_state.term + u64::from(pre_vote);
         for voter in self.membership().all_voters() {
@@ -167,9 +167,9 @@ impl Raft {
     fn count_votes(&mut self) {
         let State::Candidate(candidate) = &self.state else { return };
         let membership = self.membership();
-        let says = |id| candidate.votes.get(&id).copied();
-        let has_won = membership.has_quorum(self.rules(), |id| says(id) == Some(true));
-        let may_win = membership.has_quorum(self.rules(), |id| says(id) != Some(false));
+        let vote_of = |id| candidate.votes.get(&id).copied();
+        let has_won = membership.has_quorum(self.rules(), |id| vote_of(id) == Some(true));
+        let may_win = membership.has_quorum(self.rules(), |id| vote_of(id) != Some(false));
         let pre_vote = candidate.pre_vote;
         if has_won && pre_vote {
             self.reset_election_timer();

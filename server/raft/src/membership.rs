@@ -36,10 +36,10 @@ impl Membership {
         self.all_voters().union(&self.learners).copied().collect()
     }
 
-    /// Whether the nodes that satisfy `says_yes` form a quorum in every active voter set.
-    pub(crate) fn has_quorum(&self, rules: &dyn Rules, says_yes: impl Fn(NodeId) -> bool) -> bool {
+    /// Whether the nodes that satisfy `agrees` form a quorum in every active voter set.
+    pub(crate) fn has_quorum(&self, rules: &dyn Rules, agrees: impl Fn(NodeId) -> bool) -> bool {
         let has_majority = |voters: &BTreeSet<NodeId>| {
-            let yes = voters.iter().filter(|id| says_yes(**id)).count();
+            let yes = voters.iter().filter(|id| agrees(**id)).count();
             yes >= rules.quorum(voters.len()).max(1)
         };
         !self.voters.is_empty()

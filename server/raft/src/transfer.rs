@@ -119,8 +119,8 @@ impl Raft {
             let next = self.membership().without_outgoing();
             self.append_membership(Payload::Membership(next));
         } else if !self.membership().is_voter(self.config.id) {
-            if let Some(heir) = self.furthest_peer() {
-                let message = self.request(heir, self.hard_state.term, Body::TimeoutNow);
+            if let Some(successor) = self.furthest_peer() {
+                let message = self.request(successor, self.hard_state.term, Body::TimeoutNow);
                 self.outbox.send(message);
             }
             self.become_follower(self.hard_state.term, "is no voter any more");

@@ -10,6 +10,10 @@
 //! otherwise keep its leadership without serving anyone. With lease reads it does not suspend,
 //! because its lease would never expire.
 
+pub(crate) mod inbox;
+mod metrics;
+pub(crate) mod slowness;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -23,16 +27,16 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use whitewater_raft::event::{Event, Record, Role, Traced};
 use whitewater_raft::{Index, Membership, Message, NodeId, Persist, ReadMode, SnapshotMeta};
 
+use self::inbox::{Client, ClientRequest, NodeView, PeerInput};
+use self::metrics::{Metrics, TimedDisk};
+use self::slowness::Pauses;
 use crate::answer::{Answer, Failure, FailureKind, Outcome};
 use crate::config::Config;
-use crate::inbox::{Client, ClientRequest, NodeView, PeerInput};
 use crate::journal::{Recorder, path_of_boot};
 use crate::log::Log;
-use crate::metrics::{self, Metrics, TimedDisk};
 use crate::mutants::{AnyMutant, Mutant};
 use crate::node::{Effects, Node, Setup};
 use crate::rpc::{self, Addresses, Link, LinkSettings, ServiceContext, Tls};
-use crate::slowness::Pauses;
 use crate::storage::{
     DataDirectory, Disk, FileDisk, Identity, Job, Recovered, Report, WalOptions, Writer,
 };
@@ -74,14 +78,16 @@ pub(crate) async fn serve(
     let writer = Writer::start(disk, reports)
         .map_err(|error| ServeError::Internal(format!("start the disk thread: {error}")))?;
     let addresses = Addresses::new(Arc::clone(&config));
-    let doors = ServiceContext { config: Arc::clone(&config), mutant, addresses, clients, peers };
+    let service_context =
+        ServiceContext { config: Arc::clone(&config), mutant, addresses, clients, peers };
     let _metrics_server = match config.metrics {
         None => None,
         Some(address) => {
-            Some(metrics::serve(address, metrics.clone(), doors.clients.clone()).await?)
+            Some(metrics::serve(address, metrics.clone(), service_context.clients.clone()).await?)
         }
     };
-    let effects = RealEffects::new(doors.clone(), writer, tls.clone(), metrics, log.clone())?;
+    let effects =
+        RealEffects::new(service_context.clone(), writer, tls.clone(), metrics, log.clone())?;
     let journal = open_journal(&config, directory.boot)?;
     let node = Node::new(setup(&config, mutant, &directory, journal), recovered, effects)?;
     if let Some(mutant) = mutant {
@@ -95,7 +101,7 @@ pub(crate) async fn serve(
         config.cluster_id, config.listen, directory.boot
     ));
     let (close, closed) = oneshot::channel::<()>();
-    let mut server = tokio::spawn(rpc::serve(doors, tls, listener, async move {
+    let mut server = tokio::spawn(rpc::serve(service_context, tls, listener, async move {
         let _ = closed.await;
     }));
     let mut turns = Loop {
@@ -445,7 +451,7 @@ impl DiskWatch {
 /// The node's real I/O: the trace file, the log, peer links, the disk thread and waiting clients.
 #[derive(Debug)]
 struct RealEffects {
-    doors: ServiceContext,
+    service_context: ServiceContext,
     trace: Option<(PathBuf, TraceFile)>,
     log: Log,
     links: BTreeMap<NodeId, Link>,
@@ -460,21 +466,30 @@ struct RealEffects {
 
 impl RealEffects {
     fn new(
-        doors: ServiceContext,
+        service_context: ServiceContext,
         writer: Writer,
         tls: Option<Arc<Tls>>,
         metrics: Metrics,
         log: Log,
     ) -> Result<RealEffects, ServeError> {
-        let config = Arc::clone(&doors.config);
+        let config = Arc::clone(&service_context.config);
         let open = |path: &PathBuf| match TraceFile::open(path) {
             Ok(file) => Ok((path.clone(), file)),
             Err(source) => Err(ServeError::Trace { path: path.clone(), source }),
         };
         let trace = config.trace.as_ref().map(open).transpose()?;
         let (links, waiting, failure) = (BTreeMap::new(), HashMap::new(), None);
-        let mut effects =
-            RealEffects { doors, trace, log, links, writer, tls, metrics, waiting, failure };
+        let mut effects = RealEffects {
+            service_context,
+            trace,
+            log,
+            links,
+            writer,
+            tls,
+            metrics,
+            waiting,
+            failure,
+        };
         for (peer, address) in &config.peers {
             effects.connect(*peer, address)?;
         }
@@ -482,9 +497,9 @@ impl RealEffects {
     }
 
     fn connect(&mut self, peer: NodeId, address: &str) -> Result<(), ServeError> {
-        let (config, tls) = (Arc::clone(&self.doors.config), self.tls.clone());
+        let (config, tls) = (Arc::clone(&self.service_context.config), self.tls.clone());
         let settings = LinkSettings { config, peer, address: address.to_owned(), tls };
-        let link = Link::start(settings, self.doors.peers.clone(), self.log.clone());
+        let link = Link::start(settings, self.service_context.peers.clone(), self.log.clone());
         let link = link.map_err(|error| {
             ServeError::Config(format!("invalid address {address:?} for node {peer}: {error}"))
         })?;
@@ -496,7 +511,7 @@ impl RealEffects {
     /// it gets this report, so the report must not be dropped if the queue is full. The loop cannot
     /// wait for space in its own queue, so a separate task sends it.
     fn lose_snapshot(&self, peer: NodeId) {
-        let inputs = self.doors.peers.clone();
+        let inputs = self.service_context.peers.clone();
         tokio::spawn(async move {
             // The loop is gone only when the node stops.
             let _ = inputs.send(PeerInput::SnapshotSent { peer, delivered: false }).await;
@@ -570,10 +585,10 @@ impl Effects for RealEffects {
     }
 
     fn learn_addresses(&mut self, addresses: &BTreeMap<NodeId, String>) {
-        self.doors.addresses.learn(addresses);
+        self.service_context.addresses.learn(addresses);
         for (peer, address) in addresses {
             let known = self.links.get(peer).map(Link::address);
-            if *peer == self.doors.config.node_id || known == Some(address) {
+            if *peer == self.service_context.config.node_id || known == Some(address) {
                 continue;
             }
             let is_replaced = known.is_some();
@@ -642,8 +657,12 @@ mod tests {
         let writer = Writer::start(disk, reports).unwrap();
         let log = Log::new(1, 0, config.color);
         let addresses = Addresses::new(Arc::clone(&config));
-        let doors = ServiceContext { mutant: None, config, addresses, clients, peers };
-        (RealEffects::new(doors, writer, None, Metrics::new(), log).unwrap(), inputs, folder)
+        let service_context = ServiceContext { mutant: None, config, addresses, clients, peers };
+        (
+            RealEffects::new(service_context, writer, None, Metrics::new(), log).unwrap(),
+            inputs,
+            folder,
+        )
     }
 
     fn snapshot_to(to: NodeId) -> Message {

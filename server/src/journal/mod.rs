@@ -5,7 +5,7 @@
 //! does not, the first differing step shows how the recorded node deviated from this core or these
 //! rules.
 //!
-//! - `seam` wraps the core and passes each step to a [`Recorder`], if journalling is enabled.
+//! - `recorded_core` wraps the core and passes each step to a [`Recorder`], if journalling is enabled.
 //! - `step` defines the stored form of a step.
 //! - [`Recorder`] writes the file, `Reader` reads it, `replay` runs it, and `describe` explains a
 //!   divergence.
@@ -39,12 +39,12 @@ use step::Output;
 use whitewater_raft::{Config, Input, Restored};
 
 mod describe;
+mod recorded_core;
 mod replay;
-mod seam;
 mod step;
 
+pub(crate) use recorded_core::Core;
 pub use replay::{Replayed, UnderRules, replay, replay_bytes};
-pub(crate) use seam::Core;
 
 /// The first bytes of every journal.
 const MAGIC: &[u8; 8] = b"WWJOURNL";
@@ -317,9 +317,9 @@ impl<R: Read> Reader<R> {
     }
 
     /// An error for corruption in the last block read.
-    fn damaged(&self, why: impl Into<String>) -> JournalError {
+    fn damaged(&self, why: impl ToString) -> JournalError {
         let (path, offset) = (self.path.clone(), self.block_offset);
-        JournalError::Damaged { path, offset, why: why.into() }
+        JournalError::Damaged { path, offset, why: why.to_string() }
     }
 
     fn fill(&mut self, bytes: &mut [u8]) -> Result<(), JournalError> {

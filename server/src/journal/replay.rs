@@ -84,8 +84,8 @@ fn run<R: Read>(
     let restored = header.restored.clone();
     let mut replayed =
         Replayed { header, mutant, steps: 0, entries: 0, bytes: 0, torn: None, divergence: None };
-    match unwound(|| Raft::new(config, restored)) {
-        Err(panic) => replayed.divergence = Some(describe::panicked(0, Vec::new(), &panic)),
+    match catch_panic(|| Raft::new(config, restored)) {
+        Err(panic) => replayed.divergence = Some(describe::panicked(0, Vec::new(), &panic.message)),
         Ok(raft) => {
             let mut replayer = Replayer { raft, recent: VecDeque::new(), actual: Vec::new() };
             while replayed.divergence.is_none()
@@ -110,22 +110,22 @@ struct Replayer {
 impl Replayer {
     /// Replays a block's steps until the first divergence. The checksum was valid, so a decoding
     /// error means an incompatible format.
-    fn block(&mut self, block: &[u8], replayed: &mut Replayed) -> Result<(), String> {
-        let wrong = |error| format!("a step cannot be read: {error}");
-        let (first, mut rest) = postcard::take_from_bytes::<u64>(block).map_err(wrong)?;
+    fn block(&mut self, block: &[u8], replayed: &mut Replayed) -> Result<(), BlockError> {
+        let (first, mut rest) = postcard::take_from_bytes::<u64>(block)?;
         if first != replayed.steps + 1 {
-            return Err(format!("step {first} follows step {}", replayed.steps));
+            return Err(BlockError::Gap { first, previous: replayed.steps });
         }
         while !rest.is_empty() {
-            let (input, output) = postcard::take_from_bytes::<Input>(rest).map_err(wrong)?;
+            let (input, output) = postcard::take_from_bytes::<Input>(rest)?;
             replayed.steps += 1;
             self.remember(&input);
             let raft = &mut self.raft;
-            let actual = match unwound(|| raft.take(input).account(Outline::from_ready)) {
+            let actual = match catch_panic(|| raft.take(input).account(Outline::from_ready)) {
                 Ok(actual) => actual,
                 Err(panic) => {
                     let inputs = self.inputs();
-                    replayed.divergence = Some(describe::panicked(replayed.steps, inputs, &panic));
+                    replayed.divergence =
+                        Some(describe::panicked(replayed.steps, inputs, &panic.message));
                     return Ok(());
                 }
             };
@@ -136,7 +136,7 @@ impl Replayer {
                 postcard::to_extend(&actual, bytes).expect("encoding into a vector cannot fail");
             // The encoding is prefix-free, so a matching prefix means an equal output.
             let Some(after) = output.strip_prefix(self.actual.as_slice()) else {
-                let (recorded, _) = postcard::take_from_bytes::<Output>(output).map_err(wrong)?;
+                let (recorded, _) = postcard::take_from_bytes::<Output>(output)?;
                 let inputs = self.inputs();
                 replayed.divergence =
                     Some(describe::differs(replayed.steps, inputs, &recorded, &actual));
@@ -170,10 +170,24 @@ fn committed(output: &Output) -> u64 {
 }
 
 /// Catches a panic of the core, so that it can be reported as a divergence.
-fn unwound<T>(act: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(act)).map_err(|panic| {
+fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, CorePanic> {
+    catch_unwind(AssertUnwindSafe(call)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        text.unwrap_or("a panic without a message").to_owned()
+        CorePanic { message: text.unwrap_or("a panic without a message").to_owned() }
     })
+}
+
+/// Why a block with a valid checksum cannot be replayed.
+#[derive(Debug, thiserror::Error)]
+enum BlockError {
+    #[error("a step cannot be read: {0}")]
+    Unreadable(#[from] postcard::Error),
+    #[error("step {first} follows step {previous}")]
+    Gap { first: u64, previous: u64 },
+}
+
+/// A panic of the replayed core.
+struct CorePanic {
+    message: String,
 }

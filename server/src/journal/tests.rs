@@ -51,15 +51,15 @@ impl Trio {
     }
 
     fn tick(&mut self) {
-        for place in 0..3 {
-            self.cores[place].take(Input::Tick);
+        for node_index in 0..3 {
+            self.cores[node_index].take(Input::Tick);
             self.settle();
         }
     }
 
     fn settle(&mut self) {
-        while let Some(place) = self.cores.iter().position(|core| core.has_ready()) {
-            let core = &mut self.cores[place];
+        while let Some(node_index) = self.cores.iter().position(|core| core.has_ready()) {
+            let core = &mut self.cores[node_index];
             let ready = core.ready();
             if let Some(Persist { number, .. }) = ready.persist {
                 core.take(Input::Persisted(number));
@@ -82,12 +82,12 @@ impl Trio {
     fn leader(&mut self) -> usize {
         for _ in 0..1_000 {
             let leads = |core: &Core| core.status().role == whitewater_raft::event::Role::Leader;
-            if let Some(place) = self
+            if let Some(node_index) = self
                 .cores
                 .iter()
                 .position(|core| leads(core) && Some(core.status().leader.unwrap_or(0)) != self.cut)
             {
-                return place;
+                return node_index;
             }
             self.tick();
         }
@@ -214,9 +214,9 @@ fn a_changed_output_is_reported_at_its_step() {
     let bytes = journals(None).remove(0);
     let (header, steps) = taken_apart(&bytes);
     let mut changed = 0;
-    for place in 0..steps.len() {
+    for node_index in 0..steps.len() {
         let mut steps = steps.clone();
-        match &mut steps[place].1 {
+        match &mut steps[node_index].1 {
             Output::Ready(outline) => {
                 match (&mut outline.committed, outline.messages.first_mut()) {
                     (Some(entries), _) => entries.hash ^= 1,
@@ -229,7 +229,7 @@ fn a_changed_output_is_reported_at_its_step() {
         }
         let found = replayed(&put_together(&header, &steps), UnderRules::Recorded).unwrap();
         let divergence = found.divergence.expect("an output was changed");
-        assert_eq!(divergence.step, place as u64 + 1, "{}", divergence.headline);
+        assert_eq!(divergence.step, node_index as u64 + 1, "{}", divergence.headline);
         assert!(!divergence.recorded.is_empty() && !divergence.replayed.is_empty());
         changed += 1;
     }
@@ -240,13 +240,13 @@ fn a_changed_output_is_reported_at_its_step() {
 fn a_changed_entry_is_reported_at_its_first_use() {
     let bytes = journals(None).remove(0);
     let (header, mut steps) = taken_apart(&bytes);
-    let place = steps.iter().position(|(input, _)| {
+    let node_index = steps.iter().position(|(input, _)| {
         matches!(input, Input::Propose(_))
             || matches!(input, Input::Step(Message { body: whitewater_raft::Body::Append { entries, .. }, .. })
                 if entries.iter().any(|entry| matches!(entry.payload, whitewater_raft::Payload::Command(_))))
     });
-    let place = place.expect("entries go through every node");
-    match &mut steps[place].0 {
+    let node_index = node_index.expect("entries go through every node");
+    match &mut steps[node_index].0 {
         Input::Propose(command) => *command = Arc::from(*b"wrong"),
         Input::Step(Message { body: whitewater_raft::Body::Append { entries, .. }, .. }) => {
             for entry in entries {
@@ -257,7 +257,7 @@ fn a_changed_entry_is_reported_at_its_first_use() {
     }
     let found = replayed(&put_together(&header, &steps), UnderRules::Recorded).unwrap();
     let divergence = found.divergence.expect("an entry was changed");
-    let (first, last) = (place as u64 + 1, place as u64 + 4);
+    let (first, last) = (node_index as u64 + 1, node_index as u64 + 4);
     assert!((first..=last).contains(&divergence.step), "{divergence:?}, changed at {first}");
     assert!(divergence.headline.contains("hash"), "{}", divergence.headline);
 }
@@ -311,16 +311,19 @@ fn a_journal_cut_anywhere_is_torn_or_refused_and_never_wrong() {
 #[test]
 fn a_flipped_bit_anywhere_is_refused_with_its_place() {
     let bytes = journals(None).remove(2);
-    for place in 0..bytes.len() {
+    for node_index in 0..bytes.len() {
         let mut bytes = bytes.clone();
-        bytes[place] ^= 1 << (place % 8);
-        match (place, replayed(&bytes, UnderRules::Recorded).map(|found| found.steps)) {
+        bytes[node_index] ^= 1 << (node_index % 8);
+        match (node_index, replayed(&bytes, UnderRules::Recorded).map(|found| found.steps)) {
             (0..8, Err(JournalError::NotAJournal(_)))
             | (8..12, Err(JournalError::Version { .. })) => {}
             (12.., Err(JournalError::Damaged { offset, .. })) => {
-                assert!(offset <= place as u64, "damage at {place} is reported at {offset}");
+                assert!(
+                    offset <= node_index as u64,
+                    "damage at {node_index} is reported at {offset}"
+                );
             }
-            (_, other) => panic!("bit flipped in byte {place}: {other:?}"),
+            (_, other) => panic!("bit flipped in byte {node_index}: {other:?}"),
         }
     }
 }

@@ -120,12 +120,6 @@ impl Mutant {
         &CATALOGUE[self as usize]
     }
 
-    /// The former name of [`Self::spec`].
-    #[deprecated(note = "renamed to `spec`")]
-    pub fn card(self) -> &'static MutantSpec {
-        self.spec()
-    }
-
     /// Returns the Raft rules, with the mutant's override if it has one.
     pub fn rules(mutant: Option<Mutant>) -> Arc<dyn Rules> {
         match bug(mutant) {
@@ -277,13 +271,15 @@ impl FromStr for AnyMutant {
     }
 }
 
-/// The former name of [`MutantSpec`].
+#[allow(deprecated, reason = "keeps a released path")]
 #[deprecated(note = "renamed to `MutantSpec`")]
-pub type Card = MutantSpec;
+#[doc(hidden)]
+pub use crate::compat::Card;
 
-/// The former name of [`RunSettings`].
+#[allow(deprecated, reason = "keeps a released path")]
 #[deprecated(note = "renamed to `RunSettings`")]
-pub type Real = RunSettings;
+#[doc(hidden)]
+pub use crate::compat::Real;
 
 #[cfg(test)]
 mod tests {

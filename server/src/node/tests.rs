@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use whitewater_raft::{Paper, Persist, Position};
+use whitewater_raft::event::{Record, Traced};
+use whitewater_raft::{Entry, MembershipChange, Paper, Payload, Persist, Position};
 
 use super::*;
-use crate::answer::Answer;
+use crate::answer::{Answer, Outcome};
 use crate::command::{Command, Operation};
 use crate::intake::Direct;
 use crate::journal::tests::config;
+use crate::kv::{Effect, VALUE_BYTES_MAX};
+use crate::machine::Reply;
 
 /// The recorded effects. A client is identified by a number.
 #[derive(Debug, Default)]
@@ -108,12 +111,15 @@ fn win(node: &mut Node<RecordedEffects>, term: Term) {
     for _ in 0..20 {
         node.tick();
         settle(node);
-        let asks = |sent: &Message| sent.to == 2 && matches!(sent.body, Body::Vote { .. });
-        let Some(asked) = node.effects().messages.iter().find(|sent| asks(sent)).cloned() else {
+        let is_vote_request =
+            |sent: &Message| sent.to == 2 && matches!(sent.body, Body::Vote { .. });
+        let Some(vote_request) =
+            node.effects().messages.iter().find(|sent| is_vote_request(sent)).cloned()
+        else {
             continue;
         };
         let body = Body::VoteReply { granted: true, pre_vote: false };
-        node.step(Message { from: 2, to: 1, body, ..asked }, None);
+        node.step(Message { from: 2, to: 1, body, ..vote_request }, None);
         settle(node);
         break;
     }

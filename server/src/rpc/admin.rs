@@ -8,14 +8,14 @@ use whitewater_raft::MembershipChange;
 use super::ServiceContext;
 use crate::answer::Outcome;
 use crate::clock;
-use crate::inbox::{Client, ClientRequest, NodeView};
+use crate::event_loop::inbox::{Client, ClientRequest, NodeView};
 
 #[derive(Debug)]
 pub(super) struct AdminService(pub(super) ServiceContext);
 
 impl AdminService {
     async fn change(&self, request: impl FnOnce(Client) -> ClientRequest) -> wire::ChangeReply {
-        match self.0.ask(self.0.config.request_deadline, true, request).await.outcome {
+        match self.0.submit(self.0.config.request_deadline, true, request).await.outcome {
             Outcome::Failure(failure) => wire::ChangeReply {
                 done: false,
                 indefinite: failure.is_indefinite,
@@ -33,7 +33,7 @@ impl wire::admin_server::Admin for AdminService {
         &self,
         _request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusReply>, Status> {
-        let view = NodeView::ask(&self.0.clients).await;
+        let view = NodeView::fetch(&self.0.clients).await;
         let view = view.ok_or_else(|| Status::unavailable("the node is not responding"))?;
         Ok(Response::new(self.status_reply(view)))
     }

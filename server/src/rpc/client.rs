@@ -12,7 +12,7 @@ use super::{KEY_BYTES_MAX, ServiceContext};
 use crate::answer::{Answer, Failure, FailureKind, Outcome};
 use crate::clock;
 use crate::command::{Command, Operation};
-use crate::inbox::{Client, ClientRequest};
+use crate::event_loop::inbox::{Client, ClientRequest};
 use crate::kv::{Effect, VALUE_BYTES_MAX};
 use crate::machine::Reply;
 use crate::transaction::{STEPS_MAX, Step, Transaction, Verdict};
@@ -24,7 +24,7 @@ const DEADLINE_MAX: Duration = Duration::from_secs(60);
 pub(super) struct KvService(pub(super) ServiceContext);
 
 impl KvService {
-    async fn ask(
+    async fn submit(
         &self,
         deadline_ms: u32,
         is_write: bool,
@@ -34,7 +34,7 @@ impl KvService {
             0 => self.0.config.request_deadline,
             some => Duration::from_millis(some.into()).min(DEADLINE_MAX),
         };
-        self.0.ask(time, is_write, request).await
+        self.0.submit(time, is_write, request).await
     }
 
     fn failure(&self, failure: Failure, term: u64) -> wire::Failure {
@@ -50,8 +50,8 @@ impl KvService {
         }
     }
 
-    fn invalid(&self, why: &str) -> wire::Failure {
-        self.failure(Failure::definite(FailureKind::Invalid, why), 0)
+    fn invalid(&self, why: InvalidRequest) -> wire::Failure {
+        self.failure(Failure::definite(FailureKind::Invalid, why.to_string()), 0)
     }
 
     fn origin(&self, answer: &Answer) -> Option<wire::Origin> {
@@ -69,11 +69,11 @@ impl wire::kv_server::Kv for KvService {
         use wire::open_session_reply::Outcome as Wire;
         let expiry_ms = u64::try_from(self.0.config.session_expiry.as_millis()).unwrap_or(u64::MAX);
         let command = Command::OpenSession { time_ms: clock::wall_ms(), expiry_ms };
-        let answer = self.ask(0, true, |client| ClientRequest::Write { command, client }).await;
+        let answer = self.submit(0, true, |client| ClientRequest::Write { command, client }).await;
         let outcome = match answer.outcome {
             Outcome::Reply(Reply::Opened(session_id)) => Wire::SessionId(session_id),
             Outcome::Failure(failure) => Wire::Failure(self.failure(failure, answer.term)),
-            other => return Err(odd(&other)),
+            other => return Err(unexpected_outcome(&other)),
         };
         Ok(Response::new(wire::OpenSessionReply { outcome: Some(outcome) }))
     }
@@ -89,13 +89,13 @@ impl wire::kv_server::Kv for KvService {
             return Ok(Response::new(wire::GetReply { outcome, origin: None }));
         }
         let answer = self
-            .ask(deadline_ms, false, |client| ClientRequest::Read { key, leader_only, client })
+            .submit(deadline_ms, false, |client| ClientRequest::Read { key, leader_only, client })
             .await;
         let origin = self.origin(&answer);
         let outcome = match answer.outcome {
             Outcome::Value(data) => Wire::Value(wire::Value { data }),
             Outcome::Failure(failure) => Wire::Failure(self.failure(failure, answer.term)),
-            other => return Err(odd(&other)),
+            other => return Err(unexpected_outcome(&other)),
         };
         Ok(Response::new(wire::GetReply { outcome: Some(outcome), origin }))
     }
@@ -115,12 +115,14 @@ impl wire::kv_server::Kv for KvService {
             }
         };
         let answer =
-            self.ask(deadline_ms, true, |client| ClientRequest::Write { command, client }).await;
+            self.submit(deadline_ms, true, |client| ClientRequest::Write { command, client }).await;
         let origin = self.origin(&answer);
         let outcome = match answer.outcome {
             Outcome::Reply(Reply::Effect(effect)) => match effect {
                 // The node has already converted this effect into a failure.
-                Effect::TooLong { .. } => return Err(odd(&Outcome::Reply(Reply::Effect(effect)))),
+                Effect::TooLong { .. } => {
+                    return Err(unexpected_outcome(&Outcome::Reply(Reply::Effect(effect))));
+                }
                 Effect::Done => Wire::Written(wire::Written { previous: None }),
                 Effect::Written { previous } => {
                     Wire::Written(wire::Written { previous: Some(wire::Value { data: previous }) })
@@ -130,7 +132,7 @@ impl wire::kv_server::Kv for KvService {
                 }
             },
             Outcome::Failure(failure) => Wire::Failure(self.failure(failure, answer.term)),
-            other => return Err(odd(&other)),
+            other => return Err(unexpected_outcome(&other)),
         };
         Ok(Response::new(wire::WriteReply { outcome: Some(outcome), origin }))
     }
@@ -154,7 +156,7 @@ impl wire::transactions_server::Transactions for KvService {
         };
         let is_write = !transaction.is_read_only();
         let request = |client| ClientRequest::Transact { transaction, client };
-        let answer = self.ask(deadline_ms, is_write, request).await;
+        let answer = self.submit(deadline_ms, is_write, request).await;
         let origin = self.origin(&answer);
         let outcome = match answer.outcome {
             Outcome::Reply(Reply::Effect(ref effect)) => match Verdict::from_effect(effect) {
@@ -163,63 +165,82 @@ impl wire::transactions_server::Transactions for KvService {
                     Wire::Committed(wire::Committed { reads })
                 }
                 Some(Verdict::Aborted) => Wire::Aborted(wire::Aborted {}),
-                None => return Err(odd(&answer.outcome)),
+                None => return Err(unexpected_outcome(&answer.outcome)),
             },
             Outcome::Failure(failure) => Wire::Failure(self.failure(failure, answer.term)),
-            other => return Err(odd(&other)),
+            other => return Err(unexpected_outcome(&other)),
         };
         Ok(Response::new(wire::TransactReply { outcome: Some(outcome), origin }))
     }
 }
 
 /// Validates a transaction request and converts it.
-fn transaction(request: wire::TransactRequest) -> Result<Transaction, &'static str> {
+fn transaction(request: wire::TransactRequest) -> Result<Transaction, InvalidRequest> {
     let wire::TransactRequest { steps, session_id: session, sequence, .. } = request;
     if !(1..=STEPS_MAX).contains(&steps.len()) {
-        return Err("a transaction must have 1 to 128 steps");
+        return Err(InvalidRequest::StepCount);
     }
     steps.iter().try_for_each(|step| check_key(&step.key))?;
     if session != 0 && sequence == 0 {
-        return Err("a session's sequence numbers begin at 1");
+        return Err(InvalidRequest::ZeroSequence);
     }
     let suffixes = steps.iter().filter_map(|step| step.suffix.as_ref());
     if suffixes.map(|suffix| suffix.len()).sum::<usize>() > VALUE_BYTES_MAX {
-        return Err("the transaction appends more than 4 MiB");
+        return Err(InvalidRequest::AppendsTooLong);
     }
     let steps = steps.into_iter().map(|step| Step::new(step.key, step.suffix)).collect();
     Ok(Transaction::new(clock::wall_ms(), (session, sequence), steps))
 }
 
-fn odd(outcome: &Outcome) -> Status {
+fn unexpected_outcome(outcome: &Outcome) -> Status {
     Status::internal(format!("unexpected outcome from the node: {outcome:?}"))
 }
 
 /// Validates a write request and converts it to a command.
-fn command(request: wire::WriteRequest) -> Result<Command, &'static str> {
+fn command(request: wire::WriteRequest) -> Result<Command, InvalidRequest> {
     use wire::write_request::Operation as Wire;
     let wire::WriteRequest { key, session_id: session, sequence, operation, .. } = request;
     check_key(&key)?;
     if session != 0 && sequence == 0 {
-        return Err("a session's sequence numbers begin at 1");
+        return Err(InvalidRequest::ZeroSequence);
     }
-    let operation = match operation.ok_or("the request has no operation")? {
+    let operation = match operation.ok_or(InvalidRequest::NoOperation)? {
         Wire::Put(put) => Operation::Put(put.value),
         Wire::Delete(wire::Delete {}) => Operation::Delete,
         Wire::Cas(wire::Cas { expected, new }) => Operation::Cas { expected, new },
         Wire::Append(append) => Operation::Append(append.suffix),
     };
     if operation.value_bytes() > VALUE_BYTES_MAX {
-        return Err("the value is longer than 4 MiB");
+        return Err(InvalidRequest::ValueTooLong);
     }
     Ok(Command::Write { time_ms: clock::wall_ms(), session, sequence, key, operation })
 }
 
-fn check_key(key: &str) -> Result<(), &'static str> {
+fn check_key(key: &str) -> Result<(), InvalidRequest> {
     match key.len() {
-        0 => Err("the key is empty"),
-        length if length > KEY_BYTES_MAX => Err("the key is longer than 4 KiB"),
+        0 => Err(InvalidRequest::EmptyKey),
+        length if length > KEY_BYTES_MAX => Err(InvalidRequest::KeyTooLong),
         _ => Ok(()),
     }
+}
+
+/// Why a request is rejected before it is queued.
+#[derive(Debug, thiserror::Error)]
+enum InvalidRequest {
+    #[error("a transaction must have 1 to 128 steps")]
+    StepCount,
+    #[error("a session's sequence numbers begin at 1")]
+    ZeroSequence,
+    #[error("the transaction appends more than 4 MiB")]
+    AppendsTooLong,
+    #[error("the request has no operation")]
+    NoOperation,
+    #[error("the value is longer than 4 MiB")]
+    ValueTooLong,
+    #[error("the key is empty")]
+    EmptyKey,
+    #[error("the key is longer than 4 KiB")]
+    KeyTooLong,
 }
 
 #[cfg(test)]
@@ -234,11 +255,16 @@ mod tests {
             transaction(wire::TransactRequest { steps, session_id, ..Default::default() })
         };
         assert!(check("k", STEPS_MAX, 1, 0).is_ok());
-        assert!(check("k", STEPS_MAX + 1, 1, 0).unwrap_err().contains(&STEPS_MAX.to_string()));
-        assert!(check("k", 0, 1, 0).unwrap_err().contains("steps"));
-        assert!(check("", 1, 1, 0).unwrap_err().contains("empty"));
-        assert!(check("k", 1, 1, 7).unwrap_err().contains("begin at 1"));
-        assert!(check("k", 2, VALUE_BYTES_MAX, 0).unwrap_err().contains("4 MiB"));
+        assert!(
+            check("k", STEPS_MAX + 1, 1, 0)
+                .unwrap_err()
+                .to_string()
+                .contains(&STEPS_MAX.to_string())
+        );
+        assert!(check("k", 0, 1, 0).unwrap_err().to_string().contains("steps"));
+        assert!(check("", 1, 1, 0).unwrap_err().to_string().contains("empty"));
+        assert!(check("k", 1, 1, 7).unwrap_err().to_string().contains("begin at 1"));
+        assert!(check("k", 2, VALUE_BYTES_MAX, 0).unwrap_err().to_string().contains("4 MiB"));
     }
 
     #[test]
@@ -252,7 +278,7 @@ mod tests {
                 wire::write_request::Operation::Put(wire::Put { value: vec![0; bytes].into() })
             }),
         };
-        let why = |request| command(request).unwrap_err();
+        let why = |request| command(request).unwrap_err().to_string();
         assert!(why(request("", 0, Some(1))).contains("empty"));
         assert!(why(request("k", 0, None)).contains("no operation"));
         assert!(why(request("k", 1, Some(1))).contains("begin at 1"));

@@ -22,7 +22,7 @@ use wire::raft_client::RaftClient;
 use super::Tls;
 use super::{MESSAGE_BYTES_MAX, convert, peer, root_cause};
 use crate::config::Config;
-use crate::inbox::PeerInput;
+use crate::event_loop::inbox::PeerInput;
 use crate::log::Log;
 
 /// The capacity of the queue. The core has far fewer appends in flight, so the queue only fills up
@@ -199,9 +199,10 @@ impl LinkState {
         }
         in_flight.spawn(async move {
             let deadline = settings.deadline() + transfer_time;
-            let asked = tokio::time::timeout(deadline, ask(channel, &settings, message)).await;
+            let call_result =
+                tokio::time::timeout(deadline, call_peer(channel, &settings, message)).await;
             let reply =
-                asked.unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
+                call_result.unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
             if let Some(after) = after {
                 let (done, none) = (Ordering::Relaxed, Ordering::Relaxed);
                 let _ = large_in_flight.compare_exchange(after, 0, done, none);
@@ -275,7 +276,7 @@ fn transfer_time(message: &Message) -> Duration {
 }
 
 /// Sends one request and reads its reply.
-async fn ask(
+async fn call_peer(
     channel: Channel,
     settings: &LinkSettings,
     message: Message,

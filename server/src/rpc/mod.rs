@@ -24,7 +24,7 @@ use whitewater_raft::NodeId;
 use crate::ServeError;
 use crate::answer::{Answer, Failure, FailureKind, Outcome};
 use crate::config::{Config, TlsFiles};
-use crate::inbox::{Client, ClientRequest, PeerInput};
+use crate::event_loop::inbox::{Client, ClientRequest, PeerInput};
 use crate::mutants::AnyMutant;
 
 mod admin;
@@ -52,7 +52,7 @@ pub(crate) struct ServiceContext {
 
 impl ServiceContext {
     /// Queues a request for the event loop and waits up to `time` for the response.
-    async fn ask(
+    async fn submit(
         &self,
         time: Duration,
         is_write: bool,
@@ -111,7 +111,7 @@ impl Addresses {
 
 /// Serves all services until `stop` completes, then shuts down gracefully.
 pub(crate) async fn serve(
-    doors: ServiceContext,
+    context: ServiceContext,
     tls: Option<Arc<Tls>>,
     listener: TcpListener,
     stop: impl Future<Output = ()> + Send + 'static,
@@ -121,14 +121,14 @@ pub(crate) async fn serve(
     let listener =
         tokio::net::TcpListener::from_std(listener).map_err(|error| internal(error.to_string()))?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-    let kv = kv_proto::kv_server::KvServer::new(client::KvService(doors.clone()))
+    let kv = kv_proto::kv_server::KvServer::new(client::KvService(context.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let transactions =
-        kv_proto::transactions_server::TransactionsServer::new(client::KvService(doors.clone()))
+        kv_proto::transactions_server::TransactionsServer::new(client::KvService(context.clone()))
             .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let raft = raft_proto::raft_server::RaftServer::new(peer::RaftService::new(doors.clone()))
+    let raft = raft_proto::raft_server::RaftServer::new(peer::RaftService::new(context.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let admin = admin_proto::admin_server::AdminServer::new(admin::AdminService(doors));
+    let admin = admin_proto::admin_server::AdminServer::new(admin::AdminService(context));
     let mut server = Server::builder();
     if let Some(tls) = tls {
         server = server.tls_config(tls.server()).map_err(|error| {

@@ -14,13 +14,13 @@ use whitewater_raft::{Body, Message, Position, SnapshotMeta};
 
 use super::{ServiceContext, convert};
 use crate::chunks::{Chunk, Incoming, Outgoing};
-use crate::inbox::PeerInput;
+use crate::event_loop::inbox::PeerInput;
 use crate::mutants::Mutant;
 
 /// The service, with the snapshots that this node is receiving.
 #[derive(Debug)]
 pub(super) struct RaftService {
-    doors: ServiceContext,
+    service_context: ServiceContext,
     incoming: Mutex<Incoming>,
     /// Numbers incoming requests locally. gRPC already matches replies to requests, so the sender's
     /// number is not transmitted.
@@ -28,19 +28,19 @@ pub(super) struct RaftService {
 }
 
 impl RaftService {
-    pub(super) fn new(doors: ServiceContext) -> RaftService {
-        let incoming = Mutex::new(Incoming::new(Mutant::rules(doors.config.mutant)));
-        RaftService { doors, incoming, requests: AtomicU64::new(0) }
+    pub(super) fn new(service_context: ServiceContext) -> RaftService {
+        let incoming = Mutex::new(Incoming::new(Mutant::rules(service_context.config.mutant)));
+        RaftService { service_context, incoming, requests: AtomicU64::new(0) }
     }
 
     /// Steps the core with a request and waits for its reply, which may wait for the disk.
-    async fn ask(
+    async fn submit(
         &self,
         header: Option<wire::Header>,
         body: Body,
         snapshot: Option<Bytes>,
     ) -> Result<Message, Status> {
-        convert::check_header(header.as_ref(), &self.doors.config)?;
+        convert::check_header(header.as_ref(), &self.service_context.config)?;
         let request = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
         let message = convert::message(header, request, body)?;
         if message.is_garbled() {
@@ -52,12 +52,12 @@ impl RaftService {
         let (reply, replied) = oneshot::channel();
         let input = PeerInput::Request { message, snapshot, reply };
         let gone = || Status::unavailable("the node is stopping");
-        self.doors.peers.send(input).await.map_err(|_| gone())?;
+        self.service_context.peers.send(input).await.map_err(|_| gone())?;
         replied.await.map_err(|_| gone())
     }
 
     fn header(&self, reply: &Message) -> Option<wire::Header> {
-        convert::header(&self.doors.config.cluster_id, reply)
+        convert::header(&self.service_context.config.cluster_id, reply)
     }
 }
 
@@ -74,7 +74,7 @@ impl wire::raft_server::Raft for RaftService {
         let wire::VoteRequest { header, last_index, last_term, pre_vote, transfer } =
             request.into_inner();
         let last = Position { index: last_index, term: last_term };
-        let reply = self.ask(header, Body::Vote { last, pre_vote, transfer }, None).await?;
+        let reply = self.submit(header, Body::Vote { last, pre_vote, transfer }, None).await?;
         let Body::VoteReply { granted, pre_vote } = reply.body else { return Err(odd(&reply)) };
         Ok(Response::new(wire::VoteReply { header: self.header(&reply), granted, pre_vote }))
     }
@@ -85,7 +85,7 @@ impl wire::raft_server::Raft for RaftService {
     ) -> Result<Response<wire::AppendReply>, Status> {
         let request = request.into_inner();
         let body = convert::append_from_wire(&request)?;
-        let reply = self.ask(request.header, body, None).await?;
+        let reply = self.submit(request.header, body, None).await?;
         let Body::AppendReply { result, round } = reply.body else { return Err(odd(&reply)) };
         Ok(Response::new(convert::append_reply_to_wire(self.header(&reply), result, round)))
     }
@@ -95,7 +95,7 @@ impl wire::raft_server::Raft for RaftService {
         request: Request<wire::SnapshotRequest>,
     ) -> Result<Response<wire::SnapshotReply>, Status> {
         let request = request.into_inner();
-        let from = convert::check_header(request.header.as_ref(), &self.doors.config)?;
+        let from = convert::check_header(request.header.as_ref(), &self.service_context.config)?;
         let meta = convert::meta_from_wire(&request)?;
         let wire::SnapshotRequest { header, round, offset, data, crc, done: is_last, .. } = request;
         let term = header.as_ref().map_or(0, |header| header.term);
@@ -112,7 +112,7 @@ impl wire::raft_server::Raft for RaftService {
             let reply = wire::SnapshotReply { header, success, next_offset, match_index, round };
             return Ok(Response::new(reply));
         };
-        let reply = self.ask(header, Body::Snapshot { meta, round }, Some(data)).await?;
+        let reply = self.submit(header, Body::Snapshot { meta, round }, Some(data)).await?;
         let Body::SnapshotReply { matched: match_index, round } = reply.body else {
             return Err(odd(&reply));
         };
@@ -125,7 +125,7 @@ impl wire::raft_server::Raft for RaftService {
         &self,
         request: Request<wire::TimeoutNowRequest>,
     ) -> Result<Response<wire::TimeoutNowReply>, Status> {
-        let reply = self.ask(request.into_inner().header, Body::TimeoutNow, None).await?;
+        let reply = self.submit(request.into_inner().header, Body::TimeoutNow, None).await?;
         Ok(Response::new(wire::TimeoutNowReply { header: self.header(&reply) }))
     }
 
@@ -134,7 +134,7 @@ impl wire::raft_server::Raft for RaftService {
         request: Request<wire::ReadIndexRequest>,
     ) -> Result<Response<wire::ReadIndexReply>, Status> {
         let wire::ReadIndexRequest { header, context } = request.into_inner();
-        let reply = self.ask(header, Body::ReadIndex { context }, None).await?;
+        let reply = self.submit(header, Body::ReadIndex { context }, None).await?;
         let Body::ReadIndexReply { context, index } = reply.body else { return Err(odd(&reply)) };
         let (success, read_index) = (index.is_some(), index.unwrap_or(0));
         let header = self.header(&reply);

@@ -47,8 +47,8 @@ impl StorageError {
         StorageError::Io { action, path: path.to_owned(), source }
     }
 
-    pub(crate) fn corrupt(path: &Path, offset: u64, why: impl Into<String>) -> StorageError {
-        StorageError::Corrupt { path: path.to_owned(), offset, why: why.into() }
+    pub(crate) fn corrupt(path: &Path, offset: u64, why: impl ToString) -> StorageError {
+        StorageError::Corrupt { path: path.to_owned(), offset, why: why.to_string() }
     }
 }
 
@@ -196,6 +196,7 @@ fn sync_names(volume: &dyn Volume, syncing: Syncing) -> Result<(), StorageError>
     synced.map_err(|source| StorageError::io("sync directory", &volume.path(""), source))
 }
 
-/// The former name of [`execute_batch`].
+#[allow(deprecated, reason = "keeps a released path")]
 #[deprecated(note = "renamed to `execute_batch`")]
-pub use self::execute_batch as carry_out;
+#[doc(hidden)]
+pub use crate::compat::carry_out;

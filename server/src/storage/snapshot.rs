@@ -55,8 +55,8 @@ pub(crate) fn load(
     let Some((_, name)) = files(volume, "snap")?.pop() else { return Ok(None) };
     let path = &volume.path(&name);
     let bytes = volume.read(&name).map_err(|e| StorageError::io("read snapshot", path, e))?;
-    let (meta, data_offset) =
-        decode(&bytes).map_err(|(offset, why)| StorageError::corrupt(path, offset as u64, why))?;
+    let (meta, data_offset) = decode(&bytes)
+        .map_err(|error| StorageError::corrupt(path, error.offset() as u64, error))?;
     let data = Bytes::from(bytes).slice(data_offset..);
     save(volume, &meta, &data, options)?;
     Ok(Some((meta, data)))
@@ -93,27 +93,26 @@ fn checksum(lengths: &[u8], meta: &[u8], data: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Parses a snapshot file into its metadata and the offset of its data. An error has the offset of
-/// the problem.
-fn decode(bytes: &[u8]) -> Result<(SnapshotMeta, usize), (usize, String)> {
-    let header = bytes.get(..HEADER_BYTES).ok_or((bytes.len(), "the file is truncated".into()))?;
+/// Parses a snapshot file into its metadata and the offset of its data.
+fn decode(bytes: &[u8]) -> Result<(SnapshotMeta, usize), SnapshotFileError> {
+    let header =
+        bytes.get(..HEADER_BYTES).ok_or(SnapshotFileError::Truncated { length: bytes.len() })?;
     if header[..8] != *MAGIC {
-        return Err((0, "this is not a snapshot in this build's format".into()));
+        return Err(SnapshotFileError::Format);
     }
     let meta_length = u32::from_le_bytes(header[8..12].try_into().expect("four bytes")) as usize;
     let data_length = u64::from_le_bytes(header[12..20].try_into().expect("eight bytes"));
     let data_offset = HEADER_BYTES + meta_length;
     let whole = (data_offset as u64).checked_add(data_length);
     if whole != Some(bytes.len() as u64) {
-        let text = format!("the file has {} bytes, which does not match its header", bytes.len());
-        return Err((8, text));
+        return Err(SnapshotFileError::Length { length: bytes.len() });
     }
     let (meta, data) = (&bytes[HEADER_BYTES..data_offset], &bytes[data_offset..]);
     let crc = u32::from_le_bytes(header[20..24].try_into().expect("four bytes"));
     if crc != checksum(&header[..20], meta, data) {
-        return Err((20, "the checksum is wrong".into()));
+        return Err(SnapshotFileError::Checksum);
     }
-    let meta = postcard::from_bytes(meta).map_err(|error| (HEADER_BYTES, error.to_string()))?;
+    let meta = postcard::from_bytes(meta).map_err(SnapshotFileError::Metadata)?;
     Ok((meta, data_offset))
 }
 
@@ -144,4 +143,32 @@ fn index_of(name: &str, extension: &str) -> Option<Index> {
     let (stem, found) = name.rsplit_once('.')?;
     let index = stem.strip_prefix("snapshot-")?.split('-').next()?;
     (found == extension).then(|| index.parse().ok())?
+}
+
+/// The damage in a snapshot file.
+#[derive(Debug, thiserror::Error)]
+enum SnapshotFileError {
+    #[error("the file is truncated")]
+    Truncated { length: usize },
+    #[error("this is not a snapshot in this build's format")]
+    Format,
+    #[error("the file has {length} bytes, which does not match its header")]
+    Length { length: usize },
+    #[error("the checksum is wrong")]
+    Checksum,
+    #[error(transparent)]
+    Metadata(postcard::Error),
+}
+
+impl SnapshotFileError {
+    /// The position of the damage in the file.
+    fn offset(&self) -> usize {
+        match self {
+            Self::Truncated { length } => *length,
+            Self::Format => 0,
+            Self::Length { .. } => 8,
+            Self::Checksum => 20,
+            Self::Metadata(_) => HEADER_BYTES,
+        }
+    }
 }

@@ -61,9 +61,9 @@ struct Segment {
 #[derive(Debug)]
 struct Tail {
     file: Box<dyn VolumeFile>,
-    /// The file offset of the next frame. `place` is its position in the chain of frames.
+    /// The file offset of the next frame. `chain_position` is its position in the chain of frames.
     end: usize,
-    place: ChainPosition,
+    chain_position: ChainPosition,
     capacity: usize,
 }
 
@@ -84,13 +84,13 @@ impl Wal {
         let (reappeared, names) = all.split_at(reappeared_count(&all));
         let mut recovered = Recovered::default();
         let mut segments = Vec::new();
-        let (mut place, mut capacity, mut valid) = (None, 0, Vec::new());
+        let (mut chain_position, mut capacity, mut valid) = (None, 0, Vec::new());
         for (position, name) in names.iter().enumerate() {
             let is_last = position + 1 == names.len();
             let path = &volume.path(name);
             let mut bytes =
                 volume.read(name).map_err(|e| StorageError::io("read wal segment", path, e))?;
-            let header = check_header(path, &bytes, options.node, segments.last(), place)?;
+            let header = check_header(path, &bytes, options.node, segments.last(), chain_position)?;
             let scan = scan(path, &bytes, header.at, (is_last, options.verify))?;
             let mut segment = Segment { number: header.number, name: name.clone(), last_index: 0 };
             for (offset, payload) in &scan.frames {
@@ -101,7 +101,7 @@ impl Wal {
                 let (offset, bytes) = (scan.end as u64, scan.torn_bytes as u64);
                 recovered.torn = Some(TornTail { segment: path.clone(), offset, bytes });
             }
-            place = Some(scan.next);
+            chain_position = Some(scan.next);
             let end = scan.end;
             capacity = bytes.len().max(end);
             bytes.resize(end, 0);
@@ -113,8 +113,8 @@ impl Wal {
         for name in reappeared {
             remove(&**volume, name)?;
         }
-        let place = place.expect("there is at least one segment");
-        let tail = Tail { file, end: valid.len(), place, capacity };
+        let chain_position = chain_position.expect("there is at least one segment");
+        let tail = Tail { file, end: valid.len(), chain_position, capacity };
         Ok((Wal::of(volume, options, segments, tail, &recovered), recovered))
     }
 
@@ -177,8 +177,8 @@ impl Wal {
 
     fn write(&mut self) -> Result<(), StorageError> {
         let mut bytes = Vec::with_capacity(frame_bytes(self.pending.len()));
-        let Tail { file, end, place, .. } = &mut self.tail;
-        let next = encode_frame(&mut bytes, *place, &self.pending);
+        let Tail { file, end, chain_position, .. } = &mut self.tail;
+        let next = encode_frame(&mut bytes, *chain_position, &self.pending);
         let mut write = || {
             file.write_at(&bytes, *end as u64)?;
             (self.options.sync_files)(&mut || file.sync_data())
@@ -186,7 +186,7 @@ impl Wal {
         let name = &self.segments[self.segments.len() - 1].name;
         write().map_err(|e| StorageError::io("write wal segment", &self.volume.path(name), e))?;
         *end += bytes.len();
-        *place = next;
+        *chain_position = next;
         Ok(())
     }
 
@@ -208,7 +208,7 @@ impl Wal {
         encode_hard_state(&mut payload, self.hard_state);
         payload.extend_from_slice(&self.pending);
         let (segment, tail) =
-            start_segment(&*self.volume, self.options, number, self.tail.place, &payload)?;
+            start_segment(&*self.volume, self.options, number, self.tail.chain_position, &payload)?;
         self.segments.push(segment);
         self.tail = tail;
         Ok(())
@@ -216,12 +216,16 @@ impl Wal {
 }
 
 /// Adds an entry, replacing all entries at or after its index.
-fn push(entries: &mut Vec<Entry>, reset: Option<Position>, entry: Entry) -> Result<(), String> {
+fn push(
+    entries: &mut Vec<Entry>,
+    reset: Option<Position>,
+    entry: Entry,
+) -> Result<(), RecordError> {
     let last = entries.last().map(|last| last.index).or(reset.map(|reset| reset.index));
     if let Some(last) = last
         && entry.index > last + 1
     {
-        return Err(format!("entry {} follows entry {last}", entry.index));
+        return Err(RecordError::Gap { index: entry.index, last });
     }
     let first = entries.first().map_or(entry.index, |first| first.index);
     let keep = entry.index.saturating_sub(first);
@@ -253,7 +257,7 @@ fn check_header(
     bytes: &[u8],
     node: u64,
     before: Option<&Segment>,
-    place: Option<ChainPosition>,
+    chain_position: Option<ChainPosition>,
 ) -> Result<SegmentHeader, StorageError> {
     let corrupt = |why: String| StorageError::corrupt(path, 0, why);
     let header =
@@ -265,7 +269,7 @@ fn check_header(
         )));
     }
     if let Some(before) = before
-        && (header.number != before.number + 1 || Some(header.at) != place)
+        && (header.number != before.number + 1 || Some(header.at) != chain_position)
     {
         return Err(corrupt(format!("it does not continue segment {}", before.number)));
     }
@@ -283,10 +287,10 @@ fn start_segment(
     let name = format!("{number:016}.wal");
     let mut bytes = SegmentHeader { node: options.node, number, at }.encode();
     debug_assert_eq!(bytes.len(), SEGMENT_HEADER_BYTES);
-    let place = encode_frame(&mut bytes, at, payload);
+    let chain_position = encode_frame(&mut bytes, at, payload);
     let capacity = options.segment_bytes.max(bytes.len());
     let file = write_segment(volume, options, &name, &bytes, capacity)?;
-    let tail = Tail { file, end: bytes.len(), place, capacity };
+    let tail = Tail { file, end: bytes.len(), chain_position, capacity };
     Ok((Segment { number, name, last_index: 0 }, tail))
 }
 
@@ -627,7 +631,7 @@ fn replay(
     recovered: &mut Recovered,
     segment: &mut Segment,
     mut payload: &[u8],
-) -> Result<(), String> {
+) -> Result<(), RecordError> {
     let bytes = &mut payload;
     while !bytes.is_empty() {
         match take::<1>(bytes)?[0] {
@@ -645,41 +649,57 @@ fn replay(
                 let (index, term) = (take_u64(bytes)?, take_u64(bytes)?);
                 let kind = take::<1>(bytes)?[0];
                 let length = u32::from_le_bytes(take(bytes)?) as usize;
-                let (own, rest) = bytes.split_at_checked(length).ok_or("an entry is truncated")?;
+                let (own, rest) =
+                    bytes.split_at_checked(length).ok_or(RecordError::TruncatedEntry)?;
                 *bytes = rest;
                 segment.last_index = segment.last_index.max(index);
                 let entry = Entry { index, term, payload: decode_payload(kind, own)? };
                 push(&mut recovered.entries, recovered.reset, entry)?;
             }
             other => {
-                return Err(format!(
-                    "a record of unknown type {other}; was it written by a newer build?"
-                ));
+                return Err(RecordError::UnknownRecordType(other));
             }
         }
     }
     Ok(())
 }
 
-fn decode_payload(kind: u8, bytes: &[u8]) -> Result<Payload, String> {
+fn decode_payload(kind: u8, bytes: &[u8]) -> Result<Payload, RecordError> {
     match kind {
         NOOP => Ok(Payload::Noop),
         COMMAND => Ok(Payload::Command(Arc::from(bytes))),
         MEMBERSHIP => postcard::from_bytes::<Membership>(bytes)
             .map(Payload::Membership)
-            .map_err(|error| format!("a membership that cannot be read: {error}")),
-        other => Err(format!("an entry of unknown kind {other}; was it written by a newer build?")),
+            .map_err(RecordError::Membership),
+        other => Err(RecordError::UnknownEntryKind(other)),
     }
 }
 
-fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], String> {
-    let (head, rest) = bytes.split_first_chunk::<N>().ok_or("a record is truncated")?;
+fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], RecordError> {
+    let (head, rest) = bytes.split_first_chunk::<N>().ok_or(RecordError::TruncatedRecord)?;
     *bytes = rest;
     Ok(*head)
 }
 
-fn take_u64(bytes: &mut &[u8]) -> Result<u64, String> {
+fn take_u64(bytes: &mut &[u8]) -> Result<u64, RecordError> {
     Ok(u64::from_le_bytes(take(bytes)?))
+}
+
+/// Why the records in a frame with a valid checksum cannot be replayed.
+#[derive(Debug, thiserror::Error)]
+enum RecordError {
+    #[error("a record is truncated")]
+    TruncatedRecord,
+    #[error("an entry is truncated")]
+    TruncatedEntry,
+    #[error("a record of unknown type {0}; was it written by a newer build?")]
+    UnknownRecordType(u8),
+    #[error("an entry of unknown kind {0}; was it written by a newer build?")]
+    UnknownEntryKind(u8),
+    #[error("a membership that cannot be read: {0}")]
+    Membership(postcard::Error),
+    #[error("entry {index} follows entry {last}")]
+    Gap { index: Index, last: Index },
 }
 
 #[cfg(test)]
@@ -712,7 +732,7 @@ mod tests {
         let (recovered, last_index) = read(&bytes).unwrap();
         assert_eq!((recovered.hard_state, recovered.reset), (state, Some(position)));
         assert_eq!((recovered.entries, last_index), (entries, 12));
-        assert!(read(&bytes[..bytes.len() - 1]).unwrap_err().contains("truncated"));
-        assert!(read(&[9]).unwrap_err().contains("unknown type 9"));
+        assert!(read(&bytes[..bytes.len() - 1]).unwrap_err().to_string().contains("truncated"));
+        assert!(read(&[9]).unwrap_err().to_string().contains("unknown type 9"));
     }
 }

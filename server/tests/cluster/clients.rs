@@ -8,7 +8,7 @@ use whitewater_proto::kv::write_reply::Outcome;
 use whitewater_proto::{kv, raft};
 use whitewater_raft::ReadMode;
 
-use crate::harness::{Cluster, PATIENCE, append, cas, put, wait_for, write};
+use crate::harness::{Cluster, WAIT_MAX, append, cas, put, wait_for, write};
 
 #[tokio::test]
 async fn every_read_mode_sees_the_last_write_on_every_node() {
@@ -94,10 +94,10 @@ async fn a_retried_append_is_applied_once_also_over_a_restart() {
     let stale = kv::WriteRequest { sequence: 2, ..request.clone() };
     cluster.write(1, stale).await.unwrap();
     let error = cluster.write(1, request.clone()).await.unwrap_err();
-    assert!(error.contains("StaleSequence"), "{error}");
+    assert!(error.to_string().contains("StaleSequence"), "{error}");
     let unknown = kv::WriteRequest { session_id: 999, ..request };
     let error = cluster.write(1, unknown).await.unwrap_err();
-    assert!(error.contains("UnknownSession"), "{error}");
+    assert!(error.to_string().contains("UnknownSession"), "{error}");
 }
 
 #[tokio::test]
@@ -129,7 +129,10 @@ async fn an_invalid_request_is_rejected_with_a_reason() {
     let cluster = Cluster::start(1, |_| {});
     let leader = cluster.leader().await;
     let error = cluster.write(leader, write("", put("1"))).await.unwrap_err();
-    assert!(error.contains("Invalid") && error.contains("the key is empty"), "{error}");
+    assert!(
+        error.to_string().contains("Invalid") && error.to_string().contains("the key is empty"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -157,13 +160,13 @@ async fn a_garbled_message_is_answered_and_changes_nothing() {
     let mut client = raft::raft_client::RaftClient::new(cluster.channel(1));
     let header = |term| Some(raft::Header { cluster_id: "test".into(), from: 2, to: 1, term });
     let vote = raft::VoteRequest { header: header(u64::MAX), ..raft::VoteRequest::default() };
-    let voted = tokio::time::timeout(PATIENCE, client.request_vote(vote)).await;
+    let voted = tokio::time::timeout(WAIT_MAX, client.request_vote(vote)).await;
     let append = raft::AppendRequest {
         header: header(9),
         prev_index: u64::MAX,
         ..raft::AppendRequest::default()
     };
-    let appended = tokio::time::timeout(PATIENCE, client.append_entries(append)).await;
+    let appended = tokio::time::timeout(WAIT_MAX, client.append_entries(append)).await;
     let voted = voted.expect("a vote is answered").unwrap_err();
     let appended = appended.expect("an append is answered").unwrap_err();
     for status in [voted, appended] {

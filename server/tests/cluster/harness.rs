@@ -17,7 +17,7 @@ use whitewater_proto::{admin, kv};
 use whitewater_server::{Config, ServeError, serve, serve_on};
 
 /// The timeout for every wait. It is very generous, so that a loaded machine does not fail a test.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct Cluster {
     pub(crate) addresses: BTreeMap<u64, SocketAddr>,
@@ -73,14 +73,14 @@ impl Cluster {
     pub(crate) fn kill(&mut self, id: u64) {
         let running = self.nodes.remove(&id).expect("the node runs");
         // A runtime cannot be dropped inside another runtime.
-        std::thread::spawn(move || running.runtime.shutdown_timeout(PATIENCE)).join().unwrap();
+        std::thread::spawn(move || running.runtime.shutdown_timeout(WAIT_MAX)).join().unwrap();
     }
 
     /// Stops a node gracefully, as SIGTERM would.
     pub(crate) async fn stop(&mut self, id: u64) -> Result<(), ServeError> {
         let running = self.nodes.remove(&id).expect("the node runs");
         let _ = running.stop.send(());
-        let result = tokio::time::timeout(PATIENCE, running.ended).await;
+        let result = tokio::time::timeout(WAIT_MAX, running.ended).await;
         running.runtime.shutdown_background();
         result.expect("the node ends").expect("the node reports its result")
     }
@@ -197,10 +197,10 @@ impl Cluster {
         &self,
         id: u64,
         request: kv::WriteRequest,
-    ) -> Result<kv::write_reply::Outcome, String> {
-        let reply = self.kv(id).write(request).await.map_err(|status| status.to_string())?;
+    ) -> Result<kv::write_reply::Outcome, WriteError> {
+        let reply = self.kv(id).write(request).await.map_err(WriteError::Rpc)?;
         match reply.into_inner().outcome.expect("a reply has an outcome") {
-            kv::write_reply::Outcome::Failure(failure) => Err(format!("{failure:?}")),
+            kv::write_reply::Outcome::Failure(failure) => Err(WriteError::Refused(failure)),
             done => Ok(done),
         }
     }
@@ -246,14 +246,14 @@ impl Drop for Cluster {
 /// The future that signals a node to stop.
 pub(crate) type Stop = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Polls `ask` until it returns a value.
-pub(crate) async fn wait_for<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
+/// Polls `poll` until it returns a value.
+pub(crate) async fn wait_for<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
-        if let Some(found) = ask().await {
+        if let Some(found) = poll().await {
             return found;
         }
-        assert!(begun.elapsed() < PATIENCE, "timed out after {PATIENCE:?} waiting for {what}");
+        assert!(begun.elapsed() < WAIT_MAX, "timed out after {WAIT_MAX:?} waiting for {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -273,4 +273,13 @@ pub(crate) fn append(suffix: &str) -> kv::write_request::Operation {
 pub(crate) fn cas(expected: Option<&str>, new: Option<&str>) -> kv::write_request::Operation {
     let bytes = |text: Option<&str>| text.map(|text| text.to_owned().into());
     kv::write_request::Operation::Cas(kv::Cas { expected: bytes(expected), new: bytes(new) })
+}
+
+/// Why a write did not succeed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WriteError {
+    #[error(transparent)]
+    Rpc(tonic::Status),
+    #[error("{0:?}")]
+    Refused(kv::Failure),
 }

@@ -11,7 +11,7 @@ use whitewater_client::{CallError, Change, ClusterClient};
 use whitewater_proto::kv;
 use whitewater_server::{Config, ServeError, Tls, TlsFiles, serve};
 
-use crate::harness::{Cluster, PATIENCE, append, put, wait_for, write};
+use crate::harness::{Cluster, WAIT_MAX, append, put, wait_for, write};
 
 /// A test CA that writes its certificates to a temporary folder.
 struct Authority {
@@ -49,31 +49,31 @@ async fn a_tls_cluster_rejects_clients_without_a_certificate_from_its_ca() {
         config.tls = Some(own.files(&format!("n{}", config.node_id)));
     });
     let endpoints: Vec<_> = cluster.addresses.values().map(ToString::to_string).collect();
-    let caller = |patience| ClusterClient::new(endpoints.clone(), patience);
-    let over = |files: &TlsFiles, patience| {
+    let caller = |time_limit| ClusterClient::new(endpoints.clone(), time_limit);
+    let over = |files: &TlsFiles, time_limit| {
         let tls = Tls::load(files).unwrap();
-        caller(patience).over(Box::new(move |address| tls.endpoint(address)))
+        caller(time_limit).over(Box::new(move |address| tls.endpoint(address)))
     };
-    let mut friend = over(&authority.files("client"), PATIENCE);
-    friend.write("k", Change::Put("1".into())).await.unwrap();
-    assert_eq!(friend.get("k").await.unwrap().unwrap(), "1");
+    let mut trusted_client = over(&authority.files("client"), WAIT_MAX);
+    trusted_client.write("k", Change::Put("1".into())).await.unwrap();
+    assert_eq!(trusted_client.get("k").await.unwrap().unwrap(), "1");
 
-    let patience = Duration::from_millis(300);
-    let mut plain = caller(patience);
+    let time_limit = Duration::from_millis(300);
+    let mut plain = caller(time_limit);
     assert!(matches!(plain.get("k").await, Err(CallError::Unreachable { .. })));
     let mut foreign = TlsFiles { ca: authority.files("x").ca, ..stranger.files("client") };
-    let mut wrong = over(&foreign, patience);
+    let mut wrong = over(&foreign, time_limit);
     assert!(matches!(wrong.get("k").await, Err(CallError::Unreachable { .. })));
     // The client also rejects a server from another CA. A slow machine may need a longer timeout to
     // get that far.
     foreign = TlsFiles { ca: stranger.files("x").ca, ..authority.files("client") };
     let mut error = String::new();
-    for patience in [patience, patience * 10, patience * 100] {
-        error = over(&foreign, patience).get("k").await.unwrap_err().to_string();
+    for time_limit in [time_limit, time_limit * 10, time_limit * 100] {
+        error = over(&foreign, time_limit).get("k").await.unwrap_err().to_string();
         if error.contains("certificate") {
             return;
         }
-        eprintln!("retried: no TLS handshake within {patience:?}: {error}");
+        eprintln!("retried: no TLS handshake within {time_limit:?}: {error}");
     }
     panic!("{error}");
 }
@@ -127,7 +127,7 @@ async fn an_idle_session_expires_and_says_so() {
         cluster.write(1, request).await.err()
     })
     .await;
-    assert!(error.contains("UnknownSession"), "{error}");
+    assert!(error.to_string().contains("UnknownSession"), "{error}");
 }
 
 #[tokio::test]

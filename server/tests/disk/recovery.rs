@@ -104,14 +104,14 @@ pub(crate) fn written_bytes(content: &[u8]) -> usize {
 fn recover_one_of(volume: &Memory, case: &str, allowed: &[State]) -> Option<usize> {
     match open(volume) {
         Ok((_, state)) => {
-            let place = allowed.iter().position(|allowed| *allowed == state);
+            let state_index = allowed.iter().position(|allowed| *allowed == state);
             let last = state.entries.last().map(Entry::position);
             assert!(
-                place.is_some(),
+                state_index.is_some(),
                 "{case}: a state that was never durable, with {:?} and last entry {last:?}",
                 state.hard_state
             );
-            place
+            state_index
         }
         Err(error) => {
             let text = error.to_string();
@@ -159,10 +159,10 @@ fn every_truncation_of_the_last_segment_gives_a_flushed_state_or_a_refusal() {
     let mut found = [0; 8];
     for length in 0..content.len() {
         let cut = damaged(&files, name, |content| content.truncate(length));
-        let Some(place) = recover_one_of(&cut, &format!("cut at {length}"), &states) else {
+        let Some(state_index) = recover_one_of(&cut, &format!("cut at {length}"), &states) else {
             continue;
         };
-        found[place] += 1;
+        found[state_index] += 1;
         // The log must accept new entries after the truncation.
         let (mut disk, state) = open(&cut).unwrap();
         let next = state.entries.last().map_or(1, |last| last.index + 1);

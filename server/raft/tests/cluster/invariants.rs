@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use whitewater_raft::event::{Event, Role};
-use whitewater_raft::{Chain, Entry, Index, NodeId, Position, Term};
+use whitewater_raft::{Chain, Entry, Index, NodeId, Position, Status, Term};
 
 use crate::network::Cluster;
 
@@ -75,17 +75,22 @@ impl Invariants {
     }
 
     /// Checks the events and applied entries since the last call.
-    pub(crate) fn check(&mut self, cluster: &mut Cluster) -> Result<(), String> {
+    pub(crate) fn check(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         let ids: Vec<NodeId> = cluster.nodes.keys().copied().collect();
         for id in ids {
-            let node = cluster.nodes.get_mut(&id).ok_or("no such node")?;
+            let node = cluster.nodes.get_mut(&id).ok_or(Violation::NoSuchNode)?;
             let boot = node.boot;
             for traced in std::mem::take(&mut node.trace) {
                 self.seen.note(&traced.event);
-                let happened = format!("n{id} term {} {:?}", traced.term, traced.event);
+                let at_event = |violation| Violation::AtEvent {
+                    violation: Box::new(violation),
+                    id,
+                    term: traced.term,
+                    event: Box::new(traced.event.clone()),
+                };
                 let before = self.terms.insert(id, traced.term).unwrap_or(0);
                 if before > traced.term {
-                    return Err(format!("term goes back from {before}: {happened}"));
+                    return Err(at_event(Violation::TermDecreased { before }));
                 }
                 let is_leader = traced.role == Role::Leader;
                 let broken = match traced.event {
@@ -99,7 +104,7 @@ impl Invariants {
                     }
                     _ => Ok(()),
                 };
-                broken.map_err(|what| format!("{what}: {happened}"))?;
+                broken.map_err(at_event)?;
             }
             self.applied(cluster, id, boot)?;
             self.reads(cluster, id)?;
@@ -108,31 +113,31 @@ impl Invariants {
     }
 
     /// Election Safety, and Leader Completeness for entries committed in earlier terms.
-    fn leader(&mut self, cluster: &Cluster, id: NodeId, term: Term) -> Result<(), String> {
+    fn leader(&mut self, cluster: &Cluster, id: NodeId, term: Term) -> Result<(), Violation> {
         let other = *self.leaders.entry(term).or_insert(id);
         if other != id {
-            return Err(format!("election safety: n{other} leads term {term} already"));
+            return Err(Violation::ElectionSafety { other, term });
         }
         let Some(raft) = cluster.raft(id) else { return Ok(()) };
         for (earlier, (index, chain)) in self.committed_by_term.range(..term) {
             let is_held = index < &raft.log_base().index || raft.chain_at(*index) == Some(*chain);
             if !is_held {
-                return Err(format!("leader completeness: lacks {index} committed in {earlier}"));
+                return Err(Violation::LeaderCompleteness { index: *index, earlier: *earlier });
             }
         }
         Ok(())
     }
 
     /// At most one vote per term, even across restarts (section 5.2).
-    fn vote(&mut self, id: NodeId, term: Term, candidate: NodeId) -> Result<(), String> {
+    fn vote(&mut self, id: NodeId, term: Term, candidate: NodeId) -> Result<(), Violation> {
         let earlier = *self.votes.entry((id, term)).or_insert(candidate);
-        if earlier == candidate { Ok(()) } else { Err(format!("voted for n{earlier} before")) }
+        if earlier == candidate { Ok(()) } else { Err(Violation::SecondVote { earlier }) }
     }
 
     /// Log Matching: one chain for each index and term.
-    fn log_matching(&mut self, last: Position, chain: Chain) -> Result<(), String> {
+    fn log_matching(&mut self, last: Position, chain: Chain) -> Result<(), Violation> {
         let known = *self.chains.entry(last).or_insert(chain);
-        if known == chain { Ok(()) } else { Err(format!("log matching: {known} was here")) }
+        if known == chain { Ok(()) } else { Err(Violation::LogMatching { known }) }
     }
 
     /// The commit index never decreases, and committed entries never change.
@@ -143,15 +148,15 @@ impl Invariants {
         is_leader: bool,
         to: Position,
         chain: Chain,
-    ) -> Result<(), String> {
+    ) -> Result<(), Violation> {
         self.log_matching(to, chain)?;
         let before = self.commits.insert(boot, to.index).unwrap_or(0);
         if before > to.index {
-            return Err(format!("commit index falls from {before}"));
+            return Err(Violation::CommitDecreased { before });
         }
         let known = *self.committed.entry(to.index).or_insert(chain);
         if known != chain {
-            return Err(format!("committed entry replaced: {known} was here"));
+            return Err(Violation::CommittedReplaced { known });
         }
         if is_leader {
             let highest = self.committed_by_term.entry(term).or_default();
@@ -161,18 +166,20 @@ impl Invariants {
     }
 
     /// State Machine Safety: every node applies the same entry at the same index, without gaps.
-    fn applied(&mut self, cluster: &Cluster, id: NodeId, boot: u64) -> Result<(), String> {
+    fn applied(&mut self, cluster: &Cluster, id: NodeId, boot: u64) -> Result<(), Violation> {
         let applied = &cluster.nodes[&id].applied;
         let checked = self.checked.entry((id, boot)).or_default();
         for (entry, index) in applied.iter().zip(1..).skip((*checked).min(applied.len())) {
             if entry.index != index {
-                return Err(format!("n{id} applies {:?} where {index} is due", entry.position()));
+                return Err(Violation::ApplyOrder { id, position: entry.position(), index });
             }
             let known = self.applied.entry(index).or_insert_with(|| entry.clone());
             if known != entry {
-                return Err(format!(
-                    "state machine safety: n{id} applies {entry:?}, not {known:?}"
-                ));
+                return Err(Violation::StateMachineSafety {
+                    id,
+                    entry: Box::new(entry.clone()),
+                    known: Box::new(known.clone()),
+                });
             }
         }
         *checked = applied.len();
@@ -180,19 +187,54 @@ impl Invariants {
     }
 
     /// A read sees everything that was committed before it began.
-    fn reads(&mut self, cluster: &mut Cluster, id: NodeId) -> Result<(), String> {
-        let node = cluster.nodes.get_mut(&id).ok_or("no such node")?;
+    fn reads(&mut self, cluster: &mut Cluster, id: NodeId) -> Result<(), Violation> {
+        let node = cluster.nodes.get_mut(&id).ok_or(Violation::NoSuchNode)?;
         for read in std::mem::take(&mut node.reads) {
             let Some(index) = read.index else { continue };
             let floor = self.read_floors.get(&read.context).copied().unwrap_or(0);
             let applied = node.applied.len() as u64;
             if index < floor || applied < index {
-                return Err(format!(
-                    "stale read: n{id} reads at {index} having applied {applied}; \
-                     {floor} was committed when the read began"
-                ));
+                return Err(Violation::StaleRead { id, index, applied, floor });
             }
         }
         Ok(())
     }
+}
+
+/// A violated property.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Violation {
+    #[error("{violation}: n{id} term {term} {event:?}")]
+    AtEvent { violation: Box<Violation>, id: NodeId, term: Term, event: Box<Event> },
+    #[error("no such node")]
+    NoSuchNode,
+    #[error("term goes back from {before}")]
+    TermDecreased { before: Term },
+    #[error("election safety: n{other} leads term {term} already")]
+    ElectionSafety { other: NodeId, term: Term },
+    #[error("leader completeness: lacks {index} committed in {earlier}")]
+    LeaderCompleteness { index: Index, earlier: Term },
+    #[error("voted for n{earlier} before")]
+    SecondVote { earlier: NodeId },
+    #[error("log matching: {known} was here")]
+    LogMatching { known: Chain },
+    #[error("commit index falls from {before}")]
+    CommitDecreased { before: Index },
+    #[error("committed entry replaced: {known} was here")]
+    CommittedReplaced { known: Chain },
+    #[error("n{id} applies {position:?} where {index} is due")]
+    ApplyOrder { id: NodeId, position: Position, index: Index },
+    #[error("state machine safety: n{id} applies {entry:?}, not {known:?}")]
+    StateMachineSafety { id: NodeId, entry: Box<Entry>, known: Box<Entry> },
+    #[error(
+        "stale read: n{id} reads at {index} having applied {applied}; {floor} was committed when \
+         the read began"
+    )]
+    StaleRead { id: NodeId, index: Index, applied: Index, floor: Index },
+    #[error("liveness: the healed cluster does not commit:\n{}", lines(statuses))]
+    Liveness { statuses: Vec<Status> },
+}
+
+fn lines(statuses: &[Status]) -> String {
+    statuses.iter().map(|status| format!("{status:?}")).collect::<Vec<_>>().join("\n")
 }

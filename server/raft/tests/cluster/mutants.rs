@@ -27,6 +27,7 @@ fn is_caught(plan: &Plan, by: &[&str]) {
     let mut others = Vec::new();
     for seed in 0..4000 {
         let Some(broken) = plan.run(seed).err() else { continue };
+        let broken = broken.to_string();
         if by.iter().any(|word| broken.contains(word)) {
             return;
         }

@@ -11,7 +11,7 @@ use whitewater_raft::{
     Body, Index, MembershipChange, Message, NodeId, Paper, Position, Raft, ReadMode, Ready, Rules,
 };
 
-use crate::invariants::{Invariants, Seen};
+use crate::invariants::{Invariants, Seen, Violation};
 use crate::network::Cluster;
 
 /// The settings of a schedule.
@@ -27,7 +27,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     /// Runs the schedule of a seed; `Err` names the invariant that broke.
-    pub(crate) fn run(&self, seed: u64) -> Result<(), String> {
+    pub(crate) fn run(&self, seed: u64) -> Result<(), Violation> {
         Run::new(self, seed).run(self.steps)
     }
 
@@ -88,7 +88,7 @@ impl Run {
     }
 
     /// Runs the whole schedule. `Err` names the violated invariant.
-    fn run(&mut self, steps: u32) -> Result<(), String> {
+    fn run(&mut self, steps: u32) -> Result<(), Violation> {
         for _ in 0..steps {
             self.step();
             self.invariants.check(&mut self.cluster)?;
@@ -235,7 +235,7 @@ impl Run {
     }
 
     /// Heals all faults. The cluster must then elect a leader and commit on every member.
-    fn heal(&mut self) -> Result<(), String> {
+    fn heal(&mut self) -> Result<(), Violation> {
         let ids: Vec<NodeId> = self.cluster.nodes.keys().copied().collect();
         for id in &ids {
             if self.cluster.raft(*id).is_none() {
@@ -262,8 +262,7 @@ impl Run {
             }
         }
         let statuses = ids.iter().filter_map(|id| self.cluster.raft(*id).map(Raft::status));
-        let lines: Vec<String> = statuses.map(|status| format!("{status:?}")).collect();
-        Err(format!("liveness: the healed cluster does not commit:\n{}", lines.join("\n")))
+        Err(Violation::Liveness { statuses: statuses.collect() })
     }
 
     /// Whether every member of the leader's membership has applied up to an index.
@@ -281,7 +280,11 @@ impl Run {
 }
 
 /// Runs schedules until an invariant is violated, and returns the seed and the violation.
-fn hunt(plan: &Plan, seeds: std::ops::Range<u64>, seen: &mut Seen) -> Option<(u64, String)> {
+fn find_violation(
+    plan: &Plan,
+    seeds: std::ops::Range<u64>,
+    seen: &mut Seen,
+) -> Option<(u64, Violation)> {
     seeds.into_iter().find_map(|seed| {
         let mut run = Run::new(plan, seed);
         let broken = run.run(plan.steps).err();
@@ -305,7 +308,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 #[track_caller]
 fn survives(plan: &Plan, test: &str, kinds: &[&str]) {
     let (seeds, mut seen) = (seeds(1000), Seen::default());
-    if let Some((seed, broken)) = hunt(plan, seeds.clone(), &mut seen) {
+    if let Some((seed, broken)) = find_violation(plan, seeds.clone(), &mut seen) {
         panic!("{broken}\nrepeat: SEED={seed} cargo test -p whitewater-raft --test cluster {test}");
     }
     let count = seeds.end - seeds.start;

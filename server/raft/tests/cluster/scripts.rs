@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use whitewater_raft::{MembershipChange, Message, NodeId, Paper, Raft, ReadMode, Refused, Rules};
 
-use crate::invariants::Invariants;
+use crate::invariants::{Invariants, Violation};
 use crate::network::{Cluster, Node};
 use crate::{mutants, words};
 
 /// A script command.
 #[derive(Debug, goldenscript::Command)]
-enum Step {
+enum ScriptCommand {
     /// Voters 1 to SIZE, with empty disks.
     Cluster {
         size: u64,
@@ -104,6 +104,23 @@ enum Step {
     Status,
 }
 
+/// Why a script command failed.
+#[derive(Debug, thiserror::Error)]
+enum ScriptError {
+    #[error("no such rules: {name}")]
+    UnknownRules { name: String },
+    #[error("no such read mode: {name}")]
+    UnknownReadMode { name: String },
+    #[error("the nodes still talk after 1000 messages")]
+    NeverSettles,
+    #[error("the node is down")]
+    NodeDown,
+    #[error("{0:?}")]
+    Refused(Refused),
+    #[error(transparent)]
+    Violation(#[from] Violation),
+}
+
 /// Runs one script.
 struct Script {
     cluster: Cluster,
@@ -111,15 +128,15 @@ struct Script {
 }
 
 impl goldenscript::Runner for Script {
-    type Command = Step;
+    type Command = ScriptCommand;
 
     fn run(
         &mut self,
-        step: &Step,
+        step: &ScriptCommand,
         _context: &goldenscript::Context,
     ) -> Result<String, Box<dyn Error>> {
-        let mut output = self.act(step)?;
-        output.extend(self.told()?);
+        let mut output = self.execute(step)?;
+        output.extend(self.take_events()?);
         Ok(output.join("\n"))
     }
 }
@@ -131,76 +148,79 @@ impl Script {
         Self { cluster, invariants: Invariants::default() }
     }
 
-    fn act(&mut self, step: &Step) -> Result<Vec<String>, Box<dyn Error>> {
+    fn execute(&mut self, step: &ScriptCommand) -> Result<Vec<String>, ScriptError> {
         let cluster = &mut self.cluster;
         match step {
-            Step::Cluster { size, reads, pre_vote, check_quorum, gathers, rules } => {
+            ScriptCommand::Cluster { size, reads, pre_vote, check_quorum, gathers, rules } => {
                 self.begin(reads, rules)?;
                 self.cluster.pre_vote = pre_vote.unwrap_or(true);
                 self.cluster.check_quorum = check_quorum.unwrap_or(true);
                 self.cluster.append_entries_min = gathers.unwrap_or(1);
                 self.cluster.start_voters(*size);
             }
-            Step::Add(id) => cluster.add(*id),
-            Step::Campaign(id) => drop(cluster.input(*id, Raft::campaign)),
-            Step::Tick { id, count } => {
+            ScriptCommand::Add(id) => cluster.add(*id),
+            ScriptCommand::Campaign(id) => drop(cluster.input(*id, Raft::campaign)),
+            ScriptCommand::Tick { id, count } => {
                 for _ in 0..*count {
                     cluster.input(*id, Raft::tick);
                 }
             }
-            Step::Propose { id, commands } => return self.propose(*id, commands),
-            Step::Read { id, contexts } => self.read(*id, contexts),
-            Step::Deliver { from, to, count } => return self.deliver(*from, *to, *count),
-            Step::Lose { from, to } => drop(self.take(*from, *to, None)),
-            Step::Double { from, to } => {
+            ScriptCommand::Propose { id, commands } => return self.propose(*id, commands),
+            ScriptCommand::Read { id, contexts } => self.read(*id, contexts),
+            ScriptCommand::Deliver { from, to, count } => return self.deliver(*from, *to, *count),
+            ScriptCommand::Lose { from, to } => drop(self.take(*from, *to, None)),
+            ScriptCommand::Double { from, to } => {
                 let again = cluster.network.iter().filter(|message| {
                     from.is_none_or(|id| id == message.from) && to.is_none_or(|id| id == message.to)
                 });
                 let again: Vec<_> = again.cloned().collect();
                 cluster.network.extend(again);
             }
-            Step::Settle(ids) => return self.settle(ids),
-            Step::Network => return Ok(cluster.network.iter().map(words::message).collect()),
-            Step::Crash(id) => cluster.crash(*id),
-            Step::Start(id) => cluster.start(*id),
-            Step::SlowDisk(id) => cluster.node_mut(*id).is_disk_slow = true,
-            Step::Disk(id) => {
+            ScriptCommand::Settle(ids) => return self.settle(ids),
+            ScriptCommand::Network => {
+                return Ok(cluster.network.iter().map(words::message).collect());
+            }
+            ScriptCommand::Crash(id) => cluster.crash(*id),
+            ScriptCommand::Start(id) => cluster.start(*id),
+            ScriptCommand::SlowDisk(id) => cluster.node_mut(*id).is_disk_slow = true,
+            ScriptCommand::Disk(id) => {
                 while cluster.has_writes(*id) {
                     cluster.complete_write(*id);
                 }
             }
-            Step::Snapshot(id) => cluster.snapshot(*id),
-            Step::Learner { leader, id } => {
+            ScriptCommand::Snapshot(id) => cluster.snapshot(*id),
+            ScriptCommand::Learner { leader, id } => {
                 return self.change(*leader, MembershipChange::AddLearner(*id));
             }
-            Step::Promote { leader, id } => {
+            ScriptCommand::Promote { leader, id } => {
                 return self.change(*leader, MembershipChange::Promote(*id));
             }
-            Step::Remove { leader, id } => {
+            ScriptCommand::Remove { leader, id } => {
                 return self.change(*leader, MembershipChange::Remove(*id));
             }
-            Step::Transfer { leader, to } => {
+            ScriptCommand::Transfer { leader, to } => {
                 let target = cluster.input(*leader, |raft| raft.transfer_leadership(*to));
                 return accepted(target).map(|target| vec![format!("hands over to n{target}")]);
             }
-            Step::Status => return Ok(self.status()),
+            ScriptCommand::Status => return Ok(self.status()),
         }
         Ok(Vec::new())
     }
 
-    fn begin(&mut self, reads: &str, rules: &str) -> Result<(), String> {
-        let rules = mutants::by_name(rules).ok_or_else(|| format!("no such rules: {rules}"))?;
+    fn begin(&mut self, reads: &str, rules: &str) -> Result<(), ScriptError> {
+        let rules = mutants::by_name(rules)
+            .ok_or_else(|| ScriptError::UnknownRules { name: rules.into() })?;
         *self = Self::new(rules);
         self.cluster.read_mode = match reads {
             "" | "index" => ReadMode::Index,
             "log" => ReadMode::Log,
             "lease" => ReadMode::Lease,
-            other => return Err(format!("no such read mode: {other}")),
+            other => return Err(ScriptError::UnknownReadMode { name: other.into() }),
         };
         Ok(())
     }
 
-    fn propose(&mut self, id: NodeId, commands: &[String]) -> Result<Vec<String>, Box<dyn Error>> {
+    fn propose(&mut self, id: NodeId, commands: &[String]) -> Result<Vec<String>, ScriptError> {
         for command in commands {
             let command: Arc<[u8]> = Arc::from(command.as_bytes());
             accepted(self.cluster.input(id, |raft| raft.propose(command)))?;
@@ -219,7 +239,7 @@ impl Script {
         &mut self,
         leader: NodeId,
         change: MembershipChange,
-    ) -> Result<Vec<String>, Box<dyn Error>> {
+    ) -> Result<Vec<String>, ScriptError> {
         accepted(self.cluster.input(leader, |raft| raft.change_membership(change)))?;
         Ok(Vec::new())
     }
@@ -242,17 +262,17 @@ impl Script {
         from: Option<NodeId>,
         to: Option<NodeId>,
         count: Option<usize>,
-    ) -> Result<Vec<String>, Box<dyn Error>> {
+    ) -> Result<Vec<String>, ScriptError> {
         let mut output = Vec::new();
         for message in self.take(from, to, count) {
             output.push(words::message(&message));
             self.cluster.deliver(message);
-            output.extend(self.told()?.into_iter().map(|line| format!("  {line}")));
+            output.extend(self.take_events()?.into_iter().map(|line| format!("  {line}")));
         }
         Ok(output)
     }
 
-    fn settle(&mut self, ids: &[NodeId]) -> Result<Vec<String>, Box<dyn Error>> {
+    fn settle(&mut self, ids: &[NodeId]) -> Result<Vec<String>, ScriptError> {
         let is_among = |id: &NodeId| ids.is_empty() || ids.contains(id);
         let mut output = Vec::new();
         for _ in 0..1000 {
@@ -262,13 +282,13 @@ impl Script {
             let Some(at) = next else { return Ok(output) };
             let message = network.remove(at);
             self.cluster.deliver(message);
-            output.extend(self.told()?);
+            output.extend(self.take_events()?);
         }
-        Err("the nodes still talk after 1000 messages".into())
+        Err(ScriptError::NeverSettles)
     }
 
     /// Returns the events and completed reads since the last call, and checks the invariants.
-    fn told(&mut self) -> Result<Vec<String>, String> {
+    fn take_events(&mut self) -> Result<Vec<String>, Violation> {
         let mut lines = Vec::new();
         for (id, node) in &self.cluster.nodes {
             lines.extend(node.trace.iter().map(|traced| words::event(*id, traced)));
@@ -298,8 +318,8 @@ impl Script {
 }
 
 /// Converts a node's refusal, or the node being down, into a script error.
-fn accepted<T>(answer: Option<Result<T, Refused>>) -> Result<T, Box<dyn Error>> {
-    answer.ok_or("the node is down")?.map_err(|refused| format!("{refused:?}").into())
+fn accepted<T>(answer: Option<Result<T, Refused>>) -> Result<T, ScriptError> {
+    answer.ok_or(ScriptError::NodeDown)?.map_err(ScriptError::Refused)
 }
 
 /// Defines one test per script, and a list used to check that no script is missing.

@@ -43,12 +43,12 @@ pub(crate) fn membership(membership: &Membership) -> String {
 
 /// Formats an entry and its payload.
 pub(crate) fn entry(entry: &Entry) -> String {
-    let says = match &entry.payload {
+    let contents = match &entry.payload {
         Payload::Noop => "no-op".to_owned(),
         Payload::Command(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         Payload::Membership(to) => membership(to),
     };
-    format!("{} {says}", at(entry.position()))
+    format!("{} {contents}", at(entry.position()))
 }
 
 /// Formats a message with its sender, receiver and term.
@@ -60,9 +60,9 @@ pub(crate) fn message(message: &Message) -> String {
 fn body(body: &Body) -> String {
     match body {
         Body::Vote { last, pre_vote, transfer } => {
-            let asks = if *pre_vote { "would you vote for me?" } else { "vote for me" };
+            let question = if *pre_vote { "would you vote for me?" } else { "vote for me" };
             let why = if *transfer { " (transfer)" } else { "" };
-            format!("{asks} last {}{why}", at(*last))
+            format!("{question} last {}{why}", at(*last))
         }
         Body::VoteReply { granted: true, .. } => "yes".to_owned(),
         Body::VoteReply { granted: false, .. } => "no".to_owned(),

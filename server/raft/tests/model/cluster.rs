@@ -122,15 +122,15 @@ impl Cluster {
     /// Restarts a node from its disk. Replies to its requests are lost with their connections.
     pub(crate) fn crash(&mut self, id: NodeId, rules: &Rulebook) {
         let nodes = self.servers.len() as u64;
-        let Server { hard_state, entries, boots, .. } = &*self.servers[place(id)];
+        let Server { hard_state, entries, boots, .. } = &*self.servers[server_index(id)];
         let server = Server::start(id, nodes, rules.bug, boots + 1, *hard_state, entries.clone());
-        self.servers[place(id)] = Arc::new(server);
+        self.servers[server_index(id)] = Arc::new(server);
         self.network.retain(|_, message| message.to != id || is_request(message));
     }
 
     /// Whether a flush would change anything.
     pub(crate) fn can_flush(&self, id: NodeId) -> bool {
-        !self.servers[place(id)].unflushed.is_empty()
+        !self.servers[server_index(id)].unflushed.is_empty()
     }
 
     /// Drops all messages between two nodes, and all messages from a term older than the
@@ -140,7 +140,7 @@ impl Cluster {
         let terms: Vec<Term> = self.servers.iter().map(term).collect();
         self.network.retain(|_, message| {
             let is_cut = [(one, other), (other, one)].contains(&(message.from, message.to));
-            !is_cut && message.term >= terms[place(message.to)]
+            !is_cut && message.term >= terms[server_index(message.to)]
         });
     }
 
@@ -158,11 +158,11 @@ impl Cluster {
     }
 
     fn with_server(&mut self, id: NodeId, change: impl FnOnce(&mut Cluster, &mut Server)) {
-        let mut server = Arc::clone(&self.servers[place(id)]);
+        let mut server = Arc::clone(&self.servers[server_index(id)]);
         let own = Arc::make_mut(&mut server);
         change(self, own);
         own.stamp();
-        self.servers[place(id)] = server;
+        self.servers[server_index(id)] = server;
     }
 
     fn settle(&mut self, id: NodeId, server: &mut Server, rules: &Rulebook) {
@@ -202,8 +202,9 @@ impl Cluster {
     fn send(&mut self, messages: Vec<Message>) {
         for message in messages {
             let is_awaited = |message: &Message| {
-                let asker = &self.servers[place(message.to)];
-                (asker.first_request + 1..=asker.raft.last_request()).contains(&message.request)
+                let requester = &self.servers[server_index(message.to)];
+                (requester.first_request + 1..=requester.raft.last_request())
+                    .contains(&message.request)
             };
             if is_request(&message) || is_awaited(&message) {
                 let mut hasher = DefaultHasher::new();
@@ -248,8 +249,8 @@ impl Cluster {
 
     /// Hashes a message, with its request number taken relative to the requester's latest request.
     fn message_fingerprint(&self, message: &Message) -> u64 {
-        let asker = if is_request(message) { message.from } else { message.to };
-        let Server { raft, first_request, .. } = &*self.servers[place(asker)];
+        let requester = if is_request(message) { message.from } else { message.to };
+        let Server { raft, first_request, .. } = &*self.servers[server_index(requester)];
         let is_old = message.request <= *first_request || message.request > raft.last_request();
         let distance = if is_old { u64::MAX } else { raft.last_request() - message.request };
         let mut hasher = DefaultHasher::new();
@@ -341,7 +342,7 @@ impl Server {
 }
 
 /// Returns a node's position in [`Cluster::servers`].
-pub(crate) fn place(id: NodeId) -> usize {
+pub(crate) fn server_index(id: NodeId) -> usize {
     usize::try_from(id - 1).expect("a few nodes")
 }
 

@@ -16,7 +16,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use whitewater_raft::event::Role;
 use whitewater_raft::{Message, NodeId, Raft};
 
-use cluster::{Broken, Budget, Cluster, Rulebook, place};
+use cluster::{Broken, Budget, Cluster, Rulebook, server_index};
 use rules::Bug;
 
 const NODES: u64 = 3;
@@ -69,12 +69,12 @@ impl Bounded {
             Elections::Free => true,
             Elections::Ordered(order) => order.get(turn) == Some(&id),
         };
-        let term = state.servers[place(id)].raft.status().hard_state.term;
+        let term = state.servers[server_index(id)].raft.status().hard_state.term;
         state.left.campaigns > 0 && is_its_turn && term < self.terms
     }
 
     fn steps_of(&self, state: &Cluster, id: NodeId, steps: &mut Vec<Step>) {
-        let raft = &state.servers[place(id)].raft;
+        let raft = &state.servers[server_index(id)].raft;
         let leads = raft.role() == Role::Leader;
         if leads && state.left.proposals > 0 {
             steps.push(Step::Propose(id));

@@ -25,7 +25,7 @@ use whitewater_raft::event::Role;
 
 use crate::ServeError;
 use crate::answer::{FailureKind, Outcome};
-use crate::inbox::{ClientRequest, NodeView};
+use crate::event_loop::inbox::{ClientRequest, NodeView};
 use crate::storage::{Disk, StorageError};
 
 /// Histogram buckets in seconds, from a write to a fast device's cache up to a failing disk.
@@ -154,7 +154,7 @@ pub(crate) async fn serve(
 }
 
 async fn scrape(State(scraped): State<Arc<Scraped>>) -> Response {
-    let Some(view) = NodeView::ask(&scraped.clients).await else {
+    let Some(view) = NodeView::fetch(&scraped.clients).await else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the node is not responding\n").into_response();
     };
     let mut text = String::new();

@@ -55,12 +55,12 @@ pub(crate) struct NodeView {
 
 impl NodeView {
     /// Requests the state from the event loop. `None` if the loop does not respond or has ended.
-    pub(crate) async fn ask(clients: &mpsc::Sender<ClientRequest>) -> Option<NodeView> {
+    pub(crate) async fn fetch(clients: &mpsc::Sender<ClientRequest>) -> Option<NodeView> {
         let (reply, view) = oneshot::channel();
-        let asked = async {
+        let fetched = async {
             clients.send(ClientRequest::Status(reply)).await.ok()?;
             view.await.ok()
         };
-        timeout(VIEW_TIME, asked).await.ok()?
+        timeout(VIEW_TIME, fetched).await.ok()?
     }
 }
