@@ -11,9 +11,20 @@ use std::path::PathBuf;
 
 use whitewater_checker::run_folder::{REPORT, RUN_LINES};
 
+#[derive(thiserror::Error)]
+#[error("usage: samples FOLDER [OPERATIONS]")]
+struct UsageError;
+
+/// `main` prints its error with `Debug`.
+impl std::fmt::Debug for UsageError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?}", self.to_string())
+    }
+}
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args().skip(1);
-    let root = PathBuf::from(arguments.next().ok_or("usage: samples FOLDER [OPERATIONS]")?);
+    let root = PathBuf::from(arguments.next().ok_or(UsageError)?);
     let operations = arguments.next().map_or(Ok(30_000), |text| text.parse())?;
     for (shape, name) in sample::SHAPES {
         let folder = root.join(name);
@@ -23,7 +34,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         whitewater_reports::write_all(&folder)?;
         eprintln!("{} in {:?}", folder.join(REPORT).display(), began.elapsed());
     }
-    RUN_LINES.write(&root, &sample::nights(42 * 40))?;
+    RUN_LINES.write(&root, &sample::nightly_runs(42 * 40))?;
     whitewater_reports::write_index(&root)?;
     Ok(())
 }

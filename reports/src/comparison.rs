@@ -17,12 +17,14 @@ use whitewater_checker::run_folder::comparison::{
     Conclusion, Measure, MeasureResult, Side,
 };
 
-use crate::html::{
+use crate::format::html::{
     Html, Page, code, command, facts, link, num, section, some, table, tag, td, text, tr, verdict,
 };
-use crate::palette::verdict_style;
-use crate::terminal::{indented, ink, painted};
-use crate::words::{clean, counted, duration, group_by_key, listed, plain, thousands, wrapped};
+use crate::format::palette::verdict_style;
+use crate::format::words::{
+    clean, counted, duration, group_by_key, listed, plain, thousands, wrapped,
+};
+use crate::text_output::terminal::{indented, ink, painted};
 use crate::{ReportError, TerminalStyle};
 
 /// Writes a comparison's page into its folder under the runs directory.
@@ -65,7 +67,7 @@ fn page(record: &ComparisonRecord) -> String {
     ];
     let page = Page {
         title: format!("{} · whitewater compare", Words::of(record).badge),
-        place: text(format!("compare / {}", record.name)),
+        breadcrumb: text(format!("compare / {}", record.name)),
         style: include_str!("../templates/compare.css"),
         main: main.into(),
         footer: "One file, no network requests. Links point to the run folders next to it; the data \

@@ -7,7 +7,8 @@
 //! incomplete folder of a failed run.
 //!
 //! `load` reads a run folder, `story` builds the text that all outputs share, and `picture` lays
-//! out timelines. Each output format has its own module.
+//! out timelines. `page` renders the HTML report, with one file for each section, and `text_output`
+//! the other outputs of a run. `index`, `comparison` and `campaign` cover many runs.
 //!
 //! All recorded text comes from the system under test, so it is escaped wherever it is printed.
 
@@ -22,46 +23,37 @@ use whitewater_checker::run_folder::{
 use whitewater_checker::statistics::Statistics;
 use whitewater_checker::{CheckError, objectives_of_run};
 
-mod causes;
+#[cfg(feature = "campaigns")]
+mod campaign;
 #[cfg(feature = "campaigns")]
 mod comparison;
-mod correlation;
-mod history_page;
-mod html;
+mod compat;
+mod explanation;
+mod format;
 mod index;
-mod isolation;
-mod junit;
 mod load;
-#[cfg(feature = "campaigns")]
-mod night;
 mod page;
-mod palette;
 mod picture;
-#[cfg(feature = "campaigns")]
-mod power;
 mod story;
-mod summary;
-mod svg;
-mod terminal;
-mod words;
+mod text_output;
 
 #[cfg(feature = "campaigns")]
+pub use campaign::mutation_test::{Power, PowerRow, write_power};
+#[cfg(feature = "campaigns")]
+pub use campaign::nightly::Night;
+#[cfg(feature = "campaigns")]
 pub use comparison::{comparison_headline, comparison_line, comparison_text, write_comparison};
-use html::Html;
-pub use html::live_page;
+pub use explanation::isolation::{evidence, isolation_lines};
+use format::html::Html;
+pub use format::html::live_page;
+pub use format::palette::fault_look;
+pub use format::words::{ascii, counted, group_by_key};
 pub use index::{Headlines, run_lines, write_index};
-pub use isolation::{evidence, isolation_lines};
 use load::Run;
 pub use load::{record, record_with_analysis, verdict_without_record};
-#[cfg(feature = "campaigns")]
-pub use night::Night;
-pub use palette::fault_look;
-#[cfg(feature = "campaigns")]
-pub use power::{Power, PowerRow, write_power};
 use story::Story;
 pub use story::quoted;
-pub use terminal::terminal;
-pub use words::{ascii, counted, group_by_key};
+pub use text_output::terminal::terminal;
 
 /// An error that prevented a report from being written.
 #[derive(Debug, thiserror::Error)]
@@ -106,8 +98,8 @@ pub fn write_with(folder: &Path, record: &RunRecord) -> Result<(), ReportError> 
     let run = Run::with_record(folder, record.clone())?;
     let story = Story::from_run(&run);
     // Write the smallest files first, so that CI gets the verdict even if a later write fails.
-    write(&folder.join(JUNIT), &junit::render(&run, &story))?;
-    write(&folder.join(SUMMARY), &summary::render(&run, &story))?;
+    write(&folder.join(JUNIT), &text_output::junit::render(&run, &story))?;
+    write(&folder.join(SUMMARY), &text_output::summary::render(&run, &story))?;
     write_witness(&run, &story)?;
     let path = folder.join(FIGURES);
     write_json(&path, &story::figures(&run, &story)).map_err(failed("write", &path))?;
@@ -131,9 +123,9 @@ pub fn write_history(
     (name, command): (&str, &str),
     outputs: Outputs<'_>,
 ) -> Result<(), ReportError> {
-    let run = history_page::run_of(history, analysis, name);
-    let story = history_page::story_of(&run, command);
-    write_some(&run, &story, history_page::sections(&run, history), outputs)
+    let run = page::history::run_of(history, analysis, name);
+    let story = page::history::story_of(&run, command);
+    write_some(&run, &story, page::history::sections(&run, history), outputs)
 }
 
 /// Writes the reports of a run folder with the results of a new check. The folder is not modified.
@@ -155,7 +147,7 @@ fn write_some(
     outputs: Outputs<'_>,
 ) -> Result<(), ReportError> {
     if let Some(path) = outputs.junit {
-        write(path, &junit::render(run, story))?;
+        write(path, &text_output::junit::render(run, story))?;
     }
     if let Some(path) = outputs.page {
         write(path, &page::render(run, story, of_history, false))?;
@@ -171,7 +163,7 @@ pub fn sentences(record: &RunRecord) -> (String, String) {
 
 fn write_witness(run: &Run, story: &Story<'_>) -> Result<(), ReportError> {
     let files = [
-        (run.folder.join(EXPLANATION), terminal::explanation(run, story)),
+        (run.folder.join(EXPLANATION), text_output::terminal::explanation(run, story)),
         (WITNESS.path(&run.folder), load::witness_history(run, story.witnessed())),
     ];
     for (path, text) in files.into_iter().filter_map(|(path, text)| Some((path, text?))) {
@@ -190,10 +182,12 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Report
     move |source| ReportError::File { action, path: path.to_owned(), source }
 }
 
-/// The former name of [`record_with_analysis`].
+#[allow(deprecated, reason = "keeps a released path")]
 #[deprecated(note = "renamed to `record_with_analysis`")]
-pub use self::record_with_analysis as record_judged;
+#[doc(hidden)]
+pub use crate::compat::record_judged;
 
-/// The former name of [`group_by_key`].
+#[allow(deprecated, reason = "keeps a released path")]
 #[deprecated(note = "renamed to `group_by_key`")]
-pub use self::group_by_key as together;
+#[doc(hidden)]
+pub use crate::compat::together;

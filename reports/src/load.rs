@@ -156,7 +156,7 @@ pub(crate) fn read_events(
     // Read errors are ignored, because the recording already has remarks for them.
     HISTORY.each_line(folder, &mut Vec::new(), |line| {
         // The window is short, so check the timestamp before parsing the whole line.
-        let digits = finder.find(line).map(|place| &line[place + 10..]).unwrap_or_default();
+        let digits = finder.find(line).map(|found_at| &line[found_at + 10..]).unwrap_or_default();
         let time = digits.trim_ascii_start().iter().take_while(|byte| byte.is_ascii_digit());
         let time = time
             .fold(0u64, |time, byte| time.wrapping_mul(10).wrapping_add(u64::from(byte - b'0')));

@@ -11,10 +11,10 @@ use whitewater_checker::statistics::Statistics;
 use whitewater_checker::txn::Level;
 use whitewater_checker::{custom, ranking};
 
-use crate::causes::{Causes, known_in_words};
-use crate::correlation::{self, Correlation};
+use crate::explanation::causes::{Causes, known_in_words};
+use crate::explanation::correlation::{self, Correlation};
+use crate::format::words::{Clock, clean, counted, dotted, duration, group_by_key, thousands};
 use crate::load::Run;
-use crate::words::{Clock, clean, counted, dotted, duration, group_by_key, thousands};
 
 #[derive(Debug)]
 pub(crate) struct Story<'a> {
@@ -376,12 +376,12 @@ pub(crate) fn sorted(analysis: &Analysis) -> Vec<&CheckResult> {
     let rank = |state: CheckState| Reverse((state.verdict(), state == CheckState::Holds));
     // Order checks by their findings, so that every output names the same one first.
     let findings = ranking::in_display_order(analysis);
-    let place = |check: &CheckResult| {
+    let sort_key = |check: &CheckResult| {
         let own = findings.iter().position(|(of, _)| std::ptr::eq(*of, check));
         own.unwrap_or(findings.len())
     };
     let mut checks: Vec<&CheckResult> = analysis.checks.iter().collect();
-    checks.sort_by_key(|check| (rank(check.state), place(check)));
+    checks.sort_by_key(|check| (rank(check.state), sort_key(check)));
     checks
 }
 

@@ -8,7 +8,7 @@ use whitewater_checker::rate::Rate;
 use whitewater_checker::run_folder::{POWER_PAGE, PowerRun, REPORT};
 
 use crate::ReportError;
-use crate::html::{
+use crate::format::html::{
     Html, Page, code, command, link, num, section, some, table, tag, td, text, tr, verdict,
 };
 
@@ -87,7 +87,7 @@ fn page(power: &Power<'_>) -> String {
     ];
     let page = Page {
         title: "whitewater power".to_owned(),
-        place: text("power"),
+        breadcrumb: text("power"),
         style: "th,td{white-space:nowrap}td:first-child,td:last-child{min-width:11em;white-space:normal}\
                 .mark a{color:inherit;text-decoration:none}",
         main: main.into(),

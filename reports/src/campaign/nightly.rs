@@ -15,10 +15,10 @@ use whitewater_checker::run_folder::night::{
 };
 use whitewater_checker::run_folder::{REPORT, Shrunk, replays};
 
-use crate::junit::{Case, Ending, Suite, document, ending};
-use crate::palette::verdict_style;
-use crate::summary::{code, limited, plain};
-use crate::words::{counted, duration, group_by_key};
+use crate::format::palette::verdict_style;
+use crate::format::words::{counted, duration, group_by_key};
+use crate::text_output::junit::{Case, Ending, Suite, document, ending};
+use crate::text_output::summary::{code, limited, plain};
 
 /// The maximum number of CI annotations, and of runs listed per problem.
 const SHOWN_MAX: usize = 10;
@@ -232,8 +232,8 @@ impl<'a> Night<'a> {
             Some(2 | 4 | 70) => Verdict::Error,
             _ => Verdict::Undecided,
         };
-        let look = verdict_style(verdict);
-        (look.sign, look.word)
+        let appearance = verdict_style(verdict);
+        (appearance.sign, appearance.word)
     }
 
     fn name(&self) -> String {
@@ -279,9 +279,10 @@ impl<'a> Night<'a> {
                 let _ = writeln!(text, "- {}", plain(&fact));
             }
             for (run, ended) in runs.iter().take(SHOWN_MAX) {
-                let place = ended.run.as_deref().map(|id| self.report(id)).unwrap_or_default();
-                let (scenario, place) = (plain(&run.scenario), code(&place));
-                let _ = writeln!(text, "- {scenario} seed {}: `{place}`", run.plan_seed());
+                let report_path =
+                    ended.run.as_deref().map(|id| self.report(id)).unwrap_or_default();
+                let (scenario, report_path) = (plain(&run.scenario), code(&report_path));
+                let _ = writeln!(text, "- {scenario} seed {}: `{report_path}`", run.plan_seed());
             }
             if runs.len() > SHOWN_MAX {
                 let _ = writeln!(text, "- {} more", runs.len() - SHOWN_MAX);

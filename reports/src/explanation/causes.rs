@@ -11,7 +11,7 @@ use whitewater_checker::ranking::{self, Found};
 use whitewater_checker::run_folder::RunRecord;
 use whitewater_checker::statistics::Statistics;
 
-use crate::words::{Clock, counted, group_by_key};
+use crate::format::words::{Clock, counted, group_by_key};
 
 #[derive(Debug, Default)]
 pub(crate) struct Causes<'a> {

@@ -10,7 +10,7 @@ use whitewater_checker::internal::names_fault;
 use whitewater_checker::statistics::{InForce, NodeRoles, Reign, Span, State, Statistics, reigns};
 use whitewater_raft::event::Role;
 
-use crate::words::{Clock, duration, listed};
+use crate::format::words::{Clock, duration, listed};
 
 /// A fault healed longer than this before a violation is not mentioned. Operations and elections
 /// settle within a few seconds of a heal.

@@ -4,7 +4,7 @@
 use whitewater_checker::analysis::{Analysis, Finding};
 use whitewater_checker::txn::{Cycle, CycleTransaction, Edge, Level, Levels};
 
-use crate::words::listed;
+use crate::format::words::listed;
 
 /// For a dependency cycle, one line with the reason for each edge. Empty for any other finding, and
 /// if the explanation already gives every reason, as it does for a short cycle.

@@ -197,7 +197,7 @@ pub(crate) fn verdict(
 pub(crate) struct Page<'a> {
     pub(crate) title: String,
     /// The breadcrumb in the page header.
-    pub(crate) place: Html,
+    pub(crate) breadcrumb: Html,
     /// Additional CSS for this page.
     pub(crate) style: &'a str,
     pub(crate) main: Html,
@@ -216,21 +216,21 @@ impl Page<'_> {
         let ids = sections.filter_map(|section| Some(section.split_once('"')?.0));
         let menu: Html = ids.map(|id| link(&format!("#{id}"), id)).collect();
         let style = [
-            include_str!("../templates/colours.css"),
-            include_str!("../templates/style.css"),
+            include_str!("../../templates/colours.css"),
+            include_str!("../../templates/style.css"),
             self.style,
-            include_str!("../templates/media.css"),
+            include_str!("../../templates/media.css"),
         ];
         format!(
-            include_str!("../templates/page.html"),
+            include_str!("../../templates/page.html"),
             title = escape(&self.title),
-            asks = self.connect_policy,
+            connect_policy = self.connect_policy,
             style = style.concat(),
-            place = self.place.0,
+            breadcrumb = self.breadcrumb.0,
             menu = menu.0,
             main = self.main.0,
             footer = self.footer,
-            script = [include_str!("../templates/script/page.js"), &self.script].concat(),
+            script = [include_str!("../../templates/script/page.js"), &self.script].concat(),
         )
     }
 }
@@ -240,13 +240,13 @@ impl Page<'_> {
 pub fn live_page() -> String {
     let page = Page {
         title: "whitewater · the run in progress".to_owned(),
-        place: [link(INDEX, "all runs"), text(" · "), tag("code#run", "")].into(),
-        style: include_str!("../templates/live.css"),
-        main: Html::drawn(include_str!("../templates/live.html").to_owned()),
+        breadcrumb: [link(INDEX, "all runs"), text(" · "), tag("code#run", "")].into(),
+        style: include_str!("../../templates/live.css"),
+        main: Html::drawn(include_str!("../../templates/live.html").to_owned()),
         footer: "This page polls only its own server, once a second. It shows the data recorded so \
              far; the verdict appears when the run ends.",
         connect_policy: "connect-src 'self'; ",
-        script: include_str!("../templates/script/live.js").to_owned(),
+        script: include_str!("../../templates/script/live.js").to_owned(),
     };
     page.render()
 }

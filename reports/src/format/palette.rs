@@ -46,7 +46,7 @@ pub(crate) fn state_style(state: CheckState) -> VerdictStyle {
         CheckState::NotExercised => {
             VerdictStyle { word: state.word(), sign: "–", class: "idle", tone: "idle" }
         }
-        looked => verdict_style(looked.verdict()),
+        checked => verdict_style(checked.verdict()),
     }
 }
 
@@ -69,7 +69,7 @@ mod tests {
 
     /// The light and dark values of a named colour.
     fn find(name: &str) -> (&'static str, &'static str) {
-        let colours = include_str!("../templates/colours.css");
+        let colours = include_str!("../../templates/colours.css");
         let (_, pair) = colours.split_once(&format!("--{name}:light-dark(")).unwrap();
         pair.split_once(')').unwrap().0.split_once(',').unwrap()
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::html::{Html, escape};
+use crate::format::html::{Html, escape};
 
 #[derive(Debug, Default)]
 pub(crate) struct Svg {

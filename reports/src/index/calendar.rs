@@ -11,10 +11,10 @@ use whitewater_checker::run_folder::night::{
 };
 
 use super::entries::{Entry, readable};
-use crate::palette::{VerdictStyle, verdict_style};
+use crate::format::palette::{VerdictStyle, verdict_style};
 
 /// The maximum number of campaigns shown: six weeks.
-const NIGHTS_MAX: usize = 42;
+const CAMPAIGNS_MAX: usize = 42;
 
 #[derive(Debug, Default)]
 pub(super) struct Column<'a> {
@@ -90,7 +90,7 @@ pub(super) fn state_of_known(known: &KnownFailures<'_>, signature: Option<&str>)
 pub(super) fn read(runs_dir: &Path, entries: &[Entry]) -> Vec<Campaign> {
     let (mut seen, mut begun) = (BTreeSet::new(), Vec::new());
     begun.extend(entries.iter().filter_map(|it| Some(it.night()?.0)).filter(|it| seen.insert(*it)));
-    let older = &begun[..begun.len().saturating_sub(NIGHTS_MAX)];
+    let older = &begun[..begun.len().saturating_sub(CAMPAIGNS_MAX)];
     let names =
         Campaign::names(runs_dir).into_iter().filter(|name| !older.contains(&name.as_str()));
     names.filter_map(|name| Campaign::read(runs_dir, &name)).collect()
@@ -98,21 +98,21 @@ pub(super) fn read(runs_dir: &Path, entries: &[Entry]) -> Vec<Campaign> {
 
 /// The columns of the most recent campaigns, oldest first, and the known failures of the newest
 /// one.
-pub(super) fn columns_of_nights<'a>(
+pub(super) fn columns_of_campaigns<'a>(
     entries: &'a [Entry],
-    nights: &'a [Campaign],
+    campaigns: &'a [Campaign],
 ) -> (Vec<Column<'a>>, KnownFailures<'a>) {
     let mut columns: BTreeMap<&str, Column<'a>> = BTreeMap::new();
     let by_id: BTreeMap<&str, &Entry> =
         entries.iter().map(|entry| (entry.line.id.as_str(), entry)).collect();
-    let newest = nights.iter().max_by_key(|night| night.started_at());
+    let newest = campaigns.iter().max_by_key(|night| night.started_at());
     let day = newest.and_then(Campaign::started_at).and_then(|at| at.get(..10)).unwrap_or_default();
     let mut known = KnownFailures::new();
     for failure in newest.into_iter().flat_map(Campaign::known) {
         known.entry(&failure.signature).or_insert((failure, *failure.expires < *day));
     }
     let mut listed = BTreeSet::new();
-    for night in nights {
+    for night in campaigns {
         let runs: Vec<CalendarRun<'a>> = planned(night, &by_id, &known);
         listed.extend(runs.iter().filter_map(|run| Some(run.entry?.line.id.as_str())));
         let column = Column {
@@ -129,7 +129,7 @@ pub(super) fn columns_of_nights<'a>(
         let Some((night, is_control)) = entry.night() else { continue };
         // A resumed campaign repeats the run that was interrupted. Ignore the interrupted attempt
         // unless it found a violation.
-        let mut runs = nights.iter().filter(|it| it.name == night).flat_map(Campaign::runs);
+        let mut runs = campaigns.iter().filter(|it| it.name == night).flat_map(Campaign::runs);
         let is_same = |run: &CampaignRun| {
             run.scenario == entry.line.scenario && Some(run.seed) == entry.line.seed
         };
@@ -148,7 +148,7 @@ pub(super) fn columns_of_nights<'a>(
     }
     let mut columns: Vec<Column<'a>> = columns.into_values().collect();
     columns.sort_by(|one, other| (&one.began, &one.name).cmp(&(&other.began, &other.name)));
-    columns.drain(..columns.len().saturating_sub(NIGHTS_MAX));
+    columns.drain(..columns.len().saturating_sub(CAMPAIGNS_MAX));
     (columns, known)
 }
 

@@ -34,7 +34,7 @@ pub(super) struct Entry {
     /// The URL of the report, relative to the index. Empty if there is none.
     pub(super) link: String,
     /// The name of the runs directory. Commands are written to be run from its parent.
-    pub(super) place: String,
+    pub(super) runs_dir_name: String,
 }
 
 impl Entry {
@@ -64,11 +64,11 @@ impl Entry {
     /// Any other run is shown. Empty if the folder is gone.
     pub(super) fn command(&self) -> String {
         if let Some(shrunk) = self.line.shrunk.as_ref().filter(|_| self.has_folder) {
-            return moved(&shrunk.command, &self.line.id, &self.place);
+            return moved(&shrunk.command, &self.line.id, &self.runs_dir_name);
         }
-        let elsewhere = match self.place.as_str() {
+        let elsewhere = match self.runs_dir_name.as_str() {
             "" | RUNS => String::new(),
-            place => format!(" --runs-dir={}", quoted(place)),
+            runs_dir_name => format!(" --runs-dir={}", quoted(runs_dir_name)),
         };
         let verb = match self.line.verdict() {
             Verdict::Violation if !self.is_incomplete => "replay",
@@ -82,22 +82,22 @@ impl Entry {
 }
 
 /// Fixes the path of the shrunk plan in a command if the run has moved to another runs directory.
-fn moved(command: &str, id: &str, place: &str) -> String {
+fn moved(command: &str, id: &str, runs_dir_name: &str) -> String {
     let plan = format!("{id}/{SHRUNK_PLAN}");
-    let Some(at) = command.find(&plan).filter(|_| !place.is_empty()) else {
+    let Some(at) = command.find(&plan).filter(|_| !runs_dir_name.is_empty()) else {
         return command.to_owned();
     };
     let start = command[..at].rfind([' ', '=']).map_or(0, |before| before + 1);
     let folder = Path::new(&command[start..at]);
     let is_there = match folder.is_absolute() {
         true => folder.join(&plan).exists(),
-        false => folder.ends_with(place),
+        false => folder.ends_with(runs_dir_name),
     };
     // The start of a quoted path cannot be found without parsing the shell syntax.
     if is_there || command[..at].contains('\'') {
         return command.to_owned();
     }
-    let path = format!("{place}/{plan}");
+    let path = format!("{runs_dir_name}/{plan}");
     format!("{}{}{}", &command[..start], quoted(&path), &command[at + plan.len()..])
 }
 
@@ -151,10 +151,13 @@ impl Runs {
             entry.link = link(&runs_dir.join(&entry.line.id), &entry.line.id);
         }
         entries.extend(others);
-        let place = runs_dir.canonicalize().ok();
-        let place =
-            place.as_deref().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
-        entries.iter_mut().for_each(|entry| entry.place = place.to_string());
+        let runs_dir_name = runs_dir.canonicalize().ok();
+        let runs_dir_name = runs_dir_name
+            .as_deref()
+            .and_then(Path::file_name)
+            .unwrap_or_default()
+            .to_string_lossy();
+        entries.iter_mut().for_each(|entry| entry.runs_dir_name = runs_dir_name.to_string());
         entries
             .sort_by(|one, other| (&one.began, &one.line.id).cmp(&(&other.began, &other.line.id)));
         Ok(Runs { entries, lines: is_changed.then(|| lines.into_values().collect()), remarks })
@@ -273,11 +276,17 @@ mod tests {
 
     #[test]
     fn commands_are_for_the_folder_that_the_run_lies_in_now() {
-        let of = |place: &str, command: Option<&str>| {
+        let of = |runs_dir_name: &str, command: Option<&str>| {
             let shrunk =
                 command.map(|command| Shrunk { command: command.into(), ..Shrunk::default() });
             let line = RunLine { id: "r-1".into(), shrunk, ..RunLine::default() };
-            Entry { line, has_folder: true, place: place.into(), ..Entry::default() }.command()
+            Entry {
+                line,
+                has_folder: true,
+                runs_dir_name: runs_dir_name.into(),
+                ..Entry::default()
+            }
+            .command()
         };
         assert_eq!(of("runs", None), "whitewater show r-1");
         assert_eq!(of("all", None), "whitewater show r-1 --runs-dir=all");

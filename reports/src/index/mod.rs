@@ -20,11 +20,11 @@ use whitewater_checker::run_folder::night::Campaign;
 use whitewater_checker::run_folder::{INDEX, Part, RunLine};
 
 use crate::ReportError;
-use crate::html::{
+use crate::format::html::{
     Html, Page, code, command, each, heads, link, num, section, some, table, tag, td, text, tr,
     verdict,
 };
-use crate::words::{beyond, counted, dotted, duration, group_by_key, listed, thousands};
+use crate::format::words::{beyond, counted, dotted, duration, group_by_key, listed, thousands};
 use calendar::{
     CalendarRun, Column, KnownFailures, Mark, Row, State, interval, leading, names, rows, state,
     state_of_known, worst,
@@ -56,8 +56,8 @@ pub struct Headlines {
 pub fn write_index(runs_dir: &Path) -> Result<Headlines, ReportError> {
     let runs = Runs::read(runs_dir)?;
     runs.keep(runs_dir)?;
-    let nights = calendar::read(runs_dir, &runs.entries);
-    let (news, size, page) = page(&runs.entries, &nights, &runs.remarks);
+    let campaigns = calendar::read(runs_dir, &runs.entries);
+    let (news, size, page) = page(&runs.entries, &campaigns, &runs.remarks);
     crate::write(&runs_dir.join(INDEX), &page)?;
     let shown = |item: &Item| format!("{} {}", item.mark.shown(false).sign, item.headline);
     let news = [&news.first].into_iter().chain(&news.also).map(shown).collect();
@@ -78,12 +78,12 @@ pub(crate) fn earlier(
 ) -> Option<(usize, usize)> {
     let own = folder.file_name()?.to_str()?;
     // Replays, shrink steps and comparison runs are not compared with other runs.
-    let is_of_night = |part: Option<&Part>| match part {
+    let is_nightly = |part: Option<&Part>| match part {
         None => Some(false),
         Some(Part::Night { .. }) => Some(true),
         Some(Part::Replay { .. } | Part::Shrink { .. } | Part::Compare { .. }) => None,
     };
-    let kind = is_of_night(part)?;
+    let kind = is_nightly(part)?;
     let scenario = match part {
         Some(Part::Night { scenario, .. }) => scenario.as_str(),
         _ => scenario,
@@ -92,7 +92,7 @@ pub(crate) fn earlier(
     let is_alike = |entry: &&Entry| {
         let Entry { line, is_incomplete, .. } = entry;
         let is_earlier = line.id.as_str() < own && !is_incomplete;
-        is_earlier && line.scenario == scenario && is_of_night(line.part.as_ref()) == Some(kind)
+        is_earlier && line.scenario == scenario && is_nightly(line.part.as_ref()) == Some(kind)
     };
     let before: Vec<&Entry> = runs.entries.iter().filter(is_alike).collect();
     let same = before.iter().filter(|entry| entry.signature() == Some(signature)).count();
@@ -100,24 +100,24 @@ pub(crate) fn earlier(
 }
 
 /// Renders the page from entries sorted oldest first. Returns the news, their scope and the HTML.
-fn page(entries: &[Entry], nights: &[Campaign], remarks: &[String]) -> (News, String, String) {
-    let (columns, known) = calendar::columns_of_nights(entries, nights);
-    let tonight = columns.last();
+fn page(entries: &[Entry], campaigns: &[Campaign], remarks: &[String]) -> (News, String, String) {
+    let (columns, known) = calendar::columns_of_campaigns(entries, campaigns);
+    let latest_campaign = columns.last();
     // An interrupted run does not record its campaign, but the campaign's record may list it.
-    let of_nights = columns.iter().flat_map(|column| &column.runs).filter_map(|run| run.entry);
-    let of_nights: BTreeSet<&str> = of_nights.map(|entry| entry.line.id.as_str()).collect();
+    let nightly_runs = columns.iter().flat_map(|column| &column.runs).filter_map(|run| run.entry);
+    let nightly_runs: BTreeSet<&str> = nightly_runs.map(|entry| entry.line.id.as_str()).collect();
     let is_by_hand =
-        |entry: &&Entry| entry.is_by_hand() && !of_nights.contains(entry.line.id.as_str());
+        |entry: &&Entry| entry.is_by_hand() && !nightly_runs.contains(entry.line.id.as_str());
     let by_hand = entries.iter().filter(is_by_hand).map(|entry| {
         let (name, runs) = (entry.began.clone(), vec![CalendarRun::by_hand(entry)]);
         Column { name, runs, ..Column::default() }
     });
     let by_hand: Vec<Column<'_>> = by_hand.collect();
-    let newest = tonight.into_iter().chain(by_hand.last()).flat_map(|it| &it.runs);
+    let newest = latest_campaign.into_iter().chain(by_hand.last()).flat_map(|it| &it.runs);
     let newest: BTreeSet<&str> =
         newest.filter_map(|run| Some(run.entry?.line.id.as_str())).collect();
-    let news = news::of_night(&columns, &known).unwrap_or_else(|| news::of_runs(&by_hand));
-    let size = tonight.map_or_else(|| size_of_runs(&by_hand), size_of_night);
+    let news = news::of_campaign(&columns, &known).unwrap_or_else(|| news::of_runs(&by_hand));
+    let size = latest_campaign.map_or_else(|| size_of_runs(&by_hand), size_of_campaign);
     let mut remarks = remarks.to_vec();
     remarks.extend(match parts(entries.iter()).as_slice() {
         [] => None,
@@ -129,17 +129,17 @@ fn page(entries: &[Entry], nights: &[Campaign], remarks: &[String]) -> (News, St
     let has_by_hand = columns.is_empty() || !by_hand.is_empty();
     let main = [
         top(&news, &size),
-        if columns.is_empty() { Html::default() } else { grid_of_nights(&columns, &known) },
+        if columns.is_empty() { Html::default() } else { grid_of_campaigns(&columns, &known) },
         signatures(entries, &known, &newest),
         section("trends", "Trends", POINTS, trends::trend_charts(&columns, "campaign")),
         trends::coverage(entries, &newest),
-        tonight.map(runs_of_night).unwrap_or_default(),
+        latest_campaign.map(runs_of_campaign).unwrap_or_default(),
         if has_by_hand { made_by_hand(&by_hand) } else { Html::default() },
         some("ul.remarks", remarks.iter().map(|remark| tag("li", remark)).collect::<Html>()),
     ];
     let page = Page {
         title: format!("{} · whitewater runs", news.badge),
-        place: text("all runs"),
+        breadcrumb: text("all runs"),
         style: include_str!("../../templates/index.css"),
         main: main.into(),
         footer: "One file, no network requests. Links point to the run folders next to it; deleted \
@@ -176,7 +176,7 @@ fn top(news: &News, size: &str) -> Html {
     verdict(news.class, (&news.badge, size), &first.headline, more, Html::default())
 }
 
-fn size_of_night(night: &Column<'_>) -> String {
+fn size_of_campaign(night: &Column<'_>) -> String {
     let made: Vec<&Entry> = night.runs.iter().filter_map(|run| run.entry).collect();
     let scenarios = names(std::slice::from_ref(night), false).len() as u64;
     let ended = night.runs.iter().filter(|run| run.mark.is_decided()).count();
@@ -307,7 +307,7 @@ fn over_time(columns: &[Column<'_>], unit: &'static str, known: &KnownFailures<'
     tag("div.card", [table, tag("ul.legend", legend)])
 }
 
-fn grid_of_nights(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html {
+fn grid_of_campaigns(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html {
     let ends = [columns.first(), columns.last()].map(|it| it.map_or("", |night| &night.name));
     let note = format!(
         "{} → {} · each cell shows its worst run and links to that report",
@@ -317,7 +317,7 @@ fn grid_of_nights(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html {
     section("nights", &title, note, over_time(columns, "campaign", known))
 }
 
-fn runs_of_night(night: &Column<'_>) -> Html {
+fn runs_of_campaign(night: &Column<'_>) -> Html {
     let mut runs: Vec<_> = night.runs.iter().filter_map(|run| Some((run, run.entry?))).collect();
     // Sort by severity, then newest first.
     runs.sort_by(|(one, first), (other, second)| {

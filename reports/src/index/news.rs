@@ -6,7 +6,7 @@ use super::calendar::{
     worst,
 };
 use super::entries::Entry;
-use crate::words::counted;
+use crate::format::words::counted;
 
 /// The kinds of news, most serious first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,14 +51,14 @@ pub(super) struct News {
 }
 
 /// The news of the newest campaign. `None` if there is no campaign.
-pub(super) fn of_night(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Option<News> {
-    let (tonight, before) = columns.split_last()?;
+pub(super) fn of_campaign(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Option<News> {
+    let (latest_campaign, before) = columns.split_last()?;
     // Compare with the last campaign of the same profile, since others may omit a scenario.
     let is_like = |column: &Column<'_>| {
-        column.profile.zip(tonight.profile).is_none_or(|(then, now)| then == now)
+        column.profile.zip(latest_campaign.profile).is_none_or(|(then, now)| then == now)
     };
     let like = before.iter().rposition(is_like);
-    let mut items: Vec<Item> = tonight.gaps.iter().map(|gap| of_gap(gap)).collect();
+    let mut items: Vec<Item> = latest_campaign.gaps.iter().map(|gap| of_gap(gap)).collect();
     for row in [false, true].iter().flat_map(|is_control| rows(columns, "campaign", *is_control)) {
         let is_usual = like.is_some_and(|at| worst(&row.points[at].1).is_decided());
         items.extend(of_row(&row, is_usual, known));
@@ -66,14 +66,14 @@ pub(super) fn of_night(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Opt
     // A known failure that failed the campaign is shown as a violation here too.
     let is_counted =
         |run: &CalendarRun<'_>| run.mark == Mark::Known && run.end.is_some_and(|end| end.exit == 1);
-    let is_known_counted = tonight.runs.iter().any(is_counted);
+    let is_known_counted = latest_campaign.runs.iter().any(is_counted);
     items.sort_by_key(|item| match item.kind {
         Kind::Known if is_known_counted => (Kind::Failure, true),
         kind => (kind, false),
     });
     let first = match items.first() {
         Some(item) if item.kind < Kind::Recovered => items.remove(0),
-        _ => all_held(tonight),
+        _ => all_held(latest_campaign),
     };
     let count = items.iter().filter(|item| item.kind == first.kind).count() as u64 + 1;
     let words = match first.kind {
@@ -104,8 +104,8 @@ fn card_class(mark: Mark) -> &'static str {
     }
 }
 
-fn all_held(tonight: &Column<'_>) -> Item {
-    let of = |is_control| names(std::slice::from_ref(tonight), is_control).len() as u64;
+fn all_held(latest_campaign: &Column<'_>) -> Item {
+    let of = |is_control| names(std::slice::from_ref(latest_campaign), is_control).len() as u64;
     let controls = match of(true) {
         0 => "No control ran, so nothing shows that the checks can still find a bug.".to_owned(),
         1 => "The control found its bug.".to_owned(),
@@ -134,25 +134,25 @@ fn of_gap(gap: &str) -> Item {
 /// failure does not hide runs that could not be executed. `is_usual` says whether the row also ran
 /// in the previous campaign.
 fn of_row(row: &Row<'_>, is_usual: bool, known: &KnownFailures<'_>) -> Vec<Item> {
-    let tonight = row.points.last().map_or(&[][..], |(_, runs)| runs);
-    let worst = worst(tonight);
+    let latest_campaign = row.points.last().map_or(&[][..], |(_, runs)| runs);
+    let worst = worst(latest_campaign);
     let lesser = [Mark::Failed, Mark::Undecided, Mark::Objective].into_iter();
     let lesser = lesser.filter(|mark| {
-        *mark < worst && !row.is_control && tonight.iter().any(|run| run.mark == *mark)
+        *mark < worst && !row.is_control && latest_campaign.iter().any(|run| run.mark == *mark)
     });
-    let is_news = worst != Mark::NotMade || !tonight.is_empty() || is_usual;
+    let is_news = worst != Mark::NotMade || !latest_campaign.is_empty() || is_usual;
     let marks = is_news.then_some(worst).into_iter().chain(lesser);
     marks.filter_map(|mark| of_mark(row, mark, known)).collect()
 }
 
 /// The news item, if any, for a row's newest runs with the given mark.
 fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item> {
-    let (name, ((_, tonight), before)) = (row.name, row.points.split_last()?);
+    let (name, ((_, latest_campaign), before)) = (row.name, row.points.split_last()?);
     let own: Vec<&CalendarRun<'_>> =
-        tonight.iter().copied().filter(|run| run.mark == mark).collect();
-    let some = match own.len() == tonight.len() {
+        latest_campaign.iter().copied().filter(|run| run.mark == mark).collect();
+    let some = match own.len() == latest_campaign.len() {
         true => name.to_owned(),
-        false => format!("{} of {} runs of {name}", own.len(), tonight.len()),
+        false => format!("{} of {} runs of {name}", own.len(), latest_campaign.len()),
     };
     let failed_before = before.last().is_some_and(|(_, runs)| worst(runs).is_violation());
     let (kind, headline) = match (mark, row.is_control) {
@@ -234,8 +234,8 @@ fn of_failure(row: &Row<'_>, own: &[&CalendarRun<'_>]) -> (Kind, String) {
 
 /// Explains the outcome of the runs in `own`, including how many of the point's runs they are.
 fn explanation(row: &Row<'_>, mark: Mark, own: &[&CalendarRun<'_>]) -> String {
-    let tonight = row.points.last().map_or(0, |(_, runs)| runs.len());
-    let not_made = match tonight {
+    let latest_campaign = row.points.last().map_or(0, |(_, runs)| runs.len());
+    let not_made = match latest_campaign {
         0 => "It ran in the previous campaign of this profile.",
         _ => "It was planned, but the campaign ran out of time.",
     };
@@ -254,8 +254,8 @@ fn explanation(row: &Row<'_>, mark: Mark, own: &[&CalendarRun<'_>]) -> String {
         }
         _ => run.headline(),
     };
-    let seen = match mark.is_violation() && tonight > 1 {
-        true => format!(" Seen in {} of {tonight} runs.", own.len()),
+    let seen = match mark.is_violation() && latest_campaign > 1 {
+        true => format!(" Seen in {} of {latest_campaign} runs.", own.len()),
         false => String::new(),
     };
     let again = run.entry.filter(|_| mark.is_violation() && !row.is_control).map(again);

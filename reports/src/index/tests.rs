@@ -31,7 +31,7 @@ fn run(id: &str, verdict: Verdict, mutant: Option<&str>) -> Entry {
 }
 
 /// A run of the campaign on the given day in December, as an index entry.
-fn of_night(day: u32, scenario: &str, verdict: Verdict) -> Entry {
+fn nightly_entry(day: u32, scenario: &str, verdict: Verdict) -> Entry {
     let id = format!("2026-12-{day:02}T03-40-00Z-{scenario}");
     let mut entry = run(&id, verdict, None);
     entry.began = format!("2026-12-{day:02} 03:40:00");
@@ -94,8 +94,8 @@ impl RenderedIndex {
     }
 }
 
-fn shown(entries: &[Entry], nights: &[Campaign]) -> RenderedIndex {
-    let (news, size, html) = page(entries, nights, &[]);
+fn shown(entries: &[Entry], campaigns: &[Campaign]) -> RenderedIndex {
+    let (news, size, html) = page(entries, campaigns, &[]);
     RenderedIndex { news, size, html }
 }
 
@@ -141,26 +141,26 @@ fn a_missed_objective_is_shown_and_keeps_the_verdict() {
 }
 
 /// Twelve earlier campaigns in which everything passed.
-fn nights_before() -> Vec<Entry> {
+fn earlier_campaigns() -> Vec<Entry> {
     let night = |day| {
         ["kills", "pauses"]
-            .map(|name| of_night(day, name, Verdict::Pass))
+            .map(|name| nightly_entry(day, name, Verdict::Pass))
             .into_iter()
-            .chain([of_night(day, "mutant", Verdict::Violation)])
+            .chain([nightly_entry(day, "mutant", Verdict::Violation)])
     };
     (5..17).flat_map(night).collect()
 }
 
 #[test]
 fn a_campaign_leads_with_its_new_failures() {
-    let mut runs = nights_before();
-    let tonight = [
-        of_night(17, "kills", Verdict::Violation),
-        of_night(17, "pauses", Verdict::Pass),
-        of_night(17, "mutant", Verdict::Violation),
+    let mut runs = earlier_campaigns();
+    let latest_campaign = [
+        nightly_entry(17, "kills", Verdict::Violation),
+        nightly_entry(17, "pauses", Verdict::Pass),
+        nightly_entry(17, "mutant", Verdict::Violation),
     ];
-    runs.extend(tonight.clone());
-    let mut record = shard(1, 1, &tonight);
+    runs.extend(latest_campaign.clone());
+    let mut record = shard(1, 1, &latest_campaign);
     record.runs[0].ended.as_mut().unwrap().commits = vec!["8c1e0d2 faster reads".into()];
     let page = shown(&runs, &[night([record])]);
     assert_eq!(page.news.first.headline, "kills fails for the first time in 13 campaigns");
@@ -175,7 +175,7 @@ fn a_campaign_leads_with_its_new_failures() {
     // The index lines give the same result without the campaign's record.
     assert_eq!(shown(&runs, &[]).news.first.headline, page.news.first.headline);
     // The same failure in a second campaign is not new.
-    runs.push(of_night(18, "kills", Verdict::Violation));
+    runs.push(nightly_entry(18, "kills", Verdict::Violation));
     let page = shown(&runs, &[]);
     assert_eq!(page.news.first.headline, "kills fails again: 2 of 14 campaigns");
     let also: Vec<&str> = page.news.also.iter().map(|item| &*item.headline).collect();
@@ -188,35 +188,39 @@ fn a_campaign_leads_with_its_new_failures() {
 
 #[test]
 fn a_control_that_passes_leads_before_everything_but_a_violation() {
-    let mut runs = nights_before();
-    runs.extend(["kills", "mutant"].map(|name| of_night(17, name, Verdict::Pass)));
+    let mut runs = earlier_campaigns();
+    runs.extend(["kills", "mutant"].map(|name| nightly_entry(17, name, Verdict::Pass)));
     let page = shown(&runs, &[]);
     assert_eq!(page.news.first.headline, "The control mutant missed its bug");
     assert_eq!(page.news.class, "violation");
     assert!(page.section("nights").contains("✕ missed"));
     // The control finds a violation, but not with the expected check.
-    let tonight =
-        [of_night(17, "kills", Verdict::Pass), of_night(17, "mutant", Verdict::Violation)];
-    let mut record = shard(1, 1, &tonight);
+    let latest_campaign = [
+        nightly_entry(17, "kills", Verdict::Pass),
+        nightly_entry(17, "mutant", Verdict::Violation),
+    ];
+    let mut record = shard(1, 1, &latest_campaign);
     record.runs[1].ended.as_mut().unwrap().exit = 3;
-    let page = shown(&[nights_before(), tonight.to_vec()].concat(), &[night([record])]);
+    let page = shown(&[earlier_campaigns(), latest_campaign.to_vec()].concat(), &[night([record])]);
     assert_eq!(page.news.first.headline, "The control mutant did not find the expected violation");
     assert_eq!(page.news.class, "undecided");
 }
 
 #[test]
 fn an_incomplete_campaign_is_not_a_pass() {
-    let tonight =
-        [of_night(17, "kills", Verdict::Pass), of_night(17, "mutant", Verdict::Violation)];
-    let whole = shown(&tonight, &[night([shard(1, 1, &tonight)])]);
+    let latest_campaign = [
+        nightly_entry(17, "kills", Verdict::Pass),
+        nightly_entry(17, "mutant", Verdict::Violation),
+    ];
+    let whole = shown(&latest_campaign, &[night([shard(1, 1, &latest_campaign)])]);
     assert_eq!((whole.news.class, &*whole.news.first.headline), ("pass", "The scenario passed"));
-    let page = shown(&tonight, &[night([shard(1, 2, &tonight)])]);
+    let page = shown(&latest_campaign, &[night([shard(1, 2, &latest_campaign)])]);
     assert_eq!(page.news.class, "undecided");
     assert!(page.news.first.headline.starts_with("Shard 2/2 is missing"));
-    let mut killed = shard(1, 1, &tonight);
+    let mut killed = shard(1, 1, &latest_campaign);
     killed.ended_at = None;
     killed.runs[0].ended = None;
-    let page = shown(&tonight[1..], &[night([killed])]);
+    let page = shown(&latest_campaign[1..], &[night([killed])]);
     assert!(page.news.first.headline.starts_with("Shard 1/1 has not ended: 1 of 2 runs"));
     assert!(page.html.contains(">…</span>"));
     assert!(page.size.contains("1 of 2 runs"), "{}", page.size);
@@ -224,11 +228,12 @@ fn an_incomplete_campaign_is_not_a_pass() {
 
 #[test]
 fn a_known_failure_is_named_as_one_until_it_expires() {
-    let tonight = ["kills", "mutant", "pauses"].map(|name| of_night(17, name, Verdict::Violation));
-    let mut tonight = tonight.to_vec();
-    tonight[2] = of_night(17, "pauses", Verdict::Pass);
+    let latest_campaign =
+        ["kills", "mutant", "pauses"].map(|name| nightly_entry(17, name, Verdict::Violation));
+    let mut latest_campaign = latest_campaign.to_vec();
+    latest_campaign[2] = nightly_entry(17, "pauses", Verdict::Pass);
     let with = |expires: &str, link: &str| {
-        let mut record = shard(1, 1, &tonight);
+        let mut record = shard(1, 1, &latest_campaign);
         record.runs[0].ended.as_mut().unwrap().exit = 3;
         record.known = vec![KnownFailure {
             signature: STALE.into(),
@@ -236,7 +241,7 @@ fn a_known_failure_is_named_as_one_until_it_expires() {
             link: link.into(),
             expires: expires.into(),
         }];
-        shown(&[nights_before(), tonight.to_vec()].concat(), &[night([record])])
+        shown(&[earlier_campaigns(), latest_campaign.to_vec()].concat(), &[night([record])])
     };
     let page = with("2026-12-17", "https://tracker/7");
     assert_eq!(page.news.first.headline, "kills has a known failure");
@@ -252,8 +257,8 @@ fn a_known_failure_is_named_as_one_until_it_expires() {
 
 #[test]
 fn replays_are_counted_among_signatures_and_nowhere_else() {
-    let mut runs = nights_before();
-    runs.push(of_night(17, "kills", Verdict::Violation));
+    let mut runs = earlier_campaigns();
+    runs.push(nightly_entry(17, "kills", Verdict::Violation));
     runs.last_mut().unwrap().line.replays = Some(Rate { hits: 8, runs: 10 });
     let failed = runs.last().unwrap().line.id.clone();
     for number in 0..8 {
@@ -282,16 +287,16 @@ fn runs_beyond_the_limit_are_counted() {
 
 #[test]
 fn an_interrupted_attempt_that_was_repeated_is_not_listed() {
-    let whole = of_night(19, "mutant", Verdict::Violation);
+    let whole = nightly_entry(19, "mutant", Verdict::Violation);
     let record = shard(1, 1, std::slice::from_ref(&whole));
-    let nights =
+    let campaigns =
         [Campaign::from_shards("2026-12-19", [(record.shard, Ok(record))].into()).unwrap()];
     let left = |verdict, seed| {
-        let mut remnant = of_night(19, "mutant", verdict);
+        let mut remnant = nightly_entry(19, "mutant", verdict);
         remnant.line.id += "-begun";
         remnant.line.seed = Some(seed);
         let entries = [remnant, whole.clone()];
-        calendar::columns_of_nights(&entries, &nights).0[0].runs.len()
+        calendar::columns_of_campaigns(&entries, &campaigns).0[0].runs.len()
     };
     // The runs in the record have seed 0.
     assert_eq!(left(Verdict::Undecided, 0), 1);

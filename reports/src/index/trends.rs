@@ -9,9 +9,9 @@ use whitewater_checker::statistics::NAMED_SITUATIONS;
 
 use super::calendar::Column;
 use super::entries::Entry;
-use crate::html::{Html, each, section, tag};
-use crate::svg::Svg;
-use crate::words::{counted, duration, thousands};
+use crate::format::html::{Html, each, section, tag};
+use crate::format::svg::Svg;
+use crate::format::words::{counted, duration, thousands};
 
 const WIDTH: f64 = 270.0;
 const HEIGHT: f64 = 78.0;

@@ -4,12 +4,12 @@
 use whitewater_checker::analysis::{CheckResult, Finding};
 use whitewater_checker::ranking;
 
-use crate::html::{Html, code, each, section, some, tag, text};
-use crate::isolation;
+use crate::explanation::isolation;
+use crate::format::html::{Html, code, each, section, some, tag, text};
+use crate::format::palette::state_style;
+use crate::format::words::{Clock, counted, dotted, group_by_key};
 use crate::load::Run;
-use crate::palette::state_style;
 use crate::story::{Story, finding_headline, short_title};
-use crate::words::{Clock, counted, dotted, group_by_key};
 
 /// The list of findings that follow from a crash. Empty if there are none.
 pub(super) fn consequences(cause: &Finding, story: &Story<'_>) -> Html {
@@ -60,7 +60,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], story: &Story<'_>, clo
     const EXPLAINED_MAX: usize = 3;
     /// Groups after this many start collapsed.
     const OPEN_MAX: usize = 3;
-    let ((check, first), look) = (kind[0], state_style(kind[0].0.state));
+    let ((check, first), appearance) = (kind[0], state_style(kind[0].0.state));
     let mut keys: Vec<&str> = kind.iter().filter_map(|one| one.1.key.as_deref()).collect();
     keys.dedup();
     let about = dotted([
@@ -78,7 +78,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], story: &Story<'_>, clo
         Html::from([text(" "), button.with("type", "button").with("data-from", &at)])
     });
     let summary = [
-        tag(&format!("span.mark.{}", look.tone), look.sign),
+        tag(&format!("span.mark.{}", appearance.tone), appearance.sign),
         text(format!(" {} ", finding_headline(check, first))),
         tag("span.muted", about),
         at.into(),

@@ -9,12 +9,12 @@ use whitewater_checker::linear::operation_words;
 use whitewater_checker::run_folder::RunRecord;
 use whitewater_checker::statistics::{self, Recording, Statistics};
 
-use crate::correlation::Correlation;
-use crate::html::{Html, code, num, section, some, table, tag, td, tr};
+use crate::explanation::correlation::Correlation;
+use crate::format::html::{Html, code, num, section, some, table, tag, td, tr};
+use crate::format::words::{beyond, counted, thousands};
 use crate::load::Run;
 use crate::picture::drawing::draw;
 use crate::story::Story;
-use crate::words::{beyond, counted, thousands};
 
 const KEYS_MAX: usize = 1_000;
 /// The maximum number of operations drawn for one key. More would overlap.
@@ -164,10 +164,10 @@ fn picture(run: &Run, history: &History) -> Option<Html> {
     let key = (0..history.keys() as u32).max_by_key(|key| by_key.operations(*key).len())?;
     let shown = by_key.operations(key).iter().take(PICTURE_MAX).enumerate();
     let operations: Vec<WitnessOperation> = shown
-        .map(|(place, index)| {
+        .map(|(ordinal, index)| {
             let one = &history.operations[*index as usize];
             WitnessOperation {
-                label: (place + 1).to_string(),
+                label: (ordinal + 1).to_string(),
                 process: one.process,
                 f: one.function.word().to_owned(),
                 text: operation_words(history, one),

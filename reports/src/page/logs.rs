@@ -22,10 +22,10 @@ use whitewater_checker::run_folder::{LOGS, RunRecord, log};
 use whitewater_checker::statistics::Recording;
 use whitewater_raft::event::Event as Traced;
 
-use crate::html::{Html, each, num, section as section_of, table, tag, td};
+use crate::format::html::{Html, each, num, section as section_of, table, tag, td};
+use crate::format::words::{Clock, dotted, shortened, thousands};
 use crate::load::{Run, event_words, read_events};
 use crate::picture::{is_blocked, operations};
-use crate::words::{Clock, dotted, shortened, thousands};
 
 /// The maximum number of rows. Those furthest from the violation are dropped first.
 const ROWS_MAX: usize = 240;
@@ -310,9 +310,9 @@ impl LogClock {
         }
         let mut rest = line.trim_start_matches([' ', '[']);
         // Skip a date before the time of day, since the day is already known.
-        for place in 0..3 {
+        for ordinal in 0..3 {
             let (word, after) = rest.split_once([' ', ']']).unwrap_or((rest, ""));
-            let is_time = place == 0 || word.contains(':');
+            let is_time = ordinal == 0 || word.contains(':');
             if let Some(time_ns) = self.time(word).filter(|_| is_time) {
                 return (Some(time_ns), after.trim_start_matches([']', ' ']));
             }

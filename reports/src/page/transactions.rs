@@ -4,9 +4,9 @@
 use whitewater_checker::analysis::{Analysis, CheckState, Finding};
 use whitewater_checker::txn::{Cycle, CycleTransaction, Edge, Level, Levels};
 
-use crate::html::{Html, each, heading, section, some, table, tag, td, text, tr};
-use crate::isolation::{self, origin, violates};
-use crate::palette::state_style;
+use crate::explanation::isolation::{self, origin, violates};
+use crate::format::html::{Html, each, heading, section, some, table, tag, td, text, tr};
+use crate::format::palette::state_style;
 
 const KINDS: &str = "ww: the later transaction writes after the earlier one's write · wr: it reads \
                      that write · rw: it writes what the earlier one did not see · process, \
@@ -99,8 +99,11 @@ fn cell(levels: &Levels, level: Level) -> Html {
         (true, _) => (CheckState::Holds, "holds"),
         _ => (CheckState::Undecided, "undecided"),
     };
-    let look = state_style(state);
-    let mark = tag(&format!("span.nowrap.mark.{}", look.tone), format!("{} {word}", look.sign));
+    let appearance = state_style(state);
+    let mark = tag(
+        &format!("span.nowrap.mark.{}", appearance.tone),
+        format!("{} {word}", appearance.sign),
+    );
     let cell = match level == levels.required {
         true => tag("td.required", [mark, text(" "), tag("small", "required")]),
         false => td(mark),

@@ -14,15 +14,15 @@ use whitewater_checker::analysis::Finding;
 use whitewater_checker::event::{EventType, Process};
 use whitewater_checker::statistics::{NodeRoles, Operation, Outcome, percentile};
 
-use crate::correlation::blocked_operation;
-use crate::html::{Html, each, section as section_of, tag, text};
+use crate::explanation::correlation::blocked_operation;
+use crate::format::html::{Html, each, section as section_of, tag, text};
+use crate::format::palette::fault_look;
+use crate::format::words::{Clock, counted, duration, shortened, thousands};
 use crate::load::{Run, event_words, read_events};
-use crate::palette::fault_look;
 use crate::picture::drawing::{COLUMNS, Drawing, LEFT, RIGHT};
 use crate::picture::ruler::Ruler;
 use crate::picture::{Claim, faults_shown, kind, operations, with_claims};
 use crate::story::{Story, words};
-use crate::words::{Clock, counted, duration, shortened, thousands};
 
 /// The static picture, the container for the interactive charts, and the legend.
 pub(super) fn section(run: &Run, story: &Story<'_>, note: &str) -> Html {

@@ -2,7 +2,7 @@
 
 use whitewater_checker::txn::{Edge, EdgeKind};
 
-use crate::svg::Svg;
+use crate::format::svg::Svg;
 
 /// The outline of a transaction's bar.
 #[derive(Clone, Copy, Debug)]
@@ -43,8 +43,8 @@ pub(super) fn draw(svg: &mut Svg, edges: &[Edge], bars: &[(&str, Outline)]) {
                         || (y - other_y).abs() > LABEL_HEIGHT
                 })
         };
-        let places = LABEL_SHARES.map(|share| point_on(curve, share));
-        let (x, y) = places.into_iter().find(is_free).unwrap_or(places[0]);
+        let label_points = LABEL_SHARES.map(|share| point_on(curve, share));
+        let (x, y) = label_points.into_iter().find(is_free).unwrap_or(label_points[0]);
         labels.push(((x, y), width));
         let [start, first, second, end] = curve.map(|(x, y)| format!("{x:.1} {y:.1}"));
         let is_timed = matches!(edge.kind, EdgeKind::Process | EdgeKind::RealTime);
@@ -73,9 +73,9 @@ fn curve(from: Outline, to: Outline) -> [Point; 4] {
     if to.top == from.top {
         // Pass below the row, and above it on the way back.
         let (x1, x2) = (at(from, 0.75), at(to, 0.25));
-        let (y, way) = if x2 > x1 { (from.bottom, 1.0) } else { (from.top, -1.0) };
-        let far = y + way * 0.9 * BEND;
-        return [(x1, y), (x1, far), (x2, far), (x2, y + way * 2.0)];
+        let (y, direction) = if x2 > x1 { (from.bottom, 1.0) } else { (from.top, -1.0) };
+        let far = y + direction * 0.9 * BEND;
+        return [(x1, y), (x1, far), (x2, far), (x2, y + direction * 2.0)];
     }
     let is_down = to.top > from.top;
     let share = if is_down { 0.25 } else { 0.75 };

@@ -6,8 +6,8 @@ use whitewater_checker::statistics::{InForce, NodeRoles, Span, Statistics};
 
 use super::ruler::Ruler;
 use super::{Claim, Client, Lane, Picture, in_order, kind, operations, with_claims};
-use crate::correlation::leads;
-use crate::words::{Clock, cut, duration, plain, wrapped};
+use crate::explanation::correlation::leads;
+use crate::format::words::{Clock, cut, duration, plain, wrapped};
 
 /// The maximum width of the row names.
 const NAMES_MAX: usize = 12;

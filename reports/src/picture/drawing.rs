@@ -10,14 +10,14 @@ use whitewater_checker::statistics::{InForce, NodeRoles, Operation, Outcome, Spa
 use super::arrows::{self, Outline};
 use super::ruler::Ruler;
 use super::{
-    Bar, Claim, Client, Picture, Placed, Side, is_blocked, kind, operations, place, with_claims,
+    Bar, Claim, Client, Picture, Placed, Side, is_blocked, kind, lay_out, operations, with_claims,
 };
-use crate::correlation::{leads, term_after};
-use crate::html::Html;
+use crate::explanation::correlation::{leads, term_after};
+use crate::format::html::Html;
+use crate::format::palette::fault_look;
+use crate::format::svg::Svg;
+use crate::format::words::{Clock, duration, shortened};
 use crate::load::Run;
-use crate::palette::fault_look;
-use crate::svg::Svg;
-use crate::words::{Clock, duration, shortened};
 
 const WIDTH: f64 = 1120.0;
 pub(crate) const LEFT: f64 = 118.0;
@@ -137,7 +137,7 @@ impl<'a> Drawing<'a> {
             signs: String::new(),
         };
         let bars: Vec<Bar> = faults.iter().map(bar).collect();
-        let (rows, placed) = place(&bars, COLUMNS, shortened);
+        let (rows, placed) = lay_out(&bars, COLUMNS, shortened);
         let y = TOP + FAULT * rows.len().min(FAULT_ROWS_MAX) as f64 + 8.0;
         let faults = faults.iter().copied().zip(placed).collect();
         Drawing { svg: Svg::default(), ruler, clock, faults, has_axis: true, y }
@@ -156,18 +156,19 @@ impl<'a> Drawing<'a> {
     fn clients(&mut self, picture: &Picture<'_>, finding: &Finding) {
         let edges = finding.cycle().map(|cycle| cycle.edges).unwrap_or_default();
         let row = if edges.is_empty() { ROW } else { ROW_WITH_ARROWS };
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for client in &picture.clients {
-            let asked = client.node.map(|node| format!("→ {}", shortened(node, 14)));
-            self.name(&format!("client {}", client.process), &asked.unwrap_or_default());
-            places.extend(self.client(client, finding, row));
+            let node_label = client.node.map(|node| format!("→ {}", shortened(node, 14)));
+            self.name(&format!("client {}", client.process), &node_label.unwrap_or_default());
+            positions.extend(self.client(client, finding, row));
             self.y += row * client.lanes.len() as f64;
             self.svg.line("grid", (LEFT, self.y - 6.0), (RIGHT, self.y - 6.0));
         }
-        let place = |of: &str| places.iter().find(|(label, _)| *label == of).map(|(_, it)| *it);
-        arrows::draw(&mut self.svg, &edges, &places);
+        let lay_out =
+            |of: &str| positions.iter().find(|(label, _)| *label == of).map(|(_, it)| *it);
+        arrows::draw(&mut self.svg, &edges, &positions);
         if let Some((before, after, gap_ns)) = picture.gap
-            && let (Some(from), Some(to)) = (place(&before.label), place(&after.label))
+            && let (Some(from), Some(to)) = (lay_out(&before.label), lay_out(&after.label))
         {
             let (before, after) = (&before.label, &after.label);
             let text = format!("{before} ended {} before {after} began", duration(gap_ns));
@@ -182,7 +183,7 @@ impl<'a> Drawing<'a> {
         finding: &Finding,
         row: f64,
     ) -> Vec<(&'b str, Outline)> {
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for (operation, placed) in &client.operations {
             let (left, top) = (self.x(operation.invoked_at_ns), self.y + row * placed.row as f64);
             let right = operation.completed_at_ns.map_or(RIGHT, |time| self.x(time));
@@ -199,10 +200,10 @@ impl<'a> Drawing<'a> {
                 svg.rect("bar", left, top, right - left, BAR);
                 caption(svg, "caption", (left, right), top + 18.0, placed);
             });
-            places
+            positions
                 .push((operation.label.as_str(), Outline { left, right, top, bottom: top + BAR }));
         }
-        places
+        positions
     }
 
     fn title(&self, operation: &WitnessOperation) -> String {
@@ -224,12 +225,12 @@ impl<'a> Drawing<'a> {
     /// Draws the decisive real-time ordering as a labelled arrow in the space between the rows.
     fn gap(&mut self, before: Outline, after: Outline, text: &str) {
         let (x1, from, x2, to) = (before.right, before.top, after.left, after.top);
-        let (y1, way, words) = match to < from {
+        let (y1, direction, words) = match to < from {
             true => (from, from - 15.0, from - 3.0),
             false => (from + BAR, from + BAR + 15.0, from + BAR + 12.0),
         };
         let (x2, y2) = (x2 + 2.0, if to > from { to - 2.0 } else { to + BAR + 2.0 });
-        self.svg.path("order", &format!("M{x1:.1} {y1:.1}V{way:.1}H{x2:.1}V{y2:.1}"));
+        self.svg.path("order", &format!("M{x1:.1} {y1:.1}V{direction:.1}H{x2:.1}V{y2:.1}"));
         let width = COLUMN * text.chars().count() as f64;
         let x = (x1 + 6.0).min(RIGHT - width).max(LEFT);
         self.svg.text("order-name", x, words, "start", text);

@@ -12,9 +12,9 @@ use whitewater_checker::analysis::{Finding, WitnessOperation};
 use whitewater_checker::statistics::{InForce, NodeRoles, Span, State, Statistics};
 use whitewater_raft::event::Role;
 
-use crate::correlation::leads;
-use crate::isolation;
-use crate::words::{cut, group_by_key, plain};
+use crate::explanation::correlation::leads;
+use crate::explanation::isolation;
+use crate::format::words::{cut, group_by_key, plain};
 use ruler::Ruler;
 
 struct Picture<'a> {
@@ -84,7 +84,7 @@ fn clients<'a>(finding: &'a Finding, ruler: &Ruler, unicode: bool) -> Vec<Client
     let by_client = by_client.map(|one| ((one.process, one.node.as_deref()), one));
     let client = |((process, node), own): ((u64, Option<&'a str>), Vec<&'a WitnessOperation>)| {
         let bars: Vec<Bar> = own.iter().map(bar).collect();
-        let (lanes, placed) = place(&bars, last + 1, |text, columns| cut(text, columns, unicode));
+        let (lanes, placed) = lay_out(&bars, last + 1, |text, columns| cut(text, columns, unicode));
         Client { process, node, lanes, operations: own.into_iter().zip(placed).collect() }
     };
     group_by_key(by_client).into_iter().map(client).collect()
@@ -291,7 +291,7 @@ struct Placed {
 /// Assigns each bar a row and a label position. The label goes inside the bar if it fits, and
 /// otherwise next to it. If neither works, the bar moves to another row. Returns the rows and the
 /// placement of each bar.
-fn place(
+fn lay_out(
     bars: &[Bar],
     columns: usize,
     cut: impl Fn(&str, usize) -> String,
@@ -312,21 +312,21 @@ fn place(
     };
     let mut placed: Vec<Option<Placed>> = bars.iter().zip(is_sharing).map(share).collect();
     let mut rows: Vec<Lane> = placed.iter().flatten().next().map(|_| shared).into_iter().collect();
-    for (place, bar) in placed.iter_mut().zip(bars).filter(|(place, _)| place.is_none()) {
-        *place = rows.iter_mut().enumerate().skip(1).find_map(|(row, lane)| {
+    for (lay_out, bar) in placed.iter_mut().zip(bars).filter(|(lay_out, _)| lay_out.is_none()) {
+        *lay_out = rows.iter_mut().enumerate().skip(1).find_map(|(row, lane)| {
             let mut with_bar = lane.clone();
             with_bar.draw(bar)?;
             let side = with_bar.write_beside(bar)?;
             *lane = with_bar;
             whole(row, side, bar)
         });
-        if place.is_some() {
+        if lay_out.is_some() {
             continue;
         }
         let mut lane = Lane::new(columns);
         lane.draw(bar);
         let side = lane.write_beside(bar);
-        *place = side.and_then(|side| whole(rows.len(), side, bar)).or_else(|| {
+        *lay_out = side.and_then(|side| whole(rows.len(), side, bar)).or_else(|| {
             // Truncate the label to the widest free space in the row.
             let (before, after) = lane.room(bar);
             let widest = (bar.right - bar.left).max(before).max(after).saturating_sub(1);
@@ -384,7 +384,7 @@ mod tests {
 
     fn placed(bars: &[Bar]) -> (Vec<String>, Vec<Placed>) {
         let cut = |text: &str, columns: usize| text.chars().take(columns).collect();
-        let (rows, placed) = place(bars, 20, cut);
+        let (rows, placed) = lay_out(bars, 20, cut);
         (rows.iter().map(|row| row.text().trim_end().to_owned()).collect(), placed)
     }
 

@@ -7,7 +7,7 @@
 
 use whitewater_checker::analysis::WitnessOperation;
 
-use crate::words::Clock;
+use crate::format::words::Clock;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Ruler {
@@ -49,9 +49,9 @@ impl Ruler {
         times.dedup();
         let wanted: Vec<usize> = times.iter().map(|time_ns| plain.column(*time_ns)).collect();
         let all_apart = vec![1; times.len().saturating_sub(1)];
-        let places = spread(&wanted, &all_apart, last)
+        let positions = spread(&wanted, &all_apart, last)
             .or_else(|| spread(&wanted, &steps(&times, &edges), last))?;
-        let mut knots: Vec<(u64, usize)> = times.into_iter().zip(places).collect();
+        let mut knots: Vec<(u64, usize)> = times.into_iter().zip(positions).collect();
         if knots.first().is_none_or(|knot| knot.0 > window.0) {
             knots.insert(0, (window.0, 0));
         }
@@ -104,11 +104,11 @@ impl Ruler {
             }
             step *= factor;
         }
-        let places = (-(step * 1.000_001).log10().floor()).max(0.0) as usize;
+        let decimals = (-(step * 1.000_001).log10().floor()).max(0.0) as usize;
         let first = (clock.seconds(from_ns) / step).ceil() as i64;
         (first..first + i64::from(count) + 2)
             .map(|index| index as f64 * step)
-            .map(|seconds| (clock.time_ns(seconds), format!("{seconds:.places$} s")))
+            .map(|seconds| (clock.time_ns(seconds), format!("{seconds:.decimals$} s")))
             .filter(|(time_ns, _)| self.contains(*time_ns))
             .collect()
     }
@@ -134,16 +134,16 @@ fn spread(wanted: &[usize], steps: &[usize], last: usize) -> Option<Vec<usize>> 
     if steps.iter().sum::<usize>() > last {
         return None;
     }
-    let mut places = wanted.to_vec();
-    for index in 1..places.len() {
-        places[index] = places[index].max(places[index - 1] + steps[index - 1]);
+    let mut positions = wanted.to_vec();
+    for index in 1..positions.len() {
+        positions[index] = positions[index].max(positions[index - 1] + steps[index - 1]);
     }
     let mut limit = last;
-    for index in (0..places.len()).rev() {
-        places[index] = places[index].min(limit);
-        limit = places[index].saturating_sub(index.checked_sub(1).map_or(0, |step| steps[step]));
+    for index in (0..positions.len()).rev() {
+        positions[index] = positions[index].min(limit);
+        limit = positions[index].saturating_sub(index.checked_sub(1).map_or(0, |step| steps[step]));
     }
-    Some(places)
+    Some(positions)
 }
 
 #[cfg(test)]

@@ -18,8 +18,8 @@ use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_checker::ranking;
 use whitewater_checker::run_folder::REPORT;
 
-use crate::html::escape;
-use crate::isolation::evidence;
+use crate::explanation::isolation::evidence;
+use crate::format::html::escape;
 use crate::load::Run;
 use crate::story::{Story, scenario, sorted};
 

@@ -1,14 +1,14 @@
 //! Renders summary.md, a self-contained CI step summary of at most 64 KiB without images.
 
-use crate::causes::known_in_words;
-use crate::isolation::{isolation_lines, recorded_lines};
+use crate::explanation::causes::known_in_words;
+use crate::explanation::isolation::{isolation_lines, recorded_lines};
+use crate::format::palette::{state_style, verdict_style};
+use crate::format::words::{Clock, dotted, duration, thousands};
 use crate::load::Run;
-use crate::palette::{state_style, verdict_style};
 use crate::picture::characters;
 use crate::story::{
     Story, as_executed, busy_machine, evidence_warnings, families_untested_in_words, lasted, sorted,
 };
-use crate::words::{Clock, dotted, duration, thousands};
 use whitewater_checker::analysis::Finding;
 use whitewater_checker::run_folder::REPORT;
 
@@ -26,18 +26,18 @@ pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
     for (title, line) in &story.commands {
         text.push_str(&format!("\n{title}:\n\n{}", fenced(line, "sh")));
     }
-    let place = format!("{}/{REPORT}", run.path_shown());
-    text.push_str(&format!("\nFull report: `{}`\n", code(&place)));
+    let report_path = format!("{}/{REPORT}", run.path_shown());
+    text.push_str(&format!("\nFull report: `{}`\n", code(&report_path)));
     limited(text)
 }
 
 fn head(run: &Run, story: &Story<'_>) -> String {
-    let look = verdict_style(run.record.verdict);
+    let appearance = verdict_style(run.record.verdict);
     let known = known_in_words(&run.record.analysis).map(|known| format!(" ({known})"));
     let mut text = format!(
         "## {} {}{} · {}\n\n",
-        look.sign,
-        look.word,
+        appearance.sign,
+        appearance.word,
         known.unwrap_or_default(),
         plain(&as_executed(&run.record, &run.statistics))
     );

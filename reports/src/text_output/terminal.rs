@@ -13,15 +13,15 @@ use whitewater_checker::run_folder::RunRecord;
 use whitewater_checker::statistics::Statistics;
 
 use crate::TerminalStyle;
-use crate::causes::known_in_words;
-use crate::isolation::{self, isolation_lines, recorded_lines};
+use crate::explanation::causes::known_in_words;
+use crate::explanation::isolation::{self, isolation_lines, recorded_lines};
+use crate::format::palette::verdict_style;
+use crate::format::words::{Clock, clean, counted, duration, plain, shortened, thousands, wrapped};
 use crate::load::Run;
-use crate::palette::verdict_style;
 use crate::picture::characters;
 use crate::story::{
     Story, as_executed, checks_in_words, evidence_warnings, families_untested_briefly, lasted,
 };
-use crate::words::{Clock, clean, counted, duration, plain, shortened, thousands, wrapped};
 
 /// The maximum number of server log lines shown. The report has all of them.
 const EVIDENCE_MAX: usize = 4;
@@ -189,11 +189,11 @@ pub(crate) fn indented(
 /// The line that counts the findings not shown here. The report lists only the first few findings
 /// of each check.
 fn more(story: &Story<'_>, more: u64) -> Option<Vec<String>> {
-    let place = match story.others.len() as u64 {
+    let location = match story.others.len() as u64 {
         listed if listed == more => " in the report".to_owned(),
         listed => format!(", {listed} of them listed in the report"),
     };
-    (more > 0).then(|| vec![format!("{}{place}.", counted(more, "more finding"))])
+    (more > 0).then(|| vec![format!("{}{location}.", counted(more, "more finding"))])
 }
 
 /// The command that repeats the run, wrapped so that it can still be pasted into a shell.

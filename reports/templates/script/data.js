@@ -1,4 +1,4 @@
-// Decodes the operation columns. reports/src/page/run.rs writes them and documents their order.
+// Decodes the operation columns. reports/src/page/whole_run.rs writes them and documents their order.
 
 const meta = JSON.parse(one("#meta").textContent);
 

@@ -104,7 +104,7 @@ fn an_unfinished_run_and_a_broken_record_are_rows_of_their_own() {
 #[test]
 fn ten_thousand_runs_are_a_page_of_a_few_hundred_kilobytes() {
     let root = tempfile::tempdir().unwrap();
-    RUN_LINES.write(root.path(), &sample::nights(10_000)).unwrap();
+    RUN_LINES.write(root.path(), &sample::nightly_runs(10_000)).unwrap();
     let text = whitewater_reports::write_index(root.path()).unwrap();
     assert!(text.size.starts_with("campaign 1970-09-07 · 8 scenarios · 40 runs"), "{}", text.size);
     let size = |path: std::path::PathBuf| fs::metadata(path).unwrap().len();

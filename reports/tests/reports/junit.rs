@@ -39,52 +39,83 @@ fn rules() -> Vec<Rule> {
     RULES.lines().map(rule).collect()
 }
 
+/// The first schema violation in a document.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SchemaError {
+    #[error("no XML declaration")]
+    NoDeclaration,
+    #[error("a tag without an end")]
+    UnterminatedTag,
+    #[error("an unmatched end tag")]
+    UnmatchedEndTag,
+    #[error("</{name}> closes <{open}>")]
+    WrongEndTag { name: String, open: &'static str },
+    #[error("unknown element <{name}>")]
+    UnknownElement { name: String },
+    #[error("<{name}> in <{parent}>")]
+    WrongParent { name: &'static str, parent: &'static str },
+    #[error("<{name}> too late in <{parent}>")]
+    WrongOrder { name: &'static str, parent: &'static str },
+    #[error("a case with two results")]
+    TwoResults,
+    #[error("<{name}> has {found:?}, wanted {wanted:?}")]
+    WrongAttributes { name: &'static str, found: Vec<String>, wanted: Vec<&'static str> },
+    #[error("<{element}> has {name}=\"{value}\"")]
+    WrongValue { element: String, name: &'static str, value: String },
+    #[error("never closed")]
+    Unclosed,
+}
+
 /// Validates a document and describes the first problem.
-pub(crate) fn validate(xml: &str) -> Result<(), String> {
+pub(crate) fn validate(xml: &str) -> Result<(), SchemaError> {
     let text = xml
         .strip_prefix("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n")
-        .ok_or("no XML declaration")?;
+        .ok_or(SchemaError::NoDeclaration)?;
     let rules = rules();
     let mut open: Vec<(&Rule, usize, usize)> = Vec::new();
     for piece in text.split('<').skip(1) {
-        let (tag, _) = piece.split_once('>').ok_or("a tag without an end")?;
+        let (tag, _) = piece.split_once('>').ok_or(SchemaError::UnterminatedTag)?;
         if let Some(name) = tag.strip_prefix('/') {
-            let (rule, ..) = open.pop().ok_or("an unmatched end tag")?;
+            let (rule, ..) = open.pop().ok_or(SchemaError::UnmatchedEndTag)?;
             if rule.name != name {
-                return Err(format!("</{name}> closes <{}>", rule.name));
+                return Err(SchemaError::WrongEndTag { name: name.into(), open: rule.name });
             }
             continue;
         }
         let name = tag.split([' ', '/']).next().unwrap_or_default();
         let rule = rules.iter().find(|rule| rule.name == name);
-        let rule = rule.ok_or(format!("unknown element <{name}>"))?;
-        if let Some((parent, place, count)) = open.last_mut() {
+        let rule = rule.ok_or(SchemaError::UnknownElement { name: name.into() })?;
+        if let Some((parent, last_child, count)) = open.last_mut() {
             let at = parent.children.iter().position(|child| *child == name);
-            let at = at.ok_or(format!("<{name}> in <{}>", parent.name))?;
-            if at < *place {
-                return Err(format!("<{name}> too late in <{}>", parent.name));
+            let at = at.ok_or(SchemaError::WrongParent { name: rule.name, parent: parent.name })?;
+            if at < *last_child {
+                return Err(SchemaError::WrongOrder { name: rule.name, parent: parent.name });
             }
-            (*place, *count) = (at, *count + 1);
+            (*last_child, *count) = (at, *count + 1);
             if parent.name == "testcase" && *count > 1 {
-                return Err("a case with two results".to_owned());
+                return Err(SchemaError::TwoResults);
             }
         }
         let found: Vec<&str> =
             tag.split("=\"").filter_map(|part| part.rsplit([' ', '"']).next()).collect();
         let found = &found[..found.len() - 1];
         if found != rule.attributes {
-            return Err(format!("<{name}> has {found:?}, wanted {:?}", rule.attributes));
+            return Err(SchemaError::WrongAttributes {
+                name: rule.name,
+                found: found.iter().map(ToString::to_string).collect(),
+                wanted: rule.attributes.clone(),
+            });
         }
         values(name, tag)?;
         if !tag.ends_with('/') {
             open.push((rule, 0, 0));
         }
     }
-    if open.is_empty() { Ok(()) } else { Err("never closed".to_owned()) }
+    if open.is_empty() { Ok(()) } else { Err(SchemaError::Unclosed) }
 }
 
 /// Checks attribute types: integers, decimals, timestamps without a zone, and non-empty names.
-fn values(element: &str, tag: &str) -> Result<(), String> {
+fn values(element: &str, tag: &str) -> Result<(), SchemaError> {
     for name in
         ["id", "tests", "failures", "errors", "skipped", "time", "timestamp", "hostname", "name"]
     {
@@ -104,7 +135,11 @@ fn values(element: &str, tag: &str) -> Result<(), String> {
             _ => digits(value),
         };
         if !is_right {
-            return Err(format!("<{element}> has {name}=\"{value}\""));
+            return Err(SchemaError::WrongValue {
+                element: element.into(),
+                name,
+                value: value.into(),
+            });
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ mod hostile;
 mod index;
 mod junit;
 mod leftovers;
-mod night;
+mod nightly;
 mod page;
 mod sample;
 mod seen;

@@ -71,7 +71,7 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
     let missing = ["a run of `pauses` was not made".to_owned()];
     let night = Night { record: &record, runs_dir: folder.path(), missing: &missing };
     let text = night.terminal();
-    for says in [
+    for expected_text in [
         "VIOLATION  campaign 2026-12-17, shard 1/2 · nightly",
         "1 passed, 2 found a violation, 1 missed an objective, 1 undecided, 1 could not be \
          executed",
@@ -81,7 +81,7 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
         "fails again in 8 of 10 (95 % CI 49–94 %)",
         "commits since the last pass: 8c1e0d2 a lease",
     ] {
-        assert!(text.contains(says), "`{says}` is not in\n{text}");
+        assert!(text.contains(expected_text), "`{expected_text}` is not in\n{text}");
     }
     assert_eq!(text.matches("A client read").count(), 1, "{text}");
     let summary = night.summary();

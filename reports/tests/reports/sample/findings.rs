@@ -101,9 +101,9 @@ pub(crate) fn witness_events() -> Vec<Event> {
     ];
     rows.into_iter()
         .zip(WITNESS_TIMES)
-        .flat_map(|((process, f, asked, got, node), (from, to))| {
+        .flat_map(|((process, f, argument, got, node), (from, to))| {
             let who = Process::Client(process);
-            let mut begin = event(who, EventType::Invoke, f, asked, at(from));
+            let mut begin = event(who, EventType::Invoke, f, argument, at(from));
             let mut end = event(who, EventType::Ok, f, got, at(to));
             for event in [&mut begin, &mut end] {
                 event.key = Some("k17".to_owned());

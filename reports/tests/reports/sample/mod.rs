@@ -207,7 +207,7 @@ fn history(shape: Shape, operations: usize) -> Vec<Event> {
             let node = format!("n{}", 1 + (client + time as u64) % 5);
             let draw = noise.next();
             value += 1;
-            let (f, asked, got) = match draw {
+            let (f, argument, got) = match draw {
                 d if d < 0.5 => ("read", Value::Null, json!(value - 1 - noise.below(9))),
                 d if d < 0.8 => ("write", json!(value), json!(value)),
                 _ => ("cas", json!([value - 1, value]), json!([value - 1, value])),
@@ -218,13 +218,13 @@ fn history(shape: Shape, operations: usize) -> Vec<Event> {
                 event
             };
             let who = Process::Client(process);
-            events.push(keyed(event(who, EventType::Invoke, f, asked.clone(), at(time))));
+            events.push(keyed(event(who, EventType::Invoke, f, argument.clone(), at(time))));
             let (kind, done) = match latency {
                 l if l > 1.0 => (EventType::Info, time + 1.0),
                 l if f == "cas" && noise.next() < 0.35 => (EventType::Fail, time + l),
                 l => (EventType::Ok, time + l),
             };
-            let shown = if kind == EventType::Ok { got } else { asked };
+            let shown = if kind == EventType::Ok { got } else { argument };
             let mut end = keyed(event(who, kind, f, shown, at(done)));
             if kind == EventType::Info {
                 end.error = Some("timed out after 1 s".to_owned());
@@ -243,7 +243,7 @@ fn history(shape: Shape, operations: usize) -> Vec<Event> {
 }
 
 /// Index lines of deleted runs, in campaigns of 40 runs with occasional failures.
-pub(crate) fn nights(count: u32) -> Vec<RunLine> {
+pub(crate) fn nightly_runs(count: u32) -> Vec<RunLine> {
     let line = |number: u32| {
         let (day, seed) = (number / 40, number % 40);
         let began =

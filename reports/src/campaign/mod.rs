@@ -1,0 +1,4 @@
+//! The reports of nightly campaigns and mutation tests.
+
+pub(crate) mod mutation_test;
+pub(crate) mod nightly;

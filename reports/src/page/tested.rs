@@ -1,0 +1,159 @@
+//! The sections "What was tested", "What was not tested" and "Checks".
+
+use whitewater_checker::Verdict;
+use whitewater_checker::analysis::CheckResult;
+use whitewater_checker::statistics::{NAMED_SITUATIONS, Operation, Outcome, StateCoverage};
+
+use crate::format::html::{Html, each, facts, heading, table, tag, td, text, tr};
+use crate::format::palette::state_style;
+use crate::format::words::{counted, duration, thousands};
+use crate::load::Run;
+use crate::picture::{Claim, with_claims};
+use crate::story::{Story, checks_in_words, sorted, untested};
+
+pub(super) fn tested(run: &Run, story: &Story<'_>) -> Html {
+    let tested = [
+        heading("What was tested", ""),
+        tag("p", "The verdict covers only this recorded run:"),
+        facts("dl", amounts(run)),
+    ];
+    let untested = untested(run, story).into_iter().map(|((why, how), subject)| {
+        let how = match how.as_str() {
+            "" => Html::default(),
+            how => tag("span.muted", format!(" · would be tested by {how}")),
+        };
+        let shown = |subject: &str| Html::from([tag("b", subject), text(format!(": {why}")), how]);
+        let shown = match subject.as_slice() {
+            [only] => shown(only),
+            all => {
+                let summary = tag("summary", shown(&format!("{} checks", all.len())));
+                tag("details", [summary, text(all.join("; "))])
+            }
+        };
+        tag("li", shown)
+    });
+    let untested: Vec<Html> = untested.collect();
+    let untested = match untested.is_empty() {
+        true => tag(
+            "p.muted",
+            "Every check was exercised, and the run has no known weakness. Properties that \
+             whitewater has no check for remain untested.",
+        ),
+        false => each("ul.untested", untested),
+    };
+    let parts = [
+        tag("div.card", tested),
+        tag("div#untested.card", [heading("What was not tested", ""), untested]),
+        tag("div.card.wide", [heading("Checks", ""), checks(run)]),
+    ];
+    tag("section#tested.two", parts)
+}
+
+fn checks(run: &Run) -> Html {
+    let row = |check: &CheckResult| {
+        let (appearance, word) = (state_style(check.state), check.state.word());
+        let sign = [text(appearance.sign), tag("span.hidden", word)];
+        let sign = tag(&format!("span.mark.{}", appearance.tone), sign).with("title", word);
+        let check_title = tag("th", &check.title).with("scope", "row");
+        tr([td(sign), check_title, tag("td.muted", &check.summary)])
+    };
+    let analysis = &run.record.analysis;
+    let rows = table("table.checks", "|check|details", sorted(analysis).into_iter().map(row));
+    if rows.is_empty() {
+        return tag("p.muted", "No checks were run.");
+    }
+    let rows = tag("div.scroll", rows);
+    match run.record.verdict {
+        Verdict::Pass => tag("details", [tag("summary", checks_in_words(analysis)), rows]),
+        _ => rows,
+    }
+}
+
+fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
+    let statistics = &run.statistics;
+    let counts = statistics.operations;
+    let operations = format!(
+        "{}: {} ok, {} rejected, {} with an unknown outcome",
+        thousands(counts.total()),
+        thousands(counts.ok),
+        thousands(counts.fail),
+        thousands(counts.info)
+    );
+    let kinds = statistics.functions.iter().map(|it| {
+        let count = thousands(it.counts.total());
+        format!("{count} {} (p99 {})", it.function, duration(it.latency.p99_ns))
+    });
+    let load = format!(
+        "{} client processes, {}, {} ok operations per second",
+        thousands(statistics.processes),
+        counted(statistics.keys, "key"),
+        thousands(statistics.rate_per_s.round() as u64)
+    );
+    let phases = statistics.phases.iter().filter(|phase| phase.counts.total() > 0);
+    let phases = phases.map(|phase| format!("{} {}", phase.name, thousands(phase.counts.ok)));
+    let mut facts: Vec<(&str, Html)> = vec![
+        ("operations", operations.into()),
+        ("by kind", kinds.collect::<Vec<_>>().join(", ").into()),
+        ("load", load.into()),
+        ("ok by phase", phases.collect::<Vec<_>>().join(", ").into()),
+    ];
+    if run.is_history() {
+        return facts;
+    }
+    let (faults, effective) = (statistics.faults.len() as u64, statistics.effective_faults());
+    let faults = format!("{} recorded, {effective} with an observed effect", thousands(faults));
+    let elections = statistics.elections;
+    let elections = format!(
+        "{} won, {} failed; highest term {}",
+        elections.won, elections.failed, elections.highest_term
+    );
+    let stale = stale_answers(run)
+        .map(|count| format!("{count} ok operations, while another node led a higher term"));
+    facts.extend([
+        ("faults", faults.into()),
+        ("elections", elections.into()),
+        ("by a stale leader", stale.into()),
+        ("state coverage", situations(&statistics.situations).into()),
+    ]);
+    let outcomes = &run.record.objectives;
+    let met = outcomes.objectives_met.iter().map(|it| format!("objective met: {it}"));
+    facts.extend(outcomes.lines().into_iter().chain(met).map(|line| ("objective", line.into())));
+    facts
+}
+
+/// The state coverage: the number of distinct cluster states, and the bug-prone states that were
+/// never reached.
+fn situations(situations: &StateCoverage) -> String {
+    let never = NAMED_SITUATIONS.iter().map(|(name, _)| *name);
+    let never: Vec<&str> = never.filter(|name| !situations.named.contains(*name)).collect();
+    match (situations.met.len() as u64, never.as_slice()) {
+        (0, _) => String::new(),
+        (met, []) => format!("{} distinct cluster states", thousands(met)),
+        (met, never) => {
+            format!(
+                "{} distinct cluster states; never reached: {}",
+                thousands(met),
+                never.join(", ")
+            )
+        }
+    }
+}
+
+/// The number of successful operations sent to a leader while another node already led a higher
+/// term. These are the candidates for stale responses. `None` if there are no traces.
+fn stale_answers(run: &Run) -> Option<usize> {
+    let nodes = run.statistics.nodes.as_slice();
+    let stale = nodes.iter().flat_map(|roles| {
+        let spans = with_claims(roles, nodes).into_iter();
+        let spans = spans.filter(|(_, claim)| *claim == Claim::Stale);
+        spans.map(|(span, _)| (&roles.node, span.start_ns..span.end_ns))
+    });
+    let stale: Vec<_> = stale.collect();
+    let is_stale = |one: &&Operation| {
+        let node = run.recording.node_of(one);
+        let mut own = stale.iter().filter(|(_, led)| led.contains(&one.invoked_at_ns));
+        one.outcome == Outcome::Ok && own.any(|(stale, _)| node == Some(stale.as_str()))
+    };
+    let is_known = nodes.iter().any(|node| node.from_trace);
+    is_known.then(|| run.recording.operations.iter().filter(is_stale).count())
+}

@@ -1,0 +1,5 @@
+//! The outputs of a run other than its HTML page.
+
+pub(crate) mod junit;
+pub(crate) mod summary;
+pub(crate) mod terminal;
