@@ -1,8 +1,8 @@
 //! The order of events. A process's events are in line order regardless of its clock, and events of
 //! different processes with equal timestamps overlap.
 
-use whitewater_history::Options;
 use whitewater_history::Verdict::{self, Pass, Violation};
+use whitewater_history::{CheckError, Options};
 
 use crate::check_text;
 use crate::written::{exported, with_field};
@@ -15,11 +15,11 @@ fn in_each_format(events: &str, field: &str) -> [String; 3] {
     [json.1, array.1, edn.1]
 }
 
-/// The verdict and the notes, or the error message. Also asserts that an export gets the same
+/// The verdict and the notes, or the error. Also asserts that an export gets the same
 /// verdict.
-fn judged(text: &str) -> Result<(Verdict, String), String> {
+fn judged(text: &str) -> Result<(Verdict, String), CheckError> {
     let options = Options::default();
-    let (analysis, report) = check_text(text, &options).map_err(|error| error.to_string())?;
+    let (analysis, report) = check_text(text, &options)?;
     let (_, edn) = exported(text);
     let again =
         check_text(&edn, &options).unwrap_or_else(|error| panic!("{error} in\n{edn}of\n{text}")).0;
@@ -69,7 +69,7 @@ fn a_file_without_any_usable_order_is_refused() {
     // unknown.
     let events = "1 invoke write 5@500, 1 ok write 5@600, 2 invoke read@400, 2 ok read@450, 2 invoke read@300, 2 ok read 5@350";
     for text in in_each_format(events, "time") {
-        let error = judged(&text).expect_err(&text);
+        let error = judged(&text).expect_err(&text).to_string();
         assert!(error.starts_with("file:5:"), "{error}");
         assert!(
             error.contains("the times of process 2 go backwards here, compared with line 4"),

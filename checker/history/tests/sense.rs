@@ -1,19 +1,19 @@
 //! Events are interpreted in the same way in every format.
 
-use whitewater_history::Options;
 use whitewater_history::Verdict::{self, Pass, Violation};
 use whitewater_history::options::{FailedCas, Format};
+use whitewater_history::{CheckError, Options};
 
 use crate::check_text;
 use crate::written::{self, in_each_format};
 
-/// The verdict and the notes, or the error message.
-fn judged(text: &str) -> Result<(Verdict, String), String> {
+/// The verdict and the notes, or the error.
+fn judged(text: &str) -> Result<(Verdict, String), CheckError> {
     judged_by(text, &Options::default())
 }
 
-fn judged_by(text: &str, options: &Options) -> Result<(Verdict, String), String> {
-    let (analysis, report) = check_text(text, options).map_err(|error| error.to_string())?;
+fn judged_by(text: &str, options: &Options) -> Result<(Verdict, String), CheckError> {
+    let (analysis, report) = check_text(text, options)?;
     Ok((analysis.verdict, report.notes.join("\n")))
 }
 
@@ -34,7 +34,7 @@ fn all(operations: &str, verdict: Verdict, wanted: &[&str]) {
 #[track_caller]
 fn refused(operations: &str, line: usize, wanted: &str) {
     for (format, text) in in_each_format(operations) {
-        let error = judged(&text).expect_err(&text);
+        let error = judged(&text).expect_err(&text).to_string();
         assert!(error.starts_with(&format!("file:{line}:")), "{format:?}: {error}\n{text}");
         assert!(error.contains(wanted), "{format:?}: {error}\n{text}");
     }
@@ -193,7 +193,10 @@ fn a_missing_value_gets_a_note() {
         }
     }
     for text in without("1 append 0, 2 read null []", "0") {
-        assert!(judged(&text).unwrap_err().contains("an append needs a value"), "{text}");
+        assert!(
+            judged(&text).unwrap_err().to_string().contains("an append needs a value"),
+            "{text}"
+        );
     }
 }
 

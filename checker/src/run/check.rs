@@ -64,6 +64,7 @@ pub fn check_run_with_report(
             None => journals(folder)?,
         };
         let records = TraceFiles::open(folder)?;
+        // The plan says that the nodes wrote traces, so without them the run must not pass.
         if records.is_none() && observed.traced > 0 {
             observed.missing.push("the traces are missing".to_owned());
             observed.traced = 0;
@@ -72,6 +73,7 @@ pub fn check_run_with_report(
         let files = u32::try_from(paths.len()).unwrap_or(u32::MAX - 2);
         paths.extend([STATUS.path(folder), HISTORY.path(folder), EVENTS.path(folder)]);
         let (declared, events) = (event_sources(folder)?, stored_events(folder, files + 2)?);
+        // The same goes for declared events: their checks would pass as not exercised.
         if declared.is_some() && events.is_none() {
             observed.missing.push(format!("{EVENTS} is missing"));
         }
@@ -151,6 +153,7 @@ pub fn check_events(
 }
 
 fn context(declared: EventSources, faults: &[FaultRecord]) -> EventContext {
+    // A fault of unknown scope may have changed the membership, and with it the quorum.
     let changes_members = |fault: &FaultRecord| {
         matches!(fault.scope(), Scope::Members | Scope::Other) && fault.was_injected()
     };
@@ -359,6 +362,7 @@ fn check_all(
     let mut raft = RaftChecks::new(&promises, starvation, history.is_some());
     let is_volatile = observed.target.as_ref().is_some_and(|target| !target.promises.persistent);
     raft.events(EventContext { is_volatile, ..context(declared, &observed.faults) }, events)?;
+    // Without terms, two leaders in successive polls are an ordinary election.
     if observed.target.as_ref().is_none_or(|target| target.tells_term) {
         raft.polls(&observed.reliable_polls().unwrap_or_default(), files);
     }
@@ -373,6 +377,7 @@ fn check_all(
     observed.missing.extend(raft.problems.unread_lines());
     report.iter_mut().for_each(|report| report.notes.extend(raft.problems.notes()));
     observed.nodes.end_with(observed.processes.as_deref().unwrap_or_default());
+    // An election may be missing from a truncated trace, so the known ones are incomplete.
     if !cut.is_empty() {
         observed.nodes.forget_elections();
     }
@@ -383,6 +388,7 @@ fn check_all(
     ending.excuse(&mut checks);
     let is_broken = checks.iter().any(|check| check.state == CheckState::Broken);
     let missing = cut.iter().map(|node| format!("the trace of n{node} ends before the run did"));
+    // A killed runner explains an incomplete last line. After a normal end, it means lost data.
     let torn = observed.torn.iter().filter(|_| ending.has_ended);
     let missing: Vec<String> =
         observed.missing.iter().chain(torn).cloned().chain(missing).collect();
@@ -411,6 +417,7 @@ fn client_checks(
     let end = Instant::now() + options.budget;
     let (single_key, mut report) = check_guarantee(promised, name, source, Some(&traces), options)?;
     let mut checks = Vec::new();
+    // A history of only transactions or custom operations is covered by the checks below.
     if history.is_single_key() || single_key.state != CheckState::NotExercised {
         checks.push(look_past(single_key, &observed.known, end, |ignored, budget| {
             let source = Source { history: without(ignored), ..*source };
@@ -490,6 +497,7 @@ fn effect(history: &History, nodes: &Nodes, operation: u32) -> Option<Effect> {
         Some(effect) => Some(Some((format!("n{}", effect.by().node()), effect.index))),
         None => {
             let node = number(history.node(operation)?)?;
+            // A command that is missing from the traces proves nothing if they end before it did.
             let is_told = nodes.trace_continues_after(node, operation.completed_at_ns);
             is_told.then_some(None)
         }

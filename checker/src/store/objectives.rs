@@ -42,38 +42,58 @@ type Comparison = fn(&f64, &f64) -> bool;
 const COMPARISONS: [(&str, Comparison); 4] =
     [("<=", f64::le), (">=", f64::ge), ("<", f64::lt), (">", f64::gt)];
 
+/// Why a text is not an objective.
+#[derive(Debug, thiserror::Error)]
+enum ObjectiveError {
+    #[error(
+        "`{0}` has no comparison: expected NAME OP VALUE, where OP is <, <=, > or >=, such as \
+         failover_p95<3s"
+    )]
+    NoComparison(String),
+    #[error("unknown metric `{0}`; the metrics are {known}", known = METRICS.map(|it| it.name).join(", "))]
+    UnknownMetric(String),
+    #[error(
+        "invalid value `{value}` for {name}: expected a {}, such as {name}{operator}{}",
+        unit.words().0,
+        unit.words().1
+    )]
+    InvalidValue { value: String, name: &'static str, operator: &'static str, unit: Unit },
+    #[error("`{text}` is always {result}; choose a different bound")]
+    Constant { text: String, result: &'static str },
+}
+
 impl FromStr for Objective {
     /// A message that describes the expected syntax.
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        Self::parse(text).map_err(|error| error.to_string())
+    }
+}
+
+impl Objective {
+    fn parse(text: &str) -> Result<Self, ObjectiveError> {
         let text: String = text.split_whitespace().collect();
-        let none = || {
-            format!(
-                "`{text}` has no comparison: expected NAME OP VALUE, where OP is <, <=, > or >=, \
-                 such as failover_p95<3s"
-            )
-        };
+        let none = || ObjectiveError::NoComparison(text.clone());
         let at = text.find(['<', '>']).ok_or_else(none)?;
         let (name, rest) = text.split_at(at);
         let (operator, holds) =
             COMPARISONS.into_iter().find(|(it, _)| rest.starts_with(it)).ok_or_else(none)?;
-        let metric = METRICS.into_iter().find(|metric| metric.name == name).ok_or_else(|| {
-            let known = METRICS.map(|it| it.name).join(", ");
-            format!("unknown metric `{name}`; the metrics are {known}")
-        })?;
+        let metric = METRICS
+            .into_iter()
+            .find(|metric| metric.name == name)
+            .ok_or_else(|| ObjectiveError::UnknownMetric(name.to_owned()))?;
         let value = &rest[operator.len()..];
-        let bound = metric.unit.read(value).ok_or_else(|| {
-            let (unit, example) = metric.unit.words();
-            format!(
-                "invalid value `{value}` for {name}: expected a {unit}, such as \
-                 {name}{operator}{example}"
-            )
+        let bound = metric.unit.read(value).ok_or_else(|| ObjectiveError::InvalidValue {
+            value: value.to_owned(),
+            name: metric.name,
+            operator,
+            unit: metric.unit,
         })?;
         let objective = Objective { metric, holds, bound, text };
         match objective.constant_result() {
             None => Ok(objective),
-            Some(how) => Err(format!("`{objective}` is always {how}; choose a different bound")),
+            Some(result) => Err(ObjectiveError::Constant { text: objective.text, result }),
         }
     }
 }
@@ -350,8 +370,8 @@ mod tests {
 
     const MS: u64 = 1_000_000;
 
-    fn read(text: &str) -> Result<Objective, String> {
-        text.parse()
+    fn read(text: &str) -> Result<Objective, ObjectiveError> {
+        Objective::parse(text)
     }
 
     #[test]
@@ -400,7 +420,7 @@ mod tests {
             ("served<=100%", "is always met"),
         ];
         for (text, expected) in cases {
-            let error = read(text).unwrap_err();
+            let error = text.parse::<Objective>().unwrap_err();
             assert!(error.contains(expected), "{text}: {error}");
         }
         for bound in ["served>=100%", "served<100%", "elections<=0", "operations_ok>0"] {

@@ -5,7 +5,8 @@ use std::io::{Read, Seek};
 use std::path::Path;
 
 use whitewater_checker::recording::raft_event::{
-    EventKind, EventRecord, EventSources, LINE_BYTES_MAX, RaftEvent, Source, node_number,
+    EventError, EventKind, EventRecord, EventSources, LINE_BYTES_MAX, RaftEvent, Source,
+    node_number,
 };
 use whitewater_checker::store::run_folder::{EVENT_SOURCES, EVENTS, compress, write_json};
 use whitewater_checker::store::statistics::{Statistics, reigns};
@@ -15,9 +16,9 @@ use whitewater_trace::{Event, Trace};
 
 use super::events::{declared, records};
 
-fn parse(line: &str) -> Result<RaftEvent, String> {
+fn parse(line: &str) -> Result<RaftEvent, EventError> {
     let event = RaftEvent::from_trace_line(line.as_bytes(), &node_number);
-    event.map(Option::unwrap).map_err(|error| error.to_string())
+    event.map(Option::unwrap)
 }
 
 fn result<'a>(analysis: &'a Analysis, name: &str) -> &'a CheckResult {
@@ -75,7 +76,7 @@ fn a_bad_trace_line_is_explained() {
         (r#"{"event":"apply","index":1,"first_index":2}"#, "exceeds `index`"),
         (&long, "longer than 1 MiB"),
     ] {
-        let error = parse(line).unwrap_err();
+        let error = parse(line).unwrap_err().to_string();
         assert!(error.contains(message), "{error}");
     }
     assert_eq!(

@@ -25,7 +25,9 @@ mod simulation;
 use std::io::{BufWriter, Write};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let settings = std::env::args().skip(1).collect::<Vec<_>>().join(" ").parse()?;
+    let text = std::env::args().skip(1).collect::<Vec<_>>().join(" ");
+    // An error from `main` is printed with `Debug`, which would hide the message.
+    let settings = text.parse::<simulation::Settings>().map_err(|error| error.to_string())?;
     let mut out = BufWriter::new(std::io::stdout().lock());
     simulation::write(&settings, &mut out)?;
     Ok(out.flush()?)

@@ -43,14 +43,22 @@ pub(crate) struct Settings {
     seed: u64,
 }
 
-impl FromStr for Settings {
-    type Err = String;
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SettingsError {
+    #[error("invalid setting {0}; see examples/queue_history/main.rs")]
+    Invalid(String),
+    #[error("format=intervals cannot express timeouts, initial or drain")]
+    NotIntervals,
+}
 
-    fn from_str(text: &str) -> Result<Settings, String> {
+impl FromStr for Settings {
+    type Err = SettingsError;
+
+    fn from_str(text: &str) -> Result<Settings, SettingsError> {
         let mut it = Settings::default();
         let defaults = "operations=10000 clients=10 enqueues=48 tick=1 seed=1".split(' ');
         for word in defaults.chain(text.split_whitespace()) {
-            let invalid = || format!("invalid setting {word}; see examples/queue_history/main.rs");
+            let invalid = || SettingsError::Invalid(word.to_owned());
             let (name, value) = word.split_once('=').ok_or_else(invalid)?;
             match (name, value, value.parse::<u64>()) {
                 ("operations", _, Ok(number)) => it.operations = number,
@@ -74,7 +82,7 @@ impl FromStr for Settings {
             }
         }
         match it.writes_intervals && (it.timeouts > 0 || it.initial > 0 || it.drain) {
-            true => Err("format=intervals cannot express timeouts, initial or drain".to_owned()),
+            true => Err(SettingsError::NotIntervals),
             false => Ok(it),
         }
     }

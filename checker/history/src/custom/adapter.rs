@@ -34,12 +34,19 @@ pub(super) enum Failure {
     TooManyStates,
 }
 
-/// Runs user code, and returns the message of its panic as an error.
-pub(super) fn catch_panic<T>(run: impl FnOnce() -> T) -> Result<T, String> {
+/// A panic in user code.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct Panic {
+    message: String,
+}
+
+/// Runs user code, and returns its panic as an error.
+pub(super) fn catch_panic<T>(run: impl FnOnce() -> T) -> Result<T, Panic> {
     catch_unwind(AssertUnwindSafe(run)).map_err(|payload| {
         let literal = payload.downcast_ref::<&str>().map(|text| (*text).to_owned());
         let message = literal.or_else(|| payload.downcast_ref::<String>().cloned());
-        message.unwrap_or_else(|| "no message".to_owned())
+        Panic { message: message.unwrap_or_else(|| "no message".to_owned()) }
     })
 }
 

@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::io::{self, Write};
 use std::str::FromStr;
 
+use super::settings::{self, SettingError, number, percent};
 use super::{Plant, Random};
 
 /// The settings for a history of one counter or one grow-only set. Half of its operations are reads.
@@ -40,6 +41,12 @@ impl FromStr for Accumulating {
 
     /// Parses a list such as `model=set,operations=10000,plant=lost-write`.
     fn from_str(text: &str) -> Result<Accumulating, String> {
+        Self::parse(text).map_err(|error| error.to_string())
+    }
+}
+
+impl Accumulating {
+    fn parse(text: &str) -> Result<Self, SettingError> {
         let mut settings = Accumulating {
             is_set: false,
             operations: 10_000,
@@ -51,45 +58,45 @@ impl FromStr for Accumulating {
             plant: Plant::Nothing,
             seed: 1,
         };
-        for setting in super::settings(text) {
+        for setting in settings::split(text) {
             let (name, value) = setting?;
             match name {
                 "model" if matches!(value, "counter" | "set") => settings.is_set = value == "set",
-                "operations" => settings.operations = super::number(value)?,
+                "operations" => settings.operations = number(value)?,
                 "clients" => settings.clients = clients(value)?,
                 "amounts" => settings.amounts = amounts(value)?,
-                "replies" => settings.replies_percent = super::percent(value)?.into(),
-                "info" => settings.info_percent = super::percent(value)?.into(),
-                "applied" => settings.applied_percent = super::percent(value)?.into(),
+                "replies" => settings.replies_percent = percent(value)?.into(),
+                "info" => settings.info_percent = percent(value)?.into(),
+                "applied" => settings.applied_percent = percent(value)?.into(),
                 "plant" => settings.plant = super::plant(value)?,
-                "seed" => settings.seed = super::number(value)?,
+                "seed" => settings.seed = number(value)?,
                 _ => {
-                    return Err(format!(
-                        "unknown setting {name}={value}; expected model (counter or set), operations, clients, \
-                         amounts (such as 0..4), replies, info or applied (percentages), plant or seed"
-                    ));
+                    return Err(SettingError::UnknownForAccumulating {
+                        name: name.to_owned(),
+                        value: value.to_owned(),
+                    });
                 }
             }
         }
         if settings.is_set && (settings.amounts, settings.replies_percent) != ((1, 1), 0) {
-            return Err("amounts and replies apply only to model=counter".to_owned());
+            return Err(SettingError::OnlyForCounters);
         }
         Ok(settings)
     }
 }
 
-fn clients(text: &str) -> Result<u64, String> {
-    match super::number(text)? {
+fn clients(text: &str) -> Result<u64, SettingError> {
+    match number(text)? {
         clients @ 1..=10_000 => Ok(clients),
-        clients => Err(format!("clients must be from 1 to 10000, not {clients}")),
+        clients => Err(SettingError::Clients(clients)),
     }
 }
 
-fn amounts(text: &str) -> Result<(i64, i64), String> {
+fn amounts(text: &str) -> Result<(i64, i64), SettingError> {
     let (least, most) = text.split_once("..").unwrap_or((text, text));
     match (least.parse::<i32>(), most.parse::<i32>()) {
         (Ok(least), Ok(most)) if least <= most => Ok((least.into(), most.into())),
-        _ => Err(format!("{text:?} is not an amount or a range of amounts, such as 1 or -4..4")),
+        _ => Err(SettingError::NotAmounts(text.to_owned())),
     }
 }
 

@@ -9,6 +9,7 @@
 //! counter or a set, and [`Transactions`] one of transactions.
 
 mod accumulating;
+mod settings;
 mod transactions;
 
 use std::cmp::Reverse;
@@ -17,6 +18,7 @@ use std::io::{self, Write};
 use std::str::FromStr;
 
 pub use accumulating::Accumulating;
+use settings::{SettingError, boolean, count, number, percent};
 pub use transactions::Transactions;
 
 /// The settings for a history of registers or append lists.
@@ -68,8 +70,14 @@ impl FromStr for Generate {
     /// Parses a list such as `operations=1000000,keys=10000,values=5,plant=stale-read`. Other
     /// settings keep their defaults.
     fn from_str(text: &str) -> Result<Generate, String> {
+        Self::parse(text).map_err(|error| error.to_string())
+    }
+}
+
+impl Generate {
+    fn parse(text: &str) -> Result<Self, SettingError> {
         let mut settings = Generate::default();
-        for setting in self::settings(text) {
+        for setting in settings::split(text) {
             let (name, value) = setting?;
             match name {
                 "operations" => settings.operations = number(value)?,
@@ -82,55 +90,19 @@ impl FromStr for Generate {
                 "appends" => settings.appends = boolean(value)?,
                 "seed" => settings.seed = number(value)?,
                 "plant" => settings.plant = plant(value)?,
-                _ => {
-                    return Err(format!(
-                        "unknown setting {name:?}; expected operations, keys, clients, values (0 for unique values), \
-                         info or cas (percentages), cas-tells, appends, plant or seed"
-                    ));
-                }
+                _ => return Err(SettingError::UnknownForRegisters(name.to_owned())),
             }
         }
         Ok(settings)
     }
 }
 
-/// Splits a list of settings into names and values.
-fn settings(text: &str) -> impl Iterator<Item = Result<(&str, &str), String>> {
-    let parts = text.split(',').filter(|part| !part.is_empty());
-    parts.map(|part| {
-        part.split_once('=').ok_or_else(|| format!("{part:?} is not of the form name=value"))
-    })
-}
-
-fn number(value: &str) -> Result<u64, String> {
-    value.parse().map_err(|_| format!("{value:?} is not a number"))
-}
-
-fn boolean(value: &str) -> Result<bool, String> {
-    value.parse().map_err(|_| format!("{value:?} is neither true nor false"))
-}
-
-fn count(text: &str, most: u64) -> Result<u64, String> {
-    match number(text)? {
-        0 => Err("expected at least 1 key and 1 client, but found 0".to_owned()),
-        count if count > most => Err(format!("{text} is more than the limit of {most}")),
-        count => Ok(count),
-    }
-}
-
-fn percent(value: &str) -> Result<u32, String> {
-    match number(value)? {
-        percent @ 0..=100 => Ok(percent as u32),
-        more => Err(format!("{more} is more than 100 percent")),
-    }
-}
-
-fn plant(value: &str) -> Result<Plant, String> {
+fn plant(value: &str) -> Result<Plant, SettingError> {
     match value {
         "nothing" => Ok(Plant::Nothing),
         "stale-read" => Ok(Plant::StaleRead),
         "lost-write" => Ok(Plant::LostWrite),
-        _ => Err(format!("cannot plant {value:?}; expected nothing, stale-read or lost-write")),
+        _ => Err(SettingError::UnknownPlant(value.to_owned())),
     }
 }
 

@@ -6,7 +6,8 @@ use std::str::FromStr;
 
 use serde_json::{Value as Json, json};
 
-use super::{Random, count, number, percent, settings};
+use super::Random;
+use super::settings::{self, SettingError, count, is_second, number, percent};
 
 /// A list is replaced by a new one after this many appends, which keeps reads short.
 const APPENDS_PER_KEY: u64 = 32;
@@ -58,6 +59,12 @@ impl FromStr for Transactions {
 
     /// Parses a list such as `transactions=1000000,keys=16,clients=10,info=1,seed=1`.
     fn from_str(text: &str) -> Result<Self, String> {
+        Self::parse(text).map_err(|error| error.to_string())
+    }
+}
+
+impl Transactions {
+    fn parse(text: &str) -> Result<Self, SettingError> {
         let mut parsed = Self {
             count: 10_000,
             keys: 16,
@@ -68,7 +75,7 @@ impl FromStr for Transactions {
             are_writers_stale: true,
             seed: 1,
         };
-        for setting in settings(text) {
+        for setting in settings::split(text) {
             match setting? {
                 ("transactions", value) => parsed.count = number(value)?,
                 ("keys", value) => parsed.keys = count(value, 1_000_000)?,
@@ -83,21 +90,11 @@ impl FromStr for Transactions {
                 }
                 ("seed", value) => parsed.seed = number(value)?,
                 (name, _) => {
-                    return Err(format!(
-                        "unknown setting {name:?} for transactions; expected model, keys, clients, \
-                         info (a percentage), lag, stale or seed"
-                    ));
+                    return Err(SettingError::UnknownForTransactions(name.to_owned()));
                 }
             }
         }
         Ok(parsed)
-    }
-}
-
-fn is_second(value: &str, [first, second]: [&str; 2]) -> Result<bool, String> {
-    match value == first || value == second {
-        true => Ok(value == second),
-        false => Err(format!("{value:?} is neither {first} nor {second}")),
     }
 }
 

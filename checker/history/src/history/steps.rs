@@ -21,6 +21,36 @@ pub(super) const STEPS_MAX: usize = 1_000_000;
 /// The forms of a step, for error messages.
 const FORMS: &str = r#"["r", key, result], ["append", key, element] or ["w", key, value]"#;
 
+/// A transaction has more than [`STEPS_MAX`] steps.
+#[derive(Debug, thiserror::Error)]
+#[error("this transaction has more than {} steps; split it", grouped(STEPS_MAX as u64))]
+pub(crate) struct TooManySteps;
+
+/// Why a value is not a list of steps. Each variant holds the shortened JSON at fault.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StepError {
+    #[error("invalid txn {0}; expected a list of steps, each of them {FORMS}")]
+    NotList(String),
+    #[error("{0} is not a valid txn step; expected {FORMS}")]
+    UnknownForm(String),
+    #[error("{0} is not a valid txn step; its key is null")]
+    NullKey(String),
+    #[error("{0} is not a valid txn step; null is not an element")]
+    NullElement(String),
+}
+
+/// Why a single-key operation cannot become a transaction.
+#[derive(Debug, thiserror::Error)]
+enum WrapError {
+    #[error("this {} needs a value", .0.word())]
+    NoValue(Function),
+    #[error(
+        "key {key:?} is checked for isolation, which supports read, write and append, but not {}",
+        function.word()
+    )]
+    Unsupported { key: String, function: Function },
+}
+
 /// A longer list is displayed with only its first and last elements.
 const SHOWN_ELEMENTS_MAX: usize = 8;
 
@@ -133,20 +163,15 @@ impl StepTable {
         json: &Json,
         mut key_number: impl FnMut(&Json) -> u32,
         values: &mut Values,
-    ) -> Result<(), String> {
-        let steps = json.as_array().ok_or_else(|| {
-            let json = shortened(&json.to_string());
-            format!("invalid txn {json}; expected a list of steps, each of them {FORMS}")
-        })?;
+    ) -> Result<(), StepError> {
+        let text = |json: &Json| shortened(&json.to_string());
+        let steps = json.as_array().ok_or_else(|| StepError::NotList(text(json)))?;
         for step in steps {
-            let invalid = |why: &str| {
-                format!("{} is not a valid txn step; {why}", shortened(&step.to_string()))
-            };
             let (function, key, value) =
-                parts(step).ok_or_else(|| invalid(&format!("expected {FORMS}")))?;
+                parts(step).ok_or_else(|| StepError::UnknownForm(text(step)))?;
             let value = match (function, value) {
-                _ if key.is_null() => return Err(invalid("its key is null")),
-                (Function::Append, Json::Null) => return Err(invalid("null is not an element")),
+                _ if key.is_null() => return Err(StepError::NullKey(text(step))),
+                (Function::Append, Json::Null) => return Err(StepError::NullElement(text(step))),
                 (Function::Read, Json::Array(elements)) => {
                     self.elements.extend(elements.iter().map(|element| values.intern(element)));
                     Value::UNTOLD
@@ -197,10 +222,6 @@ impl StepTable {
             |it: &Step| (it.function, it.key, (it.function != Function::Read).then_some(it.value));
         self.steps(invoked).iter().map(request).eq(self.steps(completed).iter().map(request))
     }
-}
-
-pub(super) fn too_many_steps() -> String {
-    format!("this transaction has more than {} steps; split it", grouped(STEPS_MAX as u64))
 }
 
 /// Whether JSON text has more than [`STEPS_MAX`] steps. This needs no memory, unlike parsing it.
@@ -336,9 +357,9 @@ impl History {
         }
         for key in (0..self.keys() as u32).filter(|&key| is_selected[key as usize]) {
             for &index in self.by_key().operations(key) {
-                history.to_mut().wrap_in_transaction(index).map_err(|message| {
+                history.to_mut().wrap_in_transaction(index).map_err(|error| {
                     let line = self.line(self[index].invoked);
-                    CheckError::Model { file: file.to_owned(), line, message }
+                    CheckError::Model { file: file.to_owned(), line, message: error.to_string() }
                 })?;
             }
         }
@@ -356,9 +377,8 @@ impl History {
         Ok(history)
     }
 
-    fn wrap_in_transaction(&mut self, index: u32) -> Result<(), String> {
+    fn wrap_in_transaction(&mut self, index: u32) -> Result<(), WrapError> {
         let Operation { function, key, mut value, outcome, .. } = self[index];
-        let name = function.word();
         match function {
             Function::Read if outcome != Outcome::Ok => value = Value::NIL,
             Function::Read if self.values.is_list(value) => {
@@ -369,14 +389,8 @@ impl History {
             }
             Function::Read => {}
             Function::Append | Function::Write if value != Value::UNTOLD => {}
-            Function::Append | Function::Write => return Err(format!("this {name} needs a value")),
-            _ => {
-                return Err(format!(
-                    "key {:?} is checked for isolation, which supports read, write and append, but \
-                     not {name}",
-                    self.key(key)
-                ));
-            }
+            Function::Append | Function::Write => return Err(WrapError::NoValue(function)),
+            _ => return Err(WrapError::Unsupported { key: self.key(key).to_owned(), function }),
         }
         self.steps.push_step(function, key, value);
         let operation = &mut self.operations[index as usize];

@@ -34,9 +34,7 @@ pub(crate) const MUTEX_SPEC: ModelSpec = ModelSpec {
     matches: |history| {
         history.census().has(Function::Acquire) || history.census().has(Function::Release)
     },
-    validate_initial: |_| {
-        Err("free (if it is held initially, put an acquire at the start of the history)")
-    },
+    validate_initial: |_| Err(super::ExpectedInitial::Free),
     validate_value: None,
     other: Some("reentrant-mutex"),
     decide: |setting, operations| {

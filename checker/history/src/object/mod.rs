@@ -40,8 +40,8 @@ pub(crate) struct ModelSpec {
     /// Whether a history without a declared model looks like this one. If several models match, the
     /// last in the list wins.
     pub(crate) matches: fn(&History) -> bool,
-    /// Validates a non-null initial value. The error describes the expected kind of value.
-    pub(crate) validate_initial: fn(&Json) -> Result<(), &'static str>,
+    /// Validates a non-null initial value.
+    pub(crate) validate_initial: fn(&Json) -> Result<(), ExpectedInitial>,
     /// Returns an error message if the model would misread an operation's value. `None` means that
     /// the model accepts every value.
     pub(crate) validate_value: Option<fn(&History, &Operation) -> Option<String>>,
@@ -52,14 +52,27 @@ pub(crate) struct ModelSpec {
     pub(crate) confirm: fn(&ConfirmRequest<'_>) -> Confirmed,
 }
 
+/// The initial value that a model expects in place of an invalid one.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(crate) enum ExpectedInitial {
+    #[error("a list of its elements")]
+    List,
+    #[error("a whole number")]
+    Integer,
+    #[error("empty (for initial contents, put a write or an append at the start of the history)")]
+    Empty,
+    #[error("free (if it is held initially, put an acquire at the start of the history)")]
+    Free,
+}
+
 impl ModelSpec {
     const fn kind(&self) -> ModelKind {
         ModelKind::new(self.name, None)
     }
 }
 
-fn begins_as_list(json: &Json) -> Result<(), &'static str> {
-    if json.is_array() { Ok(()) } else { Err("a list of its elements") }
+fn begins_as_list(json: &Json) -> Result<(), ExpectedInitial> {
+    if json.is_array() { Ok(()) } else { Err(ExpectedInitial::List) }
 }
 
 /// Returns an error message if an operation has no element. `null` says what a null value means in

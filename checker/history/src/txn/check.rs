@@ -123,7 +123,8 @@ fn check_levels(
             results.findings(&decider, begun + time.mul_f64(BEYOND_BUDGET), options)
         }
         Err(Refusal::Halted(halt)) => vec![(out_of_budget(halt, required, false), 0)],
-        Err(Refusal::Invalid(index, message)) => {
+        Err(Refusal::Invalid(index, error)) => {
+            let message = error.to_string();
             let line = history.line(history[index].invoked);
             return Err(CheckError::Model { file: name.to_owned(), line, message });
         }

@@ -30,11 +30,29 @@ pub(super) struct Write {
     pub(super) next: u32,
 }
 
+/// A write that would make reads ambiguous.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidWrite {
+    #[error("key {key:?} has both appends and writes; use each key as a list or as a register")]
+    MixedUpdates { key: String },
+    #[error(
+        "null is written to key {key:?}, so a read of null would be ambiguous; write only unique \
+         values in transactions"
+    )]
+    Null { key: String },
+    #[error(
+        "{value} is {} to key {key:?} twice, here and at line {earlier_line}, so a read does not \
+         show which one it saw. Use each value only once for a key, even in a retry",
+        if *function == Function::Append { "appended" } else { "written" }
+    )]
+    Duplicate { key: String, value: String, function: Function, earlier_line: u64 },
+}
+
 /// The reason why transactions were not indexed.
 #[derive(Debug)]
 pub(super) enum Refusal {
     /// The operation with this index cannot be checked.
-    Invalid(u32, String),
+    Invalid(u32, InvalidWrite),
     Halted(Halt),
 }
 
@@ -95,7 +113,7 @@ impl<'a> Transactions<'a> {
                 }
                 let at = StepId { txn, step: number };
                 all.writes.push(Write { at, key: step.key, previous, next: NONE });
-                let invalid = |message| Refusal::Invalid(all.operations[txn as usize], message);
+                let invalid = |error| Refusal::Invalid(all.operations[txn as usize], error);
                 all.validate(txn, step).map_err(invalid)?;
                 all.index(write, step);
             }
@@ -119,30 +137,24 @@ impl<'a> Transactions<'a> {
         !self.is_partial || self.suspect == Some(txn)
     }
 
-    fn validate(&self, txn: u32, step: &Step) -> Result<(), String> {
+    fn validate(&self, txn: u32, step: &Step) -> Result<(), InvalidWrite> {
         let history = self.history;
         let key = history.key(step.key);
         if self.updates[step.key as usize].is_some_and(|function| function != step.function) {
-            return Err(format!(
-                "key {key:?} has both appends and writes; use each key as a list or as a register"
-            ));
+            return Err(InvalidWrite::MixedUpdates { key: key.to_owned() });
         }
         if step.value == Value::NIL {
-            return Err(format!(
-                "null is written to key {key:?}, so a read of null would be ambiguous; write only \
-                 unique values in transactions"
-            ));
+            return Err(InvalidWrite::Null { key: key.to_owned() });
         }
         let earlier = self.find(step.key, step.value).map(|write| self.writer(write));
         match earlier.filter(|&earlier| !self.has_failed(earlier) && !self.has_failed(txn)) {
             None => Ok(()),
-            Some(earlier) => Err(format!(
-                "{} is {} to key {key:?} twice, here and at line {}, so a read does not show \
-                 which one it saw. Use each value only once for a key, even in a retry",
-                history.values.words(step.value),
-                if step.function == Function::Append { "appended" } else { "written" },
-                history.line(self.operation(earlier).invoked),
-            )),
+            Some(earlier) => Err(InvalidWrite::Duplicate {
+                key: key.to_owned(),
+                value: history.values.words(step.value).to_string(),
+                function: step.function,
+                earlier_line: history.line(self.operation(earlier).invoked),
+            }),
         }
     }
 

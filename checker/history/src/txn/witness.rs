@@ -73,7 +73,7 @@ pub(super) fn violation_in<'h>(
     let part = match Transactions::new(history, operations.to_vec(), true, meter) {
         Ok(part) => Decider::new(part, meter)?,
         Err(Refusal::Halted(halt)) => return Err(halt),
-        Err(Refusal::Invalid(_, message)) => unreachable!("the whole history is valid: {message}"),
+        Err(Refusal::Invalid(_, error)) => unreachable!("the whole history is valid: {error}"),
     };
     Ok(match part.decide(level, meter, || budget.clone())? {
         Decision::Violated(violation) => Some((part, violation)),

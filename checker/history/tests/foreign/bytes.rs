@@ -5,7 +5,7 @@
 use std::io::{Cursor, Write};
 use std::path::Path;
 
-use whitewater_history::{Options, Verdict, check_history, check_reader};
+use whitewater_history::{CheckError, Options, Verdict, check_history, check_reader};
 
 use crate::check_text;
 use crate::written::{refusal, verdict, with_field};
@@ -16,10 +16,9 @@ fn stale() -> [(&'static str, String); 4] {
     texts.map(|(format, text)| (format.word(), text))
 }
 
-fn of_bytes(bytes: Vec<u8>) -> Result<(Verdict, String, Vec<String>), String> {
+fn of_bytes(bytes: Vec<u8>) -> Result<(Verdict, String, Vec<String>), CheckError> {
     check_reader("file", Box::new(Cursor::new(bytes)), &Options::default())
         .map(|(analysis, report)| (analysis.verdict, report.format, report.notes))
-        .map_err(|error| error.to_string())
 }
 
 fn gzipped(bytes: &[u8]) -> Vec<u8> {
@@ -51,7 +50,7 @@ fn every_format_is_read_in_every_encoding() {
         }
     }
     let half = [&b"\xFF\xFE{\0\x00\xD8"[..], b"}\0"].concat();
-    assert!(of_bytes(half).unwrap_err().contains("not UTF-16"));
+    assert!(of_bytes(half).unwrap_err().to_string().contains("not UTF-16"));
 }
 
 #[test]
@@ -66,7 +65,7 @@ fn other_archives_are_refused_with_the_command_to_unpack_them() {
         (&tar, "a tar archive; unpack it first (`tar -xf FILE`)"),
     ] {
         for bytes in [bytes.to_vec(), gzipped(bytes)] {
-            let error = of_bytes(bytes).unwrap_err();
+            let error = of_bytes(bytes).unwrap_err().to_string();
             assert!(error.ends_with(&format!("this is {wanted}")), "{error}");
         }
     }

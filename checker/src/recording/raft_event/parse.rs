@@ -214,18 +214,12 @@ impl RaftEvent {
         Ok(event)
     }
 
-    /// Sets one field. The error says which kind of value was expected.
-    fn set(
-        &mut self,
-        name: &str,
-        value: &Value,
-        ids: &mut NodeLookup<'_>,
-    ) -> Result<(), &'static str> {
+    /// Sets one field.
+    fn set(&mut self, name: &str, value: &Value, ids: &mut NodeLookup<'_>) -> Result<(), Expected> {
         match name {
             "role" => {
                 let role = text(value)?.to_lowercase().replace('-', "_");
-                let expected = "follower, pre_candidate, candidate, leader or learner";
-                self.role = Some(serde_json::from_value(role.into()).map_err(|_| expected)?);
+                self.role = Some(serde_json::from_value(role.into()).map_err(|_| Expected::Role)?);
             }
             "cause" => self.cause = Some(shortened(&text(value)?)),
             "group" => self.group = Some(shortened(&text(value)?)).filter(|it| !it.is_empty()),
@@ -241,7 +235,7 @@ impl RaftEvent {
             "voters" => self.voters = nodes(value, ids)?,
             "old_voters" => self.old_voters = nodes(value, ids)?,
             "learners" => self.learners = nodes(value, ids)?,
-            _ => *self.number_field(name).ok_or("no such field")? = Some(number(value)?),
+            _ => *self.number_field(name).ok_or(Expected::NoField)? = Some(number(value)?),
         }
         Ok(())
     }
@@ -268,6 +262,21 @@ impl RaftEvent {
     }
 }
 
+/// The kind of value that a field should have had.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+enum Expected {
+    #[error("follower, pre_candidate, candidate, leader or learner")]
+    Role,
+    #[error("a string or a number")]
+    Text,
+    #[error("a whole number from 0 to 2^62")]
+    Number,
+    #[error("a list of at most {NODES_MAX} nodes")]
+    Nodes,
+    #[error("no such field")]
+    NoField,
+}
+
 fn bounded(line: &[u8]) -> Result<&[u8], EventError> {
     match line.len() > LINE_BYTES_MAX {
         true => Err(EventError(format!("the line is longer than {} MiB", LINE_BYTES_MAX >> 20))),
@@ -275,26 +284,26 @@ fn bounded(line: &[u8]) -> Result<&[u8], EventError> {
     }
 }
 
-fn text(value: &Value) -> Result<String, &'static str> {
+fn text(value: &Value) -> Result<String, Expected> {
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Number(number) => Ok(number.to_string()),
-        _ => Err("a string or a number"),
+        _ => Err(Expected::Text),
     }
 }
 
-fn number(value: &Value) -> Result<u64, &'static str> {
+fn number(value: &Value) -> Result<u64, Expected> {
     let parse = |text: &str| match text.strip_prefix("0x") {
         Some(digits) => u64::from_str_radix(digits, 16).ok(),
         None => text.parse().ok(),
     };
     let number = value.as_u64().or_else(|| parse(value.as_str()?));
-    number.filter(|it| *it < NUMBER_MAX).ok_or("a whole number from 0 to 2^62")
+    number.filter(|it| *it < NUMBER_MAX).ok_or(Expected::Number)
 }
 
 /// Keeps a number or 16 hexadecimal digits, so that findings show the server's own hash. Any other
 /// text is hashed with FNV-1a.
-fn hash(value: &Value) -> Result<Chain, &'static str> {
+fn hash(value: &Value) -> Result<Chain, Expected> {
     if let Some(number) = value.as_u64() {
         return Ok(Chain(number));
     }
@@ -305,17 +314,16 @@ fn hash(value: &Value) -> Result<Chain, &'static str> {
 }
 
 /// Returns `None` if an ID is unknown, or if two IDs belong to one node, as after its replacement.
-fn nodes(value: &Value, ids: &mut NodeLookup<'_>) -> Result<Option<Vec<NodeId>>, &'static str> {
-    const EXPECTED: &str = "a list of at most 256 nodes";
+fn nodes(value: &Value, ids: &mut NodeLookup<'_>) -> Result<Option<Vec<NodeId>>, Expected> {
     let names: BTreeSet<String> = match value {
         Value::Array(items) => items.iter().map(text).collect::<Result<_, _>>()?,
         Value::String(list) => {
             list.split([',', ' ']).filter(|id| !id.is_empty()).map(str::to_owned).collect()
         }
-        _ => return Err(EXPECTED),
+        _ => return Err(Expected::Nodes),
     };
     if names.len() > NODES_MAX {
-        return Err(EXPECTED);
+        return Err(Expected::Nodes);
     }
     let mut nodes: Vec<NodeId> = names.iter().filter_map(|name| ids.node(name)).collect();
     nodes.sort_unstable();

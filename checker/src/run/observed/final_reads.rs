@@ -46,18 +46,30 @@ pub(crate) enum FinalReads {
 const CUSTOM: (&str, &str) =
     ("only the test's model can interpret its operations", "a built-in workload, such as register");
 
-/// The history and the start time of its final reads, or the reason why there are none.
-fn at_the_end(history: Option<&History>) -> Result<(&History, u64), String> {
-    let history = history.ok_or_else(|| format!("no {HISTORY}"))?;
-    Ok((history, began_ns(history, "final").ok_or("the run did not reach its final reads")?))
+/// Why a run has no final reads.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+enum NoFinalReads {
+    #[error("no {HISTORY}")]
+    NoHistory,
+    #[error("the run did not reach its final reads")]
+    Interrupted,
 }
 
-/// The advice for a run without final reads.
-fn run_with_final_reads(history: Option<&History>) -> &'static str {
-    match history {
-        None => "whitewater run, which records the client history",
-        Some(_) => "a run that is not interrupted before its final reads",
+impl NoFinalReads {
+    /// The result of a check that needs them, with the run that would have them.
+    fn not_exercised(self, check: Heading) -> Assessment {
+        let exercise = match self {
+            Self::NoHistory => "whitewater run, which records the client history",
+            Self::Interrupted => "a run that is not interrupted before its final reads",
+        };
+        check.not_exercised(&self.to_string(), exercise)
     }
+}
+
+/// The history and the start time of its final reads.
+fn at_the_end(history: Option<&History>) -> Result<(&History, u64), NoFinalReads> {
+    let history = history.ok_or(NoFinalReads::NoHistory)?;
+    Ok((history, began_ns(history, "final").ok_or(NoFinalReads::Interrupted)?))
 }
 
 fn is_final(operation: &Operation, final_ns: u64) -> bool {
@@ -84,7 +96,7 @@ pub(crate) fn durability(history: Option<&History>, final_reads: FinalReads) -> 
     }
     let (history, final_ns) = match at_the_end(history) {
         Ok(found) => found,
-        Err(why) => return DURABILITY.not_exercised(&why, run_with_final_reads(history)),
+        Err(why) => return why.not_exercised(DURABILITY),
     };
     let (mut keys, mut others, mut writes, mut unread, mut lost) = (0, 0, 0, 0, Vec::new());
     for key in 0..history.keys() as u32 {
@@ -304,7 +316,7 @@ pub(crate) fn agreement(
     let exercise = "a target whose followers serve reads themselves";
     let (history, final_ns) = match at_the_end(history) {
         Ok(found) => found,
-        Err(why) => return AGREEMENT.not_exercised(&why, run_with_final_reads(history)),
+        Err(why) => return why.not_exercised(AGREEMENT),
     };
     let (mut compared, mut open, mut findings) = (0, 0, Vec::new());
     for key in 0..history.keys() as u32 {

@@ -85,7 +85,7 @@ pub fn evaluate(record: &ComparisonRecord) -> Conclusion {
     for measure in &record.measures {
         match values(record, *measure) {
             Ok(pairs) => paired.push((*measure, pairs)),
-            Err(why) => left_out.push((*measure, why)),
+            Err(why) => left_out.push((*measure, why.to_string())),
         }
     }
     let error = ERROR / looks / paired.len().max(1) as f64;
@@ -140,14 +140,24 @@ struct Paired {
     paces: Vec<(f64, f64)>,
 }
 
-/// The paired values of a measure, or the reason why there are none.
-fn values(record: &ComparisonRecord, measure: Measure) -> Result<Paired, String> {
+/// Why a measure is left out of a comparison.
+#[derive(Debug, thiserror::Error)]
+enum Unmeasured {
+    #[error(
+        "clients were limited to {} operations per second; use --rate 0 to measure throughput",
+        whitewater_history::internal::grouped(*.0)
+    )]
+    RateLimited(u64),
+    #[error("no pair of runs lost a leader on both sides")]
+    NoFailover,
+    #[error("no pair of runs measured it on both sides")]
+    NoPair,
+}
+
+/// The paired values of a measure.
+fn values(record: &ComparisonRecord, measure: Measure) -> Result<Paired, Unmeasured> {
     if measure == Measure::Throughput && record.rate > 0 {
-        let rate = whitewater_history::internal::grouped(record.rate.into());
-        return Err(format!(
-            "clients were limited to {rate} operations per second; use --rate 0 to measure \
-             throughput"
-        ));
+        return Err(Unmeasured::RateLimited(record.rate.into()));
     }
     /// A run's value and the machine's pace during that run.
     type Sample = (f64, Option<f64>);
@@ -161,12 +171,11 @@ fn values(record: &ComparisonRecord, measure: Measure) -> Result<Paired, String>
             value.map(|value| (value, pace_ns));
     }
     let whole: Vec<_> = pairs.values().filter_map(|[a, b]| Some(((*a)?, (*b)?))).collect();
-    let why = match measure {
-        Measure::Failover => "no pair of runs lost a leader on both sides",
-        _ => "no pair of runs measured it on both sides",
-    };
     if whole.is_empty() {
-        return Err(why.to_owned());
+        return Err(match measure {
+            Measure::Failover => Unmeasured::NoFailover,
+            _ => Unmeasured::NoPair,
+        });
     }
     let paces = whole.iter().map(|(a, b)| Some((a.1?, b.1?))).collect::<Option<Vec<_>>>();
     let values = whole.iter().map(|(a, b)| (a.0, b.0)).collect();

@@ -582,16 +582,16 @@ mod tests {
 
     use super::*;
 
-    fn read(text: &str) -> Result<RunRecord, String> {
+    fn read(text: &str) -> Result<RunRecord, CheckError> {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join(RUN), text).unwrap();
-        RunRecord::read(folder.path()).map(Option::unwrap).map_err(|error| error.to_string())
+        RunRecord::read(folder.path()).map(Option::unwrap)
     }
 
     #[test]
     fn a_newer_record_is_refused_with_advice() {
         // A future format that this build cannot parse.
-        let error = read(r#"{"schema_version": 3, "verdict": []}"#).unwrap_err();
+        let error = read(r#"{"schema_version": 3, "verdict": []}"#).unwrap_err().to_string();
         assert!(error.contains("run.json") && error.contains("use a newer whitewater"), "{error}");
         assert!(error.contains("schema_version 3 is newer than 2"), "{error}");
     }
@@ -611,7 +611,7 @@ mod tests {
 
     #[test]
     fn a_broken_record_names_its_line() {
-        let error = read("{\n  \"schema_version\": 2,\n  \"id\": 7\n}").unwrap_err();
+        let error = read("{\n  \"schema_version\": 2,\n  \"id\": 7\n}").unwrap_err().to_string();
         assert!(error.contains("run.json:3:"), "{error}");
         assert!(RunRecord::read(Path::new("/no/such/folder")).unwrap().is_none());
     }

@@ -280,7 +280,7 @@ impl Assembler {
             return Ok(());
         }
         let (by, notes) =
-            sort(&mut events).map_err(|(event, message)| self.error_at(&event, message))?;
+            sort(&mut events).map_err(|error| self.error_at(&error.event, error.to_string()))?;
         self.watch.by = by;
         // A note means that the timestamps were unusable for sorting. They cannot give durations
         // either.

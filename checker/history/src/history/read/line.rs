@@ -15,6 +15,7 @@ use super::entry::{
     Entry, INITIAL, KeyEvidence, KeyLayout, annotation, is_acknowledgement, reveals_key_layout,
     takes_no_argument, word,
 };
+use super::error::{EventError, ParseError, ParseProblem};
 use super::formats::scan::{Fields, Scalar, StepPart, scan, scan_steps};
 use super::memory::footprint::Table;
 use super::unused::{Unused, UnusedInput};
@@ -30,8 +31,6 @@ const NOTHING: (Value, Value) = (Value::UNTOLD, Value::UNTOLD);
 
 /// The key of a transaction's completion that has no steps.
 pub(crate) const NO_KEY: u32 = u32::MAX;
-
-const NO_FUNCTION: &str = "missing field `f`";
 
 /// Marks a number that the file does not provide.
 pub(crate) const NONE: u64 = u64::MAX;
@@ -74,12 +73,6 @@ impl CompactEvent {
         OperationKind::from_marker(self.function, self.saw)
     }
 }
-
-/// The name of the field that makes an event invalid, and a message.
-type FieldError = (&'static str, String);
-
-/// A parse error: a byte offset and a message.
-pub(crate) type ParseError = (usize, String);
 
 /// A parse error with its line in the chunk and its column, both from 1.
 #[derive(Clone, Debug, PartialEq)]
@@ -162,8 +155,9 @@ impl Chunk {
         while !rest.is_empty() {
             let end = memchr(b'\n', rest).unwrap_or(rest.len());
             chunk.positions += 1;
-            if let Err((at, message)) = take(&mut chunk, &rest[..end]) {
-                let column = u32::try_from(at + 1).unwrap_or(u32::MAX);
+            if let Err(ParseError { offset, problem }) = take(&mut chunk, &rest[..end]) {
+                let column = u32::try_from(offset + 1).unwrap_or(u32::MAX);
+                let message = problem.to_string();
                 chunk.error = Some(LineError { line: chunk.positions, column, message });
                 break;
             }
@@ -174,7 +168,7 @@ impl Chunk {
 
     pub(crate) fn line(&mut self, line: &[u8]) -> Result<(), ParseError> {
         if steps::has_too_many_steps(line) {
-            return Err((place_of(line, "value"), steps::too_many_steps()));
+            return Err(ParseProblem::TooManySteps.at(place_of(line, "value")));
         }
         let mut fields = Fields::default();
         if scan(line, &mut fields).and_then(|()| self.add_scanned(&fields)).is_some()
@@ -183,17 +177,18 @@ impl Chunk {
             return Ok(());
         }
         if let Some(at) = long_number(line) {
-            let message =
-                "this integer does not fit in 64 bits and would be rounded; record it as a string";
-            return Err((at, message.to_owned()));
+            return Err(ParseProblem::LongInteger.at(at));
         }
         let entry = Entry::from_json(line).map_err(|error| match memchr(0, line) {
-            Some(at) => (at, "unexpected zero byte; expected JSON in UTF-8".to_owned()),
+            Some(at) => ParseProblem::ZeroByte.at(at),
             None => json_error(line, &error),
         })?;
-        self.entry(entry).map_err(|(field, message)| match message == NO_FUNCTION {
-            true => missing_field(line, &message),
-            false => (place_of(line, field), message),
+        self.entry(entry).map_err(|error| match error {
+            EventError::NoFunction => missing_field(line, error.to_string()),
+            _ => {
+                let offset = place_of(line, error.field());
+                ParseProblem::Event(error).at(offset)
+            }
         })
     }
 
@@ -386,8 +381,8 @@ impl Chunk {
         }
     }
 
-    /// Validates and adds an event. An error includes the name of the field that caused it.
-    pub(crate) fn entry(&mut self, mut event: Entry<'_>) -> Result<(), FieldError> {
+    /// Validates and adds an event.
+    pub(crate) fn entry(&mut self, mut event: Entry<'_>) -> Result<(), EventError> {
         let has_steps = self.key_layout == KeyLayout::InSteps;
         if event.process == "nemesis" && !event.f.is_empty() {
             self.key_evidence.is_ours |= matches!(&*event.f, "recording" | "phase" | "witness");
@@ -414,14 +409,13 @@ impl Chunk {
         }
         if event.is_transaction() {
             if event.f.is_empty() || !event.unwrap_transaction(&mut self.labels) {
-                // Nobody sees this error: it stops the chunk, and the file is read again.
                 self.key_evidence.has_steps = true;
-                return Err(("value", "unexpected transaction".to_owned()));
+                return Err(EventError::UnexpectedTransaction);
             }
             self.key_evidence.has_unwrapped = true;
         }
         match (&event.process, Function::from_name(event.f.as_bytes())) {
-            _ if event.f.is_empty() => Err(("f", NO_FUNCTION.to_owned())),
+            _ if event.f.is_empty() => Err(EventError::NoFunction),
             (Json::String(name), _) if name == INITIAL => self.initially(event),
             // A named process with only `info` events is another nemesis.
             (Json::String(_), None) if event.kind == EventType::Info => Ok(()),
@@ -430,14 +424,13 @@ impl Chunk {
                 Ok(())
             }
             (_, Some(_)) if has_steps && event.key.is_none() => {
-                let f = &event.f;
-                Err(("f", format!("in a history with transactions, a {f} needs a `key` field")))
+                Err(EventError::NoKey(event.f.to_string()))
             }
             (_, function) => self.single_key(client(&event)?, function, event),
         }
     }
 
-    fn transaction(&mut self, mut event: Entry<'_>) -> Result<(), FieldError> {
+    fn transaction(&mut self, mut event: Entry<'_>) -> Result<(), EventError> {
         let (process, group) = (client(&event)?, event.take_group());
         let steps = event.value.as_ref().unwrap_or(&Json::Null);
         let key_number = |key: &Json| self.keys.intern(&group.key(key, &mut self.labels));
@@ -447,7 +440,7 @@ impl Chunk {
             Err(_) if matches!(event.kind, EventType::Fail | EventType::Info) => {
                 self.steps.discard()
             }
-            Err(message) => return Err(("value", message)),
+            Err(error) => return Err(EventError::Steps(error)),
         }
         let is_short = |step: &Json| step.as_array().is_some_and(|parts| parts.len() == 2);
         let is_silent = event.kind == EventType::Ok
@@ -458,12 +451,11 @@ impl Chunk {
         Ok(())
     }
 
-    fn custom(&mut self, event: &Entry<'_>) -> Result<(), FieldError> {
+    fn custom(&mut self, event: &Entry<'_>) -> Result<(), EventError> {
         let (mut function, mut value) = (Function::Write, Value::UNTOLD);
         if matches!(event.kind, EventType::Invoke | EventType::Ok) {
             let json = event.value.as_ref().unwrap_or(&Json::Null);
-            let custom = CustomOperation::deserialize(json)
-                .map_err(|error| ("value", format!("invalid custom operation: {error}")))?;
+            let custom = CustomOperation::deserialize(json).map_err(EventError::Custom)?;
             function = if custom.read_only { Function::Read } else { Function::Write };
             value = self.values.intern(&json.to_string().into());
         }
@@ -479,12 +471,8 @@ impl Chunk {
         process: u64,
         function: Option<Function>,
         mut event: Entry<'_>,
-    ) -> Result<(), FieldError> {
-        let function = function.ok_or_else(|| {
-            let known: Vec<&str> = Function::WORDS.iter().map(|(_, words)| words[0]).collect();
-            let known = known.join(", ");
-            ("f", format!("unknown operation `{}`; expected one of {known}, txn", event.f))
-        })?;
+    ) -> Result<(), EventError> {
+        let function = function.ok_or_else(|| EventError::UnknownFunction(event.f.to_string()))?;
         self.key_evidence.count(function, &event);
         event.take_key(self.key_layout);
         if (function, event.kind, &event.value)
@@ -515,14 +503,10 @@ impl Chunk {
         Ok(())
     }
 
-    fn initially(&mut self, mut event: Entry<'_>) -> Result<(), FieldError> {
+    fn initially(&mut self, mut event: Entry<'_>) -> Result<(), EventError> {
         event.take_key(self.key_layout);
         if event.f != INITIAL {
-            let message = format!(
-                "the only operation of process {INITIAL:?} is {INITIAL:?}, not {:?}",
-                event.f
-            );
-            return Err(("f", message));
+            return Err(EventError::NotInitial(event.f.to_string()));
         }
         let key = event.key.as_ref().map(word).unwrap_or_default().into_owned();
         let value = event.value.unwrap_or_default();
@@ -535,12 +519,11 @@ impl Chunk {
         function: Function,
         kind: EventType,
         value: &Json,
-    ) -> Result<(Value, Value), FieldError> {
+    ) -> Result<(Value, Value), EventError> {
         if !carries_value(function, kind) {
             return Ok(NOTHING);
         }
-        let needs =
-            |what| Err(("value", format!("{} needs a {what}, not {value}", function.word())));
+        let needs = |expected| Err(EventError::Value { function, expected, value: value.clone() });
         let is_in = |is_in: bool| Value::direct(u64::from(is_in)).unwrap_or(Value::UNTOLD);
         let members = value.as_array().map(Vec::as_slice);
         match (function, members) {
@@ -559,7 +542,7 @@ impl Chunk {
                 _ => needs("value of [element, true or false]"),
             },
             (Function::Drain, Some(taken)) if taken.contains(&Json::Null) => {
-                Err(("value", format!("drain returned null, which is not an element: {value}")))
+                Err(EventError::DrainedNull(value.clone()))
             }
             // The drain returned no elements, or did not record them.
             (Function::Drain, Some([])) => Ok(NOTHING),
@@ -570,13 +553,8 @@ impl Chunk {
     }
 }
 
-fn client(event: &Entry<'_>) -> Result<u64, FieldError> {
-    event.process.as_u64().ok_or_else(|| {
-        let process = &event.process;
-        let message =
-            format!("process must be a whole number, \"nemesis\" or \"{INITIAL}\", not {process}");
-        ("process", message)
-    })
+fn client(event: &Entry<'_>) -> Result<u64, EventError> {
+    event.process.as_u64().ok_or_else(|| EventError::Process(event.process.clone()))
 }
 
 /// Calls `add` with the fields of a client's event, apart from its value.
@@ -616,7 +594,7 @@ fn is_mere_success(function: Function, kind: EventType) -> bool {
     kind == EventType::Ok && !function.value_is_answer()
 }
 
-/// Converts a JSON error into an offset and a message.
+/// Converts a JSON error into a problem at an offset of the event.
 fn json_error(event: &[u8], error: &serde_json::Error) -> ParseError {
     let said = without_place(error);
     let lines_before = event.split_inclusive(|&byte| byte == b'\n').take(error.line().max(1) - 1);
@@ -624,18 +602,17 @@ fn json_error(event: &[u8], error: &serde_json::Error) -> ParseError {
     match error.classify() {
         // The parser notices a missing field at the end of the event, but the start is more
         // helpful.
-        Category::Data if said.starts_with("missing field") => missing_field(event, &said),
-        Category::Data => (at, format!("not a history event: {said}")),
-        _ => (at, format!("not JSON: {said}")),
+        Category::Data if said.starts_with("missing field") => missing_field(event, said),
+        Category::Data => ParseProblem::NotEvent(said).at(at),
+        _ => ParseProblem::NotJson(said).at(at),
     }
 }
 
-fn missing_field(event: &[u8], said: &str) -> ParseError {
+fn missing_field(event: &[u8], message: String) -> ParseError {
     let fields: Map<String, Json> = serde_json::from_slice(event).unwrap_or_default();
-    let names: Vec<&str> = fields.keys().map(String::as_str).collect();
-    let names = if names.is_empty() { "nothing".to_owned() } else { names.join(", ") };
+    let present = fields.into_iter().map(|(name, _)| name).collect();
     let begin = event.len() - event.trim_ascii_start().len();
-    (begin, format!("not a history event: {said}; it has {names}"))
+    ParseProblem::MissingField { message, present }.at(begin)
 }
 
 /// The offset of an integer, outside strings, that does not fit in 64 bits.

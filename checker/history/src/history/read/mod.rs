@@ -7,6 +7,7 @@
 pub(crate) mod assemble;
 pub(crate) mod dialects;
 pub(crate) mod entry;
+pub(crate) mod error;
 pub(crate) mod file;
 pub(crate) mod formats;
 pub(crate) mod line;
@@ -27,6 +28,7 @@ use crate::error::CheckError;
 use crate::options::{FailedCas, Format, Options, Progress};
 use assemble::{Assembler, ReadMode, Stop};
 use entry::KeyLayout;
+use error::ParseProblem;
 use file::{Rewind, Rewindable};
 use formats::{detect, edn, log, records};
 use line::Chunk;
@@ -282,9 +284,9 @@ impl Reading<'_> {
             if at >= reserved_until {
                 reserved = self.memory.reserve(footprint::growth(chunk.tables(), more)).map(drop);
                 reserved_until = at + RESERVED_TEXT_BYTES;
-                reserved.as_ref().map_err(ToString::to_string)?;
+                reserved.as_ref().map_err(|_| ParseProblem::OutOfMemory)?;
             }
-            limits.map_or(Ok(()), |it| it.check_time(at as u64))
+            limits.map_or(Ok(()), |it| it.check_time(at as u64).map_err(ParseProblem::Limit))
         };
         let chunk = detect::parse(&text, manner.keys, notation, &mut may_go_on);
         reserved.map_err(|error| self.failed(error))?;

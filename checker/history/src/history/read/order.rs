@@ -106,11 +106,24 @@ struct Regression {
     is_all: bool,
 }
 
-/// Sorts all events of a file. Returns the field that was used, and notes for the user. An error
-/// includes the event that caused it.
-pub(crate) fn sort(
-    events: &mut [CompactEvent],
-) -> Result<(OrderField, Vec<String>), (CompactEvent, String)> {
+/// Neither the numbers nor the lines give the order of the events.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the {numbers} of process {} go backwards here, compared with line {after}, and those of other \
+     processes are out of order too, so the order of events is unknown. If the lines are in the \
+     true order, remove the {numbers}",
+    event.process
+)]
+pub(crate) struct UnknownOrder {
+    pub(crate) event: CompactEvent,
+    /// The line of the previous event of that process.
+    after: u32,
+    /// `indices` or `times`.
+    numbers: &'static str,
+}
+
+/// Sorts all events of a file. Returns the field that was used, and notes for the user.
+pub(crate) fn sort(events: &mut [CompactEvent]) -> Result<(OrderField, Vec<String>), UnknownOrder> {
     let mut notes = Vec::new();
     let mut last_back = None;
     for by in [OrderField::Index, OrderField::Time] {
@@ -139,13 +152,7 @@ pub(crate) fn sort(
     }
     match last_back {
         Some((what, Regression { event, after, is_all: false })) => {
-            let message = format!(
-                "the {what} of process {} go backwards here, compared with line {after}, and \
-                 those of other processes are out of order too, so the order of events is \
-                 unknown. If the lines are in the true order, remove the {what}",
-                event.process
-            );
-            Err((event, message))
+            Err(UnknownOrder { event, after, numbers: what })
         }
         _ => Ok((OrderField::Line, notes)),
     }

@@ -29,10 +29,7 @@ pub(crate) const SPEC: ModelSpec = ModelSpec {
     counted: None,
     functions: &[Function::Append, Function::Read, Function::Write, Function::Delete],
     matches: |history| history.census().has(Function::Append),
-    validate_initial: |_| {
-        Err("empty (for initial contents, put a write or an append at the start of \
-             the history)")
-    },
+    validate_initial: |_| Err(super::ExpectedInitial::Empty),
     validate_value: None,
     other: None,
     decide: decide::decide,

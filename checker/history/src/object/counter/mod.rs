@@ -39,7 +39,7 @@ pub(crate) const CARD: ModelSpec = ModelSpec {
     counted: None,
     functions: &[Function::Add, Function::Read],
     matches: is_counter_history,
-    validate_initial: |json| json.as_i64().map(|_| ()).ok_or("a whole number"),
+    validate_initial: |json| json.as_i64().map(|_| ()).ok_or(super::ExpectedInitial::Integer),
     validate_value: Some(invalid_value),
     other: None,
     decide: decide::decide,

@@ -6,7 +6,8 @@
 use memchr::{memchr_iter, memrchr};
 
 use crate::history::read::entry::KeyLayout;
-use crate::history::read::line::{Chunk, LineError, ParseError};
+use crate::history::read::error::{ParseError, ParseProblem};
+use crate::history::read::line::{Chunk, LineError};
 use crate::options::Format;
 
 pub(crate) struct Notation {
@@ -19,11 +20,11 @@ pub(crate) struct Notation {
 pub(crate) const JSON: Notation = Notation { skip, event };
 
 pub(crate) fn utf8(bytes: &[u8]) -> Result<&str, ParseError> {
-    std::str::from_utf8(bytes).map_err(|error| (error.valid_up_to(), "not UTF-8".to_owned()))
+    std::str::from_utf8(bytes).map_err(|error| ParseProblem::NotUtf8.at(error.valid_up_to()))
 }
 
-/// Is asked before each event, with its offset. An error stops the parser.
-type MayGoOn<'a> = dyn FnMut(&Chunk, usize) -> Result<(), String> + 'a;
+/// Is called before each event, with its offset. An error stops the parser.
+type MayGoOn<'a> = dyn FnMut(&Chunk, usize) -> Result<(), ParseProblem> + 'a;
 
 pub(crate) fn parse(
     bytes: &[u8],
@@ -33,9 +34,9 @@ pub(crate) fn parse(
 ) -> Chunk {
     let mut chunk = Chunk::new(keys);
     let taken = utf8(bytes).and_then(|text| take(&mut chunk, text, notation, may_go_on));
-    if let Err((at, message)) = taken {
-        let (line, column) = LineCounter::new(bytes).locate(at);
-        chunk.error = Some(LineError { line, column, message });
+    if let Err(ParseError { offset, problem }) = taken {
+        let (line, column) = LineCounter::new(bytes).locate(offset);
+        chunk.error = Some(LineError { line, column, message: problem.to_string() });
     }
     chunk
 }
@@ -62,13 +63,13 @@ fn take(
         match (text.as_bytes().get(at), list) {
             (None, None) => return Ok(()),
             (None, Some((_, opened_at))) => {
-                return Err((opened_at, "this bracket is never closed".to_owned()));
+                return Err(ParseProblem::UnclosedBracket.at(opened_at));
             }
             (Some(b'['), None) => (list, at) = (Some((b']', at)), at + 1),
             (Some(b'('), None) => (list, at) = (Some((b')', at)), at + 1),
             (Some(&byte), Some((close, _))) if byte == close => (list, at) = (None, at + 1),
             _ => {
-                may_go_on(chunk, at).map_err(|message| (at, message))?;
+                may_go_on(chunk, at).map_err(|problem| problem.at(at))?;
                 chunk.positions += 1;
                 chunk.place = Some(places.locate(at));
                 at = (notation.event)(chunk, text, at)?;
@@ -85,12 +86,12 @@ fn skip(text: &str, at: usize) -> Result<usize, ParseError> {
 
 fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> {
     if text.as_bytes()[at] != b'{' {
-        return Err((at, "expected an event, which is a JSON object".to_owned()));
+        return Err(ParseProblem::ExpectedObject.at(at));
     }
-    let length = length(&text.as_bytes()[at..])
-        .ok_or_else(|| (at, "this object is never closed".to_owned()))?;
+    let length =
+        length(&text.as_bytes()[at..]).ok_or_else(|| ParseProblem::UnclosedObject.at(at))?;
     let event = &text.as_bytes()[at..at + length];
-    chunk.line(event).map_err(|(place, message)| (at + place, message))?;
+    chunk.line(event).map_err(|error| ParseError { offset: at + error.offset, ..error })?;
     Ok(at + length)
 }
 

@@ -15,7 +15,8 @@ use serde_json::{Value as Json, json};
 
 use super::detect::{Notation, utf8};
 use crate::history::read::entry::{Entry, KeyLayout, is_known, word};
-use crate::history::read::line::{Chunk, ParseError};
+use crate::history::read::error::{ParseError, ParseProblem};
+use crate::history::read::line::Chunk;
 use crate::history::steps;
 
 /// The maximum nesting depth, so that a file full of brackets cannot overflow the stack.
@@ -29,8 +30,7 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> 
         reader.skip()?;
     }
     if reader.peek() != Some(b'{') {
-        let message = "expected an event, a map such as {:process 0, :type :invoke, :f :read}";
-        return Err((at, message.to_owned()));
+        return Err(ParseProblem::ExpectedMap.at(at));
     }
     let mut fields = reader.fields()?;
     let tag = |value_at: usize| Reader::new(text, value_at).token();
@@ -47,12 +47,12 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> 
         _ => (name, value),
     });
     let mut entry = Entry::deserialize(MapDeserializer::new(fields))
-        .map_err(|error: serde_json::Error| (at, error.to_string()))?;
+        .map_err(|error| ParseProblem::Fields(error).at(at))?;
     (entry.value, entry.unknown) = (value, unknown);
     if has_key && !entry.is_grouped() {
         entry.take_key(KeyLayout::InValues);
     }
-    chunk.entry(entry).map_err(|(_, message)| (at, message))?;
+    chunk.entry(entry).map_err(|error| ParseProblem::Event(error).at(at))?;
     Ok(reader.at)
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
     let text = utf8(line)?;
     let at = skip(text, 0)?;
     let end = if at == text.len() { at } else { skip(text, event(chunk, text, at)?)? };
-    if end == text.len() { Ok(()) } else { Err((end, "unexpected text after the event".into())) }
+    if end == text.len() { Ok(()) } else { Err(ParseProblem::TrailingText.at(end)) }
 }
 
 fn skip(text: &str, at: usize) -> Result<usize, ParseError> {
@@ -96,8 +96,8 @@ impl<'a> Reader<'a> {
         self.text.as_bytes().get(self.at).copied()
     }
 
-    fn error<T>(&self, message: impl Into<String>) -> Result<T, ParseError> {
-        Err((self.at, message.into()))
+    fn error<T>(&self, problem: ParseProblem) -> Result<T, ParseError> {
+        Err(problem.at(self.at))
     }
 
     /// Skips whitespace, commas, comments and discarded values.
@@ -136,7 +136,7 @@ impl<'a> Reader<'a> {
             // A set, a regular expression, or a symbolic value such as `##NaN`.
             [b'#', b'{' | b'"' | b'#', ..] => return Ok(false),
             [b'#', ..] if self.token() == "#" => {
-                return self.error("expected a tag, a set or a regular expression after #");
+                return self.error(ParseProblem::ExpectedTag);
             }
             [b'#', ..] => {}
             _ => return Ok(false),
@@ -146,12 +146,12 @@ impl<'a> Reader<'a> {
 
     fn value(&mut self) -> Result<Json, ParseError> {
         if self.depth > DEPTH_MAX {
-            return self.error(format!("nested deeper than {DEPTH_MAX}"));
+            return self.error(ParseProblem::TooDeep(DEPTH_MAX));
         }
         self.depth += 1;
         self.skip()?;
         let value = match self.peek() {
-            None => return self.error("unexpected end of input; expected a value"),
+            None => return self.error(ParseProblem::ExpectedValue),
             Some(b'#' | b'^') if self.passes_tag()? => self.value()?,
             Some(b'"') => Json::from(self.string()?),
             Some(b'[') => self.members(b']')?.into(),
@@ -174,7 +174,7 @@ impl<'a> Reader<'a> {
                     _ => self.token().into(),
                 }
             }
-            Some(b']' | b')' | b'}') => return self.error("unexpected closing bracket"),
+            Some(b']' | b')' | b'}') => return self.error(ParseProblem::UnopenedBracket),
             Some(_) => self.atom()?,
         };
         self.depth -= 1;
@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
         while self.has_next(close, opened_at)? {
             members.push(self.value()?);
             if members.len() > steps::STEPS_MAX && steps::parts(&members[0]).is_some() {
-                return Err((opened_at, steps::too_many_steps()));
+                return Err(ParseProblem::TooManySteps.at(opened_at));
             }
         }
         Ok(members)
@@ -208,7 +208,7 @@ impl<'a> Reader<'a> {
                 _ => Cow::Owned(word(&self.value()?).into_owned()),
             };
             if !self.has_next(b'}', opened_at)? {
-                return Err((opened_at, "this map has a key without a value".to_owned()));
+                return Err(ParseProblem::KeyWithoutValue.at(opened_at));
             }
             fields.push((name, self.at, self.value()?));
         }
@@ -220,7 +220,7 @@ impl<'a> Reader<'a> {
     fn has_next(&mut self, close: u8, opened_at: usize) -> Result<bool, ParseError> {
         self.skip()?;
         match self.peek() {
-            None => Err((opened_at, "this bracket is never closed".to_owned())),
+            None => Err(ParseProblem::UnclosedBracket.at(opened_at)),
             Some(byte) if byte == close => {
                 self.at += 1;
                 Ok(false)
@@ -237,7 +237,7 @@ impl<'a> Reader<'a> {
             let rest = &self.text[self.at..];
             let Some(plain) = memchr::memchr2(b'"', b'\\', rest.as_bytes()) else {
                 self.at = opened_at;
-                return self.error("this string is never closed");
+                return self.error(ParseProblem::UnclosedString);
             };
             text += &rest[..plain];
             self.at += plain + 1;
@@ -261,13 +261,11 @@ impl<'a> Reader<'a> {
                 self.at += digits.map_or(0, str::len);
                 match code.and_then(char::from_u32) {
                     Some(character) => Ok(character),
-                    None => self.error(
-                        "\\u must be followed by the four hexadecimal digits of a character",
-                    ),
+                    None => self.error(ParseProblem::InvalidEscape),
                 }
             }
             Some(other) => Ok(other),
-            None => self.error("this string is never closed"),
+            None => self.error(ParseProblem::UnclosedString),
         }
     }
 
@@ -295,10 +293,9 @@ impl<'a> Reader<'a> {
             _ => return Ok(token.into()),
         }
         let number = || token.trim_end_matches('M').parse::<f64>().ok().map(Json::from);
-        whole_number(token).or_else(number).ok_or_else(|| {
-            let known = "supported forms are 1, -1, 1N, 0x1f, 017, 2r101, 1/3, 1.5 and 1M";
-            (start, format!("not a number: {token}; {known}"))
-        })
+        whole_number(token)
+            .or_else(number)
+            .ok_or_else(|| ParseProblem::NotNumber(token.to_owned()).at(start))
     }
 }
 

@@ -17,7 +17,8 @@ use super::edn;
 use crate::event::EventType;
 use crate::history::operation::Function;
 use crate::history::read::entry::Entry;
-use crate::history::read::line::{Chunk, ParseError};
+use crate::history::read::error::{ParseError, ParseProblem};
+use crate::history::read::line::Chunk;
 use crate::history::read::unused::Unused;
 
 pub(crate) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
@@ -27,11 +28,11 @@ pub(crate) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
         }
         return Ok(());
     };
-    let error = |message: String| (found.rest, message);
+    let offset = found.rest;
     let rest =
-        std::str::from_utf8(&line[found.rest..]).map_err(|_| error("not UTF-8".to_owned()))?;
+        std::str::from_utf8(&line[offset..]).map_err(|_| ParseProblem::NotUtf8.at(offset))?;
     let mut reader = edn::Reader::new(rest, 0);
-    let mut value = reader.next().map_err(|(_, message)| error(message))?;
+    let mut value = reader.next().map_err(|error| ParseError { offset, ..error })?;
     // An error such as `:timed-out` follows the value, or replaces it.
     let mut failure = failure(reader.rest());
     let has_failed = matches!(found.kind, EventType::Fail | EventType::Info);
@@ -46,7 +47,7 @@ pub(crate) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
         error: failure,
         ..Entry::default()
     };
-    chunk.entry(event).map_err(|(_, message)| error(message))
+    chunk.entry(event).map_err(|error| ParseProblem::Event(error).at(offset))
 }
 
 /// The error in the text that follows a value: one EDN value, or else all of the text.

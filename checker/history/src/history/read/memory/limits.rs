@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use memchr::{memchr_iter, memrchr};
 
-use crate::history::steps::{self, STEPS_MAX};
+use crate::history::steps::{self, STEPS_MAX, TooManySteps};
 use crate::numbers::grouped;
 use crate::options::Options;
 
@@ -23,6 +23,25 @@ const BYTES_PER_ELEMENT: u64 = 4;
 const BYTES_PER_PARSED_ELEMENT: u64 = 64;
 /// A shorter text is always read, so that a tiny limit gives an undecided check instead of an error.
 const UNLIMITED_BYTES: u64 = 1 << 20;
+
+/// The limit that stopped the reading.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum LimitError {
+    #[error(
+        "the time limit was reached after reading {} MiB of transactions; use a larger --budget",
+        grouped(read_bytes >> 20)
+    )]
+    Time { read_bytes: u64 },
+    #[error(
+        "the memory limit of {} MiB was reached after reading {} MiB of transactions; use a larger \
+         --memory",
+        grouped(limit_bytes >> 20),
+        grouped(read_bytes >> 20)
+    )]
+    Memory { limit_bytes: u64, read_bytes: u64 },
+    #[error("line {line}: {}", TooManySteps)]
+    Steps { line: usize },
+}
 
 /// The limits of all passes over one file.
 pub(crate) struct Limits {
@@ -46,14 +65,11 @@ impl Limits {
     }
 
     /// Fails if the budget is used up after `bytes` of the text.
-    pub(crate) fn check_time(&self, bytes: u64) -> Result<(), String> {
+    pub(crate) fn check_time(&self, bytes: u64) -> Result<(), LimitError> {
         if bytes <= UNLIMITED_BYTES || self.used() <= self.budget {
             return Ok(());
         }
-        Err(format!(
-            "the time limit was reached after reading {} MiB of transactions; use a larger --budget",
-            grouped(bytes >> 20)
-        ))
+        Err(LimitError::Time { read_bytes: bytes })
     }
 
     /// Makes reading `input` fail at a limit. `is_whole` says that all of the text stays in memory.
@@ -94,7 +110,7 @@ pub(crate) struct Limited<'a, R> {
 }
 
 impl<R> Limited<'_, R> {
-    fn count(&mut self, text: &[u8]) -> Result<(), String> {
+    fn count(&mut self, text: &[u8]) -> Result<(), LimitError> {
         self.all.add(text);
         match memrchr(b'\n', text) {
             Some(end) => {
@@ -109,7 +125,7 @@ impl<R> Limited<'_, R> {
         let (held, trees) = match self.is_whole {
             true => (all.bytes, line.steps.min(STEPS_MAX as u64) * BYTES_PER_PARSED_STEP),
             false if line.steps > STEPS_MAX as u64 => {
-                return Err(format!("line {}: {}", self.line_breaks + 1, steps::too_many_steps()));
+                return Err(LimitError::Steps { line: self.line_breaks + 1 });
             }
             false => {
                 let elements = line.elements.saturating_sub(3 * line.steps);
@@ -119,12 +135,10 @@ impl<R> Limited<'_, R> {
         self.longest = self.longest.max(trees + 2 * line.bytes);
         let tables = all.steps * BYTES_PER_STEP + all.elements * BYTES_PER_ELEMENT;
         if all.bytes > UNLIMITED_BYTES && held + tables + self.longest > self.limits.memory_bytes {
-            return Err(format!(
-                "the memory limit of {} MiB was reached after reading {} MiB of transactions; use \
-                 a larger --memory",
-                grouped(self.limits.memory_bytes >> 20),
-                grouped(all.bytes >> 20)
-            ));
+            return Err(LimitError::Memory {
+                limit_bytes: self.limits.memory_bytes,
+                read_bytes: all.bytes,
+            });
         }
         self.limits.check_time(all.bytes)
     }
@@ -137,7 +151,7 @@ impl<R: Read> Read for Limited<'_, R> {
         let length = self.input.read(&mut buffer[..length])?;
         self.limits.waited_ns.fetch_add(begun.elapsed().as_nanos() as u64, Ordering::Relaxed);
         let counted = self.count(&buffer[..length]);
-        counted.map_err(|message| io::Error::new(io::ErrorKind::InvalidData, message))?;
+        counted.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         Ok(length)
     }
 }

@@ -11,6 +11,28 @@ use crate::event::EventType;
 pub(super) const NOTE: &str = "this is a history of etcd's robustness tests. The values of keys \
     were checked; revisions, delete counts and reads of past revisions were not";
 
+/// A request that cannot be expressed as an operation on a register.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unsupported {
+    #[error("cannot check a request of type {0:?}. {ADVICE}")]
+    Request(String),
+    #[error("cannot check an operation of type {0:?}. {ADVICE}")]
+    Operation(String),
+    #[error("cannot check a transaction that compares revisions or versions. {ADVICE}")]
+    Conditions,
+    #[error("cannot check a transaction with several operations. {ADVICE}")]
+    SeveralOperations,
+    #[error("cannot check a put with a lease. {ADVICE}")]
+    Lease,
+    #[error("cannot check a read of a range of keys. {ADVICE}")]
+    Range,
+    #[error("cannot check a request without a key. {ADVICE}")]
+    NoKey,
+}
+
+const ADVICE: &str = "From etcd's robustness tests, only gets, puts and deletes of single keys are \
+    supported; use etcd's own validator for this history";
+
 pub(super) fn is_request(input: &Json) -> bool {
     input["Type"].is_string() && (input.get("Txn").is_some() || input.get("Range").is_some())
 }
@@ -25,12 +47,12 @@ pub(super) fn ignored(input: &Json) -> Option<&str> {
     }
 }
 
-pub(super) fn translate(record: &Record) -> Result<Translated, String> {
+pub(super) fn translate(record: &Record) -> Result<Translated, Unsupported> {
     let Record { input, output, .. } = record;
     let mut operation = match input["Type"].as_str().unwrap_or_default() {
         "range" => get(&input["Range"], &output["Range"])?,
         "txn" => transaction(&input["Txn"], &output["Txn"])?,
-        other => return Err(unsupported(&format!("a request of type {other:?}"))),
+        other => return Err(Unsupported::Request(other.to_owned())),
     };
     let is_answered = output["Range"].is_object() || output["Txn"].is_object();
     if is_set(&output["Error"]) || !is_answered {
@@ -39,34 +61,34 @@ pub(super) fn translate(record: &Record) -> Result<Translated, String> {
     Ok(operation)
 }
 
-fn transaction(request: &Json, response: &Json) -> Result<Translated, String> {
+fn transaction(request: &Json, response: &Json) -> Result<Translated, Unsupported> {
     let list = |name: &str| request[name].as_array().map_or(&[][..], Vec::as_slice);
     if !list("Conditions").is_empty() {
-        return Err(unsupported("a transaction that compares revisions or versions"));
+        return Err(Unsupported::Conditions);
     }
     let [step] = list("OperationsOnSuccess") else {
-        return Err(unsupported("a transaction with several operations"));
+        return Err(Unsupported::SeveralOperations);
     };
     let (put, delete) = (&step["Put"], &step["Delete"]);
     match step["Type"].as_str().unwrap_or_default() {
         "range-operation" => get(&step["Range"], &response["Results"][0]),
-        "put-operation" if is_set(&put["LeaseID"]) => Err(unsupported("a put with a lease")),
+        "put-operation" if is_set(&put["LeaseID"]) => Err(Unsupported::Lease),
         "put-operation" => Ok(Translated::new("put", Some(key(&put["Key"])?), Some(value(put)))),
         "delete-operation" => Ok(Translated::new("delete", Some(key(&delete["Key"])?), None)),
-        other => Err(unsupported(&format!("an operation of type {other:?}"))),
+        other => Err(Unsupported::Operation(other.to_owned())),
     }
 }
 
-fn get(request: &Json, response: &Json) -> Result<Translated, String> {
+fn get(request: &Json, response: &Json) -> Result<Translated, Unsupported> {
     if is_set(&request["End"]) {
-        return Err(unsupported("a read of a range of keys"));
+        return Err(Unsupported::Range);
     }
     let result = Some(response["KVs"].get(0).map_or(Json::Null, value));
     Ok(Translated { result, ..Translated::new("get", Some(key(&request["Start"])?), None) })
 }
 
-fn key(json: &Json) -> Result<Json, String> {
-    json.is_string().then(|| json.clone()).ok_or_else(|| unsupported("a request without a key"))
+fn key(json: &Json) -> Result<Json, Unsupported> {
+    json.is_string().then(|| json.clone()).ok_or(Unsupported::NoKey)
 }
 
 /// The value of a put or of a returned key. etcd records only a hash of a long value.
@@ -80,11 +102,4 @@ fn value(holder: &Json) -> Json {
 
 fn is_set(json: &Json) -> bool {
     !(json.is_null() || *json == 0 || *json == "")
-}
-
-fn unsupported(request: &str) -> String {
-    format!(
-        "cannot check {request}. From etcd's robustness tests, only gets, puts and deletes of \
-         single keys are supported; use etcd's own validator for this history"
-    )
 }

@@ -22,6 +22,28 @@ const FOUND: &[&str] = &["found", "exists"];
 const SUCCESS: &[&str] = &["swapped", "succeeded", "success", "ok"];
 const UNKNOWN: [&str; 5] = ["unknown", "timeout", "timedout", "indeterminate", "failed"];
 
+/// Why the meaning of a record is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TranslateError {
+    #[error(
+        "the meaning of op {0} is unknown; record its name instead, such as \"get\", \"put\" or \
+         \"delete\""
+    )]
+    UnknownCode(Json),
+    #[error(
+        "the input has no `op` field. Go writes only exported (capitalized) struct fields to JSON"
+    )]
+    NoOperation,
+    #[error("the output of a cas must say whether it succeeded, as in {{\"ok\": true}}")]
+    NoCasResult,
+    #[error(
+        "the field `{name}` ({value}) is not supported, and it may change the meaning of this \
+         operation. An input can have op, key, value, expected and new; an output can have value, \
+         found, ok, unknown and error. Remove the field if it does not matter"
+    )]
+    UnknownField { name: String, value: Json },
+}
+
 /// What a file's records reveal about their recorder. Go writes every field of a struct, so
 /// `"ok": false` or a null output means something only if other records differ.
 #[derive(Default)]
@@ -45,7 +67,7 @@ fn input_fields(input: Json, mut rest: Object) -> Object {
 }
 
 /// Removes the operation from the input, and returns its name in our format.
-fn take_operation(input: &mut Object) -> Result<String, String> {
+fn take_operation(input: &mut Object) -> Result<String, TranslateError> {
     let is_etcd_model = input.0.contains_key("arg1");
     let has_value = input.0.get("value").is_some_and(|value| !is_empty(value));
     let name = match input.take(OPERATION) {
@@ -54,17 +76,8 @@ fn take_operation(input: &mut Object) -> Result<String, String> {
         Some(code) if code == 1 => "put".to_owned(),
         Some(code) if code == 2 && is_etcd_model => "cas".to_owned(),
         Some(code) if code == 2 && has_value => "append".to_owned(),
-        Some(code) => {
-            return Err(format!(
-                "the meaning of op {code} is unknown; record its name instead, such as \"get\", \
-                 \"put\" or \"delete\""
-            ));
-        }
-        None => {
-            return Err("the input has no `op` field. Go writes only exported (capitalized) \
-                        struct fields to JSON"
-                .to_owned());
-        }
+        Some(code) => return Err(TranslateError::UnknownCode(code)),
+        None => return Err(TranslateError::NoOperation),
     };
     Ok(match name.as_str() {
         "set" => "put".to_owned(),
@@ -114,7 +127,7 @@ impl Conventions {
         self.has_numbered_operations.then(|| numbered.to_owned()).into_iter().collect()
     }
 
-    pub(super) fn translate(&self, record: Record) -> Result<Translated, String> {
+    pub(super) fn translate(&self, record: Record) -> Result<Translated, TranslateError> {
         let mut input = input_fields(record.input, record.rest);
         let name = take_operation(&mut input)?;
         let function = Function::from_name(name.as_bytes());
@@ -146,7 +159,7 @@ impl Conventions {
         operation: &mut Translated,
         function: Option<Function>,
         output: &mut Object,
-    ) -> Result<(), String> {
+    ) -> Result<(), TranslateError> {
         let flags = UNKNOWN.map(|name| output.take(&[name]));
         let error = output.take(&["err", "error"]).filter(|it| !is_empty(it) && it != "OK");
         let found = output.take(FOUND).and_then(|it| it.as_bool());
@@ -166,8 +179,7 @@ impl Conventions {
             operation.outcome = if is_answer { EventType::Fail } else { EventType::Info };
             operation.error = Some(error);
         } else if function == Function::Cas {
-            let missing = "the output of a cas must say whether it succeeded, as in {\"ok\": true}";
-            if !success.ok_or(missing)? {
+            if !success.ok_or(TranslateError::NoCasResult)? {
                 operation.outcome = EventType::Fail;
                 operation.saw = output.take(&["current"]).filter(|it| !is_empty(it));
             }
@@ -209,7 +221,7 @@ fn is_empty(json: &Json) -> bool {
 }
 
 /// The names of the fields that are left over and not empty. Fails if the meaning of one is unknown.
-fn unused_fields(object: Object, operation: &str) -> Result<Vec<String>, String> {
+fn unused_fields(object: Object, operation: &str) -> Result<Vec<String>, TranslateError> {
     let is_label = |name: &str| {
         name == "id"
             || ["client", "request", "req", "seq", "node", "server", "metadata", "opid", "index"]
@@ -222,11 +234,7 @@ fn unused_fields(object: Object, operation: &str) -> Result<Vec<String>, String>
     let name = |(name, value): (String, Json)| match name {
         _ if is_label(&name) => Ok(name),
         _ if is_of_others(&name) => Ok(format!("{name} of {operation}")),
-        _ => Err(format!(
-            "the field `{name}` ({value}) is not supported, and it may change the meaning of this \
-             operation. An input can have op, key, value, expected and new; an output can have \
-             value, found, ok, unknown and error. Remove the field if it does not matter"
-        )),
+        _ => Err(TranslateError::UnknownField { name, value }),
     };
     left.map(name).collect()
 }

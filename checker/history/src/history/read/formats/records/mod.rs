@@ -134,11 +134,26 @@ enum RecordError {
     Memory(io::Error),
 }
 
-/// Converts a message with the line and column of its record.
-impl From<((u32, u32), String)> for RecordError {
-    fn from(((line, column), message): ((u32, u32), String)) -> Self {
-        RecordError::Invalid(LineError { line, column, message })
+impl RecordError {
+    /// The error for the invalid record at this line and column.
+    fn invalid((line, column): (u32, u32), error: impl std::error::Error) -> Self {
+        RecordError::Invalid(LineError { line, column, message: error.to_string() })
     }
+}
+
+/// Why a text is not a record.
+#[derive(Debug, thiserror::Error)]
+enum MalformedRecord {
+    #[error("invalid JSON in this record: {}", without_place(.0))]
+    Json(serde_json::Error),
+    #[error("expected a record with the fields call, return, input and output")]
+    MissingFields,
+    #[error("{field} must be a non-negative integer, not {value}")]
+    Timestamp { field: &'static str, value: Json },
+    #[error("this operation returns at {returned}, before its call at {call}")]
+    ReturnBeforeCall { call: u64, returned: u64 },
+    #[error("a record cannot hold a transaction; write it as an `invoke` event and an `ok` event")]
+    Transaction,
 }
 
 fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordError> {
@@ -149,7 +164,7 @@ fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordE
             let place = places.locate(at);
             // Translating a record copies parts of its tree.
             reserve(PARSED_FACTOR * object.len() + 2 * footprint::tree_bytes(object, b"\0", b','))?;
-            split(object, place).map_err(|message| RecordError::from((place, message)))
+            split(object, place).map_err(|error| RecordError::invalid(place, error))
         })
     };
     // The meaning of a record can depend on the others, so the text is parsed twice. That takes
@@ -171,9 +186,10 @@ fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordE
             unused.add(Unused::Request, request, place.0);
             continue;
         }
-        let translated =
-            if is_etcd { etcd::translate(&record) } else { conventions.translate(record) };
-        let mut translated = translated.map_err(|message| (place, message))?;
+        let mut translated = match is_etcd {
+            true => etcd::translate(&record).map_err(|it| RecordError::invalid(place, it))?,
+            false => conventions.translate(record).map_err(|it| RecordError::invalid(place, it))?,
+        };
         for name in std::mem::take(&mut translated.unused) {
             unused.add(Unused::Field, &name, place.0);
         }
@@ -189,15 +205,14 @@ fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordE
 /// The memory for the two events of a record, and for putting them in order.
 const EVENTS_BYTES: usize = 2 * size_of::<CompactEvent>() + 128;
 
-fn split(object: &[u8], place: (u32, u32)) -> Result<(Interval, Record), String> {
-    let json = serde_json::from_slice(object)
-        .map_err(|error| format!("invalid JSON in this record: {}", without_place(&error)))?;
+fn split(object: &[u8], place: (u32, u32)) -> Result<(Interval, Record), MalformedRecord> {
+    let json = serde_json::from_slice(object).map_err(MalformedRecord::Json)?;
     let mut rest = Object::new(json);
     let (Some(call), Some(input)) = (rest.take(&["call"]), rest.take(&["input"])) else {
-        return Err("expected a record with the fields call, return, input and output".to_owned());
+        return Err(MalformedRecord::MissingFields);
     };
-    let timestamp = |name: &str, json: &Json| {
-        json.as_u64().ok_or_else(|| format!("{name} must be a non-negative integer, not {json}"))
+    let timestamp = |field, json: &Json| {
+        json.as_u64().ok_or_else(|| MalformedRecord::Timestamp { field, value: json.clone() })
     };
     let call = timestamp("call", &call)?;
     let returned = match rest.take(&["return", "ret"]).unwrap_or_default() {
@@ -206,7 +221,7 @@ fn split(object: &[u8], place: (u32, u32)) -> Result<(Interval, Record), String>
         json => Some(timestamp("return", &json)?).filter(|&at| at < i64::MAX as u64),
     };
     if let Some(returned) = returned.filter(|&returned| returned < call) {
-        return Err(format!("this operation returns at {returned}, before its call at {call}"));
+        return Err(MalformedRecord::ReturnBeforeCall { call, returned });
     }
     let client = rest.take(&["clientid", "client", "process"]).unwrap_or_default();
     let output = rest.take(&["output"]).unwrap_or_default();
@@ -248,13 +263,11 @@ fn add_events(
                 (entry.kind == EventType::Fail && entry.error.is_none()).then_some(true);
         }
         if entry.is_transaction() {
-            let message = "a record cannot hold a transaction; write it as an `invoke` event and \
-                           an `ok` event";
-            return Err((interval.place, message.to_owned()).into());
+            return Err(RecordError::invalid(interval.place, MalformedRecord::Transaction));
         }
         chunk.positions += 1;
         chunk.place = Some(interval.place);
-        chunk.entry(entry).map_err(|(_, message)| (interval.place, message))?;
+        chunk.entry(entry).map_err(|error| RecordError::invalid(interval.place, error))?;
     }
     Ok(())
 }
