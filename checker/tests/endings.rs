@@ -37,7 +37,7 @@ fn history(phases: &[&str], seen: u64, facts: &[Fact]) -> String {
     lines.join("\n") + "\n"
 }
 
-fn judged(folder: &Path) -> Analysis {
+fn checked(folder: &Path) -> Analysis {
     // A plan that requires nothing.
     fs::write(folder.join("plan.json"), "{}").unwrap();
     check_run(folder, &Options::default()).unwrap()
@@ -53,9 +53,9 @@ fn a_finished_run_with_an_incomplete_last_line_is_undecided() {
         let folder = tempfile::tempdir().unwrap();
         let text = history(&["warm-up", "end"], 1, &[RECORDING, Fact::End {}]);
         fs::write(folder.path().join("history.jsonl"), text).unwrap();
-        assert_eq!(state(&judged(folder.path()), "run"), CheckState::Holds);
+        assert_eq!(state(&checked(folder.path()), "run"), CheckState::Holds);
         fs::write(folder.path().join(name), r#"{"node":"#).unwrap();
-        let analysis = judged(folder.path());
+        let analysis = checked(folder.path());
         let run = analysis.checks.iter().find(|check| check.name == "run").unwrap();
         assert_eq!(run.state, CheckState::Undecided);
         assert_eq!(run.summary, format!("{name}:1 is incomplete"));
@@ -106,7 +106,7 @@ fn every_ending_is_derived_from_the_history_alone() {
         let path = folder.path().join("history.jsonl");
         let facts: Vec<Fact> = [RECORDING].into_iter().chain(facts).chain(end.clone()).collect();
         fs::write(&path, history(&["warm-up", "end"], 1, &facts)).unwrap();
-        let found = judged(folder.path());
+        let found = checked(folder.path());
         let states = (found.verdict, state(&found, "run"), state(&found, "healing"));
         assert_eq!(states, (verdict, run, healing), "{name}");
         for check in &found.checks {
@@ -116,7 +116,7 @@ fn every_ending_is_derived_from_the_history_alone() {
         }
         // A violation stands, however the run ended.
         fs::write(&path, history(&["warm-up", "end"], 7, &facts)).unwrap();
-        let found = judged(folder.path());
+        let found = checked(folder.path());
         assert_eq!((found.verdict, state(&found, "linearizability")), (Verdict::Violation, Broken));
     }
 }
@@ -145,7 +145,7 @@ fn a_server_that_cannot_start_is_the_environment_and_not_a_crash() {
     fs::write(folder.path().join("processes.jsonl"), exit).unwrap();
     let write = |phases: &[&str], facts: &[Fact]| {
         fs::write(folder.path().join("history.jsonl"), history(phases, 1, facts)).unwrap();
-        let found = judged(folder.path());
+        let found = checked(folder.path());
         (found.verdict, state(&found, "processes"))
     };
     let environment = Fact::Environment { reason: "n1 ended with exit code 2".to_owned() };
@@ -162,7 +162,7 @@ fn the_positive_control_is_recorded_with_the_run() {
     let folder = tempfile::tempdir().unwrap();
     let facts = [Fact::Recording { schema_version: 2, canary: true }, Fact::End {}];
     fs::write(folder.path().join("history.jsonl"), history(&["end"], 1, &facts)).unwrap();
-    let found = judged(folder.path());
+    let found = checked(folder.path());
     assert_eq!((found.verdict, state(&found, "canary")), (Verdict::Violation, CheckState::Broken));
 }
 
@@ -173,11 +173,11 @@ fn the_endings_of_version_1_are_those_of_its_record() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("history.jsonl");
     fs::write(&path, history(&["faults", "end"], 1, &[])).unwrap();
-    assert_eq!(state(&judged(folder.path()), "run"), CheckState::Undecided, "no record");
+    assert_eq!(state(&checked(folder.path()), "run"), CheckState::Undecided, "no record");
     let run_json = folder.path().join("run.json");
     let clean = r#"{"schema_version":1,"analysis":{"verdict":"pass","checks":[]}}"#;
     fs::write(&run_json, clean).unwrap();
-    assert_eq!(judged(folder.path()).verdict, Verdict::Pass);
+    assert_eq!(checked(folder.path()).verdict, Verdict::Pass);
     for (check, anomaly, verdict) in [
         ("healing", "unhealed", Verdict::Undecided),
         ("run", "incomplete", Verdict::Undecided),
@@ -190,7 +190,7 @@ fn the_endings_of_version_1_are_those_of_its_record() {
         );
         fs::write(&run_json, &record).unwrap();
         fs::write(&path, history(&["faults", "end"], 1, &[])).unwrap();
-        let found = judged(folder.path());
+        let found = checked(folder.path());
         assert_eq!(found.verdict, verdict, "{anomaly}: {found:?}");
         // The result is the same after this build has checked the run and rewritten its record.
         let again = serde_json::json!({ "schema_version": 2, "analysis": found });
@@ -199,12 +199,12 @@ fn the_endings_of_version_1_are_those_of_its_record() {
             let state = |check: &CheckResult| (check.name.clone(), check.state);
             (found.verdict, found.checks.iter().map(state).collect::<Vec<_>>())
         };
-        assert_eq!(states(&judged(folder.path())), states(&found), "{anomaly}");
+        assert_eq!(states(&checked(folder.path())), states(&found), "{anomaly}");
         // If the history records its own end, the record is not used for facts.
         fs::write(&path, history(&["faults", "end"], 1, &[RECORDING, Fact::End {}])).unwrap();
-        assert_eq!(judged(folder.path()).verdict, Verdict::Pass);
+        assert_eq!(checked(folder.path()).verdict, Verdict::Pass);
     }
     fs::write(&path, history(&["faults"], 1, &[])).unwrap();
     fs::write(&run_json, clean).unwrap();
-    assert_eq!(state(&judged(folder.path()), "run"), CheckState::Undecided, "cut off");
+    assert_eq!(state(&checked(folder.path()), "run"), CheckState::Undecided, "cut off");
 }

@@ -23,7 +23,7 @@ const FAILED: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","valu
 "#;
 
 /// Checks a folder with these files.
-fn judged(files: &[(&str, &str)]) -> Analysis {
+fn checked(files: &[(&str, &str)]) -> Analysis {
     let folder = tempfile::tempdir().unwrap();
     // The default plan requires nothing.
     fs::write(folder.path().join("plan.json"), "{}").unwrap();
@@ -59,7 +59,7 @@ fn no_check_holds_for_empty_files() {
         ("trace/n1.jsonl", ""),
     ];
     for count in 1..=empty.len() {
-        let found = judged(&empty[..count]);
+        let found = checked(&empty[..count]);
         assert_eq!(holding(&found), [""; 0], "the first {count} files");
         assert!(found.checks.len() > 20, "every check is named");
     }
@@ -67,17 +67,17 @@ fn no_check_holds_for_empty_files() {
 
 #[test]
 fn a_history_alone_exercises_only_its_own_check() {
-    assert_eq!(holding(&judged(&[("history.jsonl", WRITE)])), ["linearizability"]);
-    assert_eq!(holding(&judged(&[("history.jsonl", FAILED)])), [""; 0]);
-    assert_eq!(holding(&judged(&[("history.jsonl", UNSEEN)])), [""; 0]);
+    assert_eq!(holding(&checked(&[("history.jsonl", WRITE)])), ["linearizability"]);
+    assert_eq!(holding(&checked(&[("history.jsonl", FAILED)])), [""; 0]);
+    assert_eq!(holding(&checked(&[("history.jsonl", UNSEEN)])), [""; 0]);
 }
 
 #[test]
 fn strength_is_checked_against_the_plan() {
     let plan = r#"{"requirements":{"operations_ok_min":{"write":{"before":1}}}}"#;
-    let found = judged(&[("history.jsonl", WRITE), ("plan.json", plan)]);
+    let found = checked(&[("history.jsonl", WRITE), ("plan.json", plan)]);
     assert_eq!(holding(&found), ["linearizability", "strength"]);
-    let short = judged(&[("history.jsonl", FAILED), ("plan.json", plan)]);
+    let short = checked(&[("history.jsonl", FAILED), ("plan.json", plan)]);
     assert_eq!(short.verdict, Verdict::Undecided);
 }
 
@@ -101,10 +101,10 @@ fn of_a_run_without_faults_what_faults_exercise_is_idle() {
         facts("end", "{}", 4),
     ]
     .join("\n");
-    let none = judged(&[("history.jsonl", &history), ("faults.jsonl", "")]);
+    let none = checked(&[("history.jsonl", &history), ("faults.jsonl", "")]);
     assert_eq!(holding(&none), ["linearizability", "run"]);
     let fault = r#"{"id":1,"kind":"kill","name":"kill -9","target":"leader","nodes":["n1"],"detail":"","planned_at_ns":0,"started_at_ns":0,"effective_at_ns":0,"healed_at_ns":0,"status":"installed","effects":["gone"],"effective":true,"leader_hit":true}"#;
-    let struck = judged(&[("history.jsonl", &history), ("faults.jsonl", fault)]);
+    let struck = checked(&[("history.jsonl", &history), ("faults.jsonl", fault)]);
     assert_eq!(holding(&struck), ["linearizability", "recovery", "healing", "run"]);
 }
 
@@ -122,7 +122,7 @@ fn a_node_that_was_being_replaced_as_its_runner_was_killed_may_forget_its_term()
         [(WRITE.to_owned(), CheckState::Broken), (format!("{WRITE}{start}\n"), CheckState::Holds)]
     {
         let files = [("history.jsonl", &*history), ("status.jsonl", &polls), ("faults.jsonl", "")];
-        let found = judged(&files);
+        let found = checked(&files);
         let terms = found.checks.iter().find(|check| check.name == "terms").unwrap();
         assert_eq!(terms.state, state, "{terms:?}");
     }
@@ -130,7 +130,7 @@ fn a_node_that_was_being_replaced_as_its_runner_was_killed_may_forget_its_term()
 
 #[test]
 fn a_run_without_a_plan_is_undecided_and_a_plan_that_requires_nothing_is_not() {
-    let run = judged(&[("history.jsonl", WRITE)]);
+    let run = checked(&[("history.jsonl", WRITE)]);
     assert_eq!(run.verdict, Verdict::Pass);
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("history.jsonl"), WRITE).unwrap();

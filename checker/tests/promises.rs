@@ -22,7 +22,7 @@ const STALE: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value
 "#;
 
 /// That release's `examples/check.rs`, printing to a string.
-fn told(path: &std::path::Path) -> Result<String, Box<dyn std::error::Error>> {
+fn printed(path: &std::path::Path) -> Result<String, Box<dyn std::error::Error>> {
     use std::fmt::Write;
     let (analysis, report) = check_history(path, &Options::default())?;
     let mut out = String::new();
@@ -52,9 +52,12 @@ fn the_old_example_gives_the_same_result() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("stale.jsonl");
     std::fs::write(&file, STALE).unwrap();
-    let told = told(&file).unwrap();
-    assert!(told.starts_with("linearizability: violation (1 key, 3 operations"), "{told}");
-    assert!(told.contains("\n  lost-write: ") && told.contains(" client 2: read → 1\n"), "{told}");
+    let printed = printed(&file).unwrap();
+    assert!(printed.starts_with("linearizability: violation (1 key, 3 operations"), "{printed}");
+    assert!(
+        printed.contains("\n  lost-write: ") && printed.contains(" client 2: read → 1\n"),
+        "{printed}"
+    );
 }
 
 #[test]

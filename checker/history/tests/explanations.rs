@@ -70,20 +70,20 @@ fn violation(script: &str) -> Finding {
 
 /// The finding for a history. Also asserts that the witness file gives the same finding.
 fn violation_of(text: &str) -> Finding {
-    let judged = |text: &str| {
+    let checked = |text: &str| {
         let (analysis, _) = check_text(text, &Options::default()).expect("a history");
         assert_eq!(analysis.verdict, Verdict::Violation, "{text}");
         analysis.checks[0].findings[0].clone()
     };
-    let finding = judged(text);
+    let finding = checked(text);
     let file = file(&finding, text);
-    let again = judged(&file);
-    let told = |finding: &Finding| {
+    let again = checked(&file);
+    let summary = |finding: &Finding| {
         let witness = finding.witness.clone().expect("a witness");
         let words = [&finding.anomaly, &finding.headline, &finding.explanation].map(String::clone);
         (words, witness.initial, witness.order, witness.blocked, witness.slots)
     };
-    assert_eq!(told(&again), told(&finding), "{text}\nits file:\n{file}");
+    assert_eq!(summary(&again), summary(&finding), "{text}\nits file:\n{file}");
     finding
 }
 
@@ -110,7 +110,7 @@ fn file(finding: &Finding, text: &str) -> String {
 }
 
 #[track_caller]
-fn tells(script: &str, anomaly: &str, operations: usize, words: &[&str]) -> Finding {
+fn assert_explains(script: &str, anomaly: &str, operations: usize, words: &[&str]) -> Finding {
     let finding = violation(script);
     assert_eq!(finding.anomaly, anomaly, "{script}\n{finding:#?}");
     for words in words {
@@ -128,7 +128,7 @@ fn stale_read() {
         "Client 2’s “write 6” (B) on n2 was acknowledged. 30.0 ms later client 3",
         "got 5, which is older",
     ];
-    let finding = tells("1+w5 1. 2+w6 2. 4+r 4=6 3+r 3=5", "stale-read", 3, &words);
+    let finding = assert_explains("1+w5 1. 2+w6 2. 4+r 4=6 3+r 3=5", "stale-read", 3, &words);
     let witness = finding.witness.unwrap();
     assert_eq!(witness.initial, "absent");
     assert_eq!(
@@ -154,25 +154,27 @@ fn stale_read() {
 
 #[test]
 fn a_failed_write_is_shown_for_context() {
-    let finding = tells("1+w5 1! 3+r 3=5", "failed-write-read", 1, &["“read → 5” (B) saw 5"]);
+    let finding =
+        assert_explains("1+w5 1! 3+r 3=5", "failed-write-read", 1, &["“read → 5” (B) saw 5"]);
     let shown = finding.witness.unwrap().operations;
     assert_eq!(shown.iter().filter(|operation| !operation.essential).count(), 1);
 }
 
 #[test]
 fn every_anomaly_is_explained_with_facts_from_the_history() {
-    for case in TOLD.split("\n\n") {
+    for case in CASES.split("\n\n") {
         let mut lines = case.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-        let (script, told) = lines.next().and_then(|it| it.split_once(" => ")).expect("a script");
-        let (anomaly, operations) = told.split_once(' ').expect("a class and a number");
+        let (script, expected) =
+            lines.next().and_then(|it| it.split_once(" => ")).expect("a script");
+        let (anomaly, operations) = expected.split_once(' ').expect("a class and a number");
         let words: Vec<&str> = lines.flat_map(|line| line.split(" | ")).collect();
-        tells(script, anomaly, operations.parse().expect("a number"), &words);
+        assert_explains(script, anomaly, operations.parse().expect("a number"), &words);
     }
 }
 
 /// Each case has a history, its anomaly and the size of its proof. The lines below it must appear
 /// in the explanation.
-const TOLD: &str = r#"
+const CASES: &str = r#"
 1+w5 1. 2+w6 4+r 4=6 3+r 3=5 2. => stale-read 4
 had shown 6, from client 2 | which is older
 
@@ -327,15 +329,20 @@ fn stale_reads_of_a_long_chain_have_a_short_witness() {
         "Client 2’s “cas 19 → 20” (B) on n2 was acknowledged. 10.0 ms later client 3 began “read → 19” (C)",
         "When client 2’s “cas 18 → 19” (A) took effect the value was 18; how it had got there does not matter",
     ];
-    tells(&format!("{script} 3+r 3=19"), "lost-write", 3, &words);
-    tells(
+    assert_explains(&format!("{script} 3+r 3=19"), "lost-write", 3, &words);
+    assert_explains(
         &format!("{script} 4+r 4=20 3+r 3=19"),
         "stale-read",
         3,
         &["the value was 18", "which is older"],
     );
-    tells(&format!("{script} 3+c[17,99] 3."), "lost-update", 3, &["“cas 16 → 17” (A) took effect"]);
-    tells(
+    assert_explains(
+        &format!("{script} 3+c[17,99] 3."),
+        "lost-update",
+        3,
+        &["“cas 16 → 17” (A) took effect"],
+    );
+    assert_explains(
         &format!("{script} 4+w50 4. 2+c[20,21] 2."),
         "lost-update",
         3,
@@ -364,10 +371,15 @@ fn a_wrong_sum_is_explained_by_the_total_of_the_additions() {
     for (additions, operations) in [(1, 2), (12, 13), (13, 1), (200, 1)] {
         let (added, sum) = ("1+s2 1. ".repeat(additions), 2 * additions);
         let words = [&*format!("bring the counter to {sum}"), &format!("had to return {sum}.")];
-        tells(&format!("{added} 2+r 2={}", sum - 1), "not-linearizable", operations, &words);
+        assert_explains(
+            &format!("{added} 2+r 2={}", sum - 1),
+            "not-linearizable",
+            operations,
+            &words,
+        );
     }
     let words = ["bring the counter to 2", "had to return 2 to 7"];
-    tells("1+s2 1. 1+s5 2+r 2=9 1.", "not-linearizable", 3, &words);
+    assert_explains("1+s2 1. 1+s5 2+r 2=9 1.", "not-linearizable", 3, &words);
 }
 
 /// With a clock that ticks every 80 ms, only each client's own operations are ordered within a
@@ -409,17 +421,18 @@ fn operations_in_the_file(finding: &Finding) -> usize {
 fn a_witness_file_has_only_relevant_operations() {
     let script = "1+w1 2+x 1. 2. 3+c[1,9] 3x 3+c[1,2] 3.";
     let words = ["for the whole duration", "(A) and client 3’s “cas 1 → 2” (C)"];
-    let finding = tells(script, "wrong-rejection", 3, &words);
+    let finding = assert_explains(script, "wrong-rejection", 3, &words);
     assert_eq!(operations_in_the_file(&finding), 4, "with the delete");
     let reads = " 4+r 4=2".repeat(30);
-    let finding = tells(&format!("{script}{reads}"), "wrong-rejection", 3, &words);
+    let finding = assert_explains(&format!("{script}{reads}"), "wrong-rejection", 3, &words);
     assert_eq!(operations_in_the_file(&finding), 4, "and without the reads");
 }
 
 #[test]
 fn a_witness_file_has_the_initial_value_of_the_report() {
     let script = "1+c[1,2] 1. 1+c[3,2] 2+w3 3+c[2,1] 1. 2.";
-    let finding = tells(script, "future-read", 2, &["(B) on n3 was the first", "the value was 2"]);
+    let finding =
+        assert_explains(script, "future-read", 2, &["(B) on n3 was the first", "the value was 2"]);
     let witness = finding.witness.as_ref().expect("a witness");
     assert_eq!((witness.initial.as_str(), &witness.file.initial), ("absent", &None));
     assert_eq!(operations_in_the_file(&finding), 3, "with what led to the 2");
@@ -428,13 +441,15 @@ fn a_witness_file_has_the_initial_value_of_the_report() {
 #[test]
 fn a_witness_file_has_the_appends_needed_to_split_its_strings() {
     let script = "3+r 1+a\"x\" 2+a\"y\" 3=\"xy\" 2. 1. 1+r 1=\"\"";
-    let finding = tells(script, "stale-read", 2, &["“read → \"xy\"” (A) on n3 shows \"y\""]);
+    let finding =
+        assert_explains(script, "stale-read", 2, &["“read → \"xy\"” (A) on n3 shows \"y\""]);
     assert_eq!(operations_in_the_file(&finding), 4);
 }
 
 #[test]
 fn a_witness_file_names_its_model() {
-    let finding = tells("1+a\"x\" 1. 3+r 3=\"q\"", "never-written", 1, &["no client appended"]);
+    let finding =
+        assert_explains("1+a\"x\" 1. 3+r 3=\"q\"", "never-written", 1, &["no client appended"]);
     assert_eq!(operations_in_the_file(&finding), 1);
 }
 

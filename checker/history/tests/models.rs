@@ -32,8 +32,8 @@ impl Object {
             (append::KIND, 0) => ("read", Value::Null),
             (append::KIND, _) => ("append", json!(format!("x{fresh}y"))),
             (set::KIND, 0) if !self.members.is_empty() => {
-                let place = random.below(self.members.len() as u64) as usize;
-                ("remove", json!(self.members[place]))
+                let index = random.below(self.members.len() as u64) as usize;
+                ("remove", json!(self.members[index]))
             }
             (set::KIND, 1) => ("contains", json!(1 + random.below(self.next))),
             (set::KIND, _) => ("add", fresh),
@@ -87,8 +87,8 @@ impl Object {
             "acquire" if !self.may_acquire(client) => return None,
             "acquire" => self.held_by.push(client),
             _ => {
-                let place = self.held_by.iter().position(|holder| *holder == client);
-                self.held_by.remove(place.expect("it holds what it gives back"));
+                let index = self.held_by.iter().position(|holder| *holder == client);
+                self.held_by.remove(index.expect("it holds what it gives back"));
             }
         }
         Some(value.clone())
@@ -150,10 +150,10 @@ fn verdict(events: &Events, model: ModelKind) -> Verdict {
 
 /// Changes the last suitable result into one that no order can explain.
 fn plant(events: &mut Events) {
-    let place = events.iter().rposition(|(_, kind, f, _)| {
+    let index = events.iter().rposition(|(_, kind, f, _)| {
         *kind == "ok" && matches!(*f, "read" | "dequeue" | "drain" | "contains" | "release")
     });
-    let (_, _, f, value) = &mut events[place.expect("an answer")];
+    let (_, _, f, value) = &mut events[index.expect("an answer")];
     match (*f, &*value) {
         ("contains", _) => *value = json!([1_000_000, true]),
         ("drain", _) => *value = json!([1_000_000]),

@@ -17,7 +17,7 @@ fn in_each_format(events: &str, field: &str) -> [String; 3] {
 
 /// The verdict and the notes, or the error. Also asserts that an export gets the same
 /// verdict.
-fn judged(text: &str) -> Result<(Verdict, String), CheckError> {
+fn checked(text: &str) -> Result<(Verdict, String), CheckError> {
     let options = Options::default();
     let (analysis, report) = check_text(text, &options)?;
     let (_, edn) = exported(text);
@@ -30,7 +30,7 @@ fn judged(text: &str) -> Result<(Verdict, String), CheckError> {
 #[track_caller]
 fn all(events: &str, field: &str, verdict: Verdict, wanted: &str) {
     for text in in_each_format(events, field) {
-        let (found, notes) = judged(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
+        let (found, notes) = checked(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
         assert_eq!(found, verdict, "{notes}\n{text}");
         assert!(notes.contains(wanted), "{wanted:?} is not in {notes:?}\n{text}");
         assert!(!wanted.is_empty() || notes.is_empty(), "{notes}\n{text}");
@@ -69,7 +69,7 @@ fn a_file_without_any_usable_order_is_refused() {
     // unknown.
     let events = "1 invoke write 5@500, 1 ok write 5@600, 2 invoke read@400, 2 ok read@450, 2 invoke read@300, 2 ok read 5@350";
     for text in in_each_format(events, "time") {
-        let error = judged(&text).expect_err(&text).to_string();
+        let error = checked(&text).expect_err(&text).to_string();
         assert!(error.starts_with("file:5:"), "{error}");
         assert!(
             error.contains("the times of process 2 go backwards here, compared with line 4"),
@@ -121,7 +121,7 @@ fn processes_overlap_within_one_timestamp() {
 /// The lines are grouped by client and then numbered. A note gives the verdict for the timestamp
 /// order.
 #[test]
-fn where_indices_and_times_disagree_and_it_matters_a_note_says_so() {
+fn a_note_reports_where_indices_and_times_disagree_and_it_matters() {
     for (read, verdict, otherwise) in [(1, Violation, "pass"), (2, Pass, "violation")] {
         let events = format!(
             "0 invoke write 1@1, 0 ok write 1@2, 0 invoke write 2@5, 0 ok write 2@6, 1 invoke read null@3, 1 ok read {read}@4"
@@ -131,7 +131,7 @@ fn where_indices_and_times_disagree_and_it_matters_a_note_says_so() {
             |(index, line): (usize, &str)| line.replace('}', &format!(",\"index\":{index}}}"));
         let text = by_time.lines().enumerate().map(line).collect::<Vec<_>>().join("\n");
         for text in [text.clone(), format!("[{}]", text.replace('\n', ","))] {
-            let (found, notes) = judged(&text).unwrap();
+            let (found, notes) = checked(&text).unwrap();
             assert_eq!(found, verdict, "{notes}");
             assert!(notes.contains(&format!("is {otherwise}: use --assume time-order")), "{notes}");
         }

@@ -24,7 +24,7 @@ fn folder() -> Option<PathBuf> {
 }
 
 #[expect(clippy::print_stdout, reason = "the counts show what was compared")]
-fn say(text: &str) {
+fn print_note(text: &str) {
     println!("{text}");
 }
 
@@ -56,7 +56,7 @@ fn every_public_history_is_decided_as_known() {
         }
     }
     assert!(wrong.is_empty(), "wrong verdicts:\n{}", wrong.join("\n"));
-    say(&format!("all as known: {counts:?}"));
+    print_note(&format!("all as known: {counts:?}"));
 }
 
 /// Converts a history to Knossos's form: EDN in which a failed cas has no further details.
@@ -84,22 +84,22 @@ fn good_histories_of_knossos_stay_good_without_errors() {
         }
         good += 1;
         let edn = as_knossos_writes_it(&folder.join(file));
-        let judge = |failed_cas| {
+        let check_with = |failed_cas| {
             let options = Options { budget: BUDGET, failed_cas, ..Options::default() };
             let input = Box::new(std::io::Cursor::new(edn.clone().into_bytes()));
             let (analysis, report) = check_reader(file, input, &options).unwrap();
             (analysis.verdict, report.notes)
         };
-        let (verdict, notes) = judge(None);
+        let (verdict, notes) = check_with(None);
         assert_ne!(verdict, Verdict::Violation, "{file}: {notes:?}");
-        assert_eq!(judge(Some(FailedCas::Nothing)).0, verdict, "{file}");
-        let (other, _) = judge(Some(FailedCas::Mismatch));
+        assert_eq!(check_with(Some(FailedCas::Nothing)).0, verdict, "{file}");
+        let (other, _) = check_with(Some(FailedCas::Mismatch));
         let has_note = notes.iter().any(|note| note.ends_with("use --failed-cas mismatch"));
         assert_eq!(other == Verdict::Violation, has_note, "{file}: {other}, {notes:?}");
         differing += u64::from(has_note);
     }
     assert!(good > 100 && differing > 0, "{good} good, {differing} with two readings");
-    say(&format!(
+    print_note(&format!(
         "{good} good histories stay good, {differing} of them only as Jepsen means `fail`"
     ));
 }
@@ -122,7 +122,7 @@ fn every_public_history_of_transactions_is_decided_as_known() {
         let findings = &analysis.checks[0].findings;
         assert!(findings.iter().all(|finding| finding.cycle().is_some()), "{file}");
         let names: Vec<&str> = findings.iter().map(|finding| &*finding.anomaly).collect();
-        say(&format!("{file} at {level}: {names:?}, published {}", line["anomalies"]));
+        print_note(&format!("{file} at {level}: {names:?}, published {}", line["anomalies"]));
         if level == Level::default() {
             let (by_default, _) = check_history(&folder.join(file), &options).unwrap();
             assert_eq!(by_default.verdict, known, "{file} without a level");

@@ -8,11 +8,11 @@ use crate::check_text;
 use crate::written::{self, in_each_format};
 
 /// The verdict and the notes, or the error.
-fn judged(text: &str) -> Result<(Verdict, String), CheckError> {
-    judged_by(text, &Options::default())
+fn checked(text: &str) -> Result<(Verdict, String), CheckError> {
+    checked_with(text, &Options::default())
 }
 
-fn judged_by(text: &str, options: &Options) -> Result<(Verdict, String), CheckError> {
+fn checked_with(text: &str, options: &Options) -> Result<(Verdict, String), CheckError> {
     let (analysis, report) = check_text(text, options)?;
     Ok((analysis.verdict, report.notes.join("\n")))
 }
@@ -21,7 +21,7 @@ fn judged_by(text: &str, options: &Options) -> Result<(Verdict, String), CheckEr
 #[track_caller]
 fn all(operations: &str, verdict: Verdict, wanted: &[&str]) {
     for (format, text) in in_each_format(operations) {
-        let (found, notes) = judged(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
+        let (found, notes) = checked(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
         assert_eq!(found, verdict, "{format:?}: {notes}\n{text}");
         for wanted in wanted {
             assert!(notes.contains(wanted), "{wanted:?} is not in {notes:?}\n{text}");
@@ -34,7 +34,7 @@ fn all(operations: &str, verdict: Verdict, wanted: &[&str]) {
 #[track_caller]
 fn refused(operations: &str, line: usize, wanted: &str) {
     for (format, text) in in_each_format(operations) {
-        let error = judged(&text).expect_err(&text).to_string();
+        let error = checked(&text).expect_err(&text).to_string();
         assert!(error.starts_with(&format!("file:{line}:")), "{format:?}: {error}\n{text}");
         assert!(error.contains(wanted), "{format:?}: {error}\n{text}");
     }
@@ -78,8 +78,8 @@ fn an_operation_without_its_element_is_refused() {
         refused(operations, 3, "needs an element");
     }
     // The completion may supply the element.
-    let told = "1 add 3, 2 remove null 3, 3 read null []";
-    all(told, Pass, &["a different value than requested"]);
+    let script = "1 add 3, 2 remove null 3, 3 read null []";
+    all(script, Pass, &["a different value than requested"]);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn locks_that_differ_only_in_their_values_get_a_note() {
 }
 
 #[test]
-fn a_read_of_null_is_unknown_to_knossos_and_a_note_says_where_that_matters() {
+fn a_read_of_null_is_unknown_to_knossos_and_gets_a_note_where_that_matters() {
     let note = "null means that the result is unknown, as in Knossos";
     all("1 write 5, 2 read null", Violation, &[note, "at line 4", "the verdict is pass"]);
     all("1 write 5, 2 read null 5", Pass, &[]);
@@ -164,10 +164,10 @@ fn an_empty_error_is_no_error() {
         [("\"\"", Violation), ("false", Violation), ("\"refused\"", Pass), ("7", Pass)]
     {
         for text in with_field(events, "error", error) {
-            assert_eq!(judged_by(&text, &options).unwrap().0, verdict, "{text}");
+            assert_eq!(checked_with(&text, &options).unwrap().0, verdict, "{text}");
             // An unknown field forces the slow path of the parser.
             let unusual = text.replace("\"f\":", "\"other\":{},\"f\":");
-            assert_eq!(judged_by(&unusual, &options).unwrap().0, verdict, "{unusual}");
+            assert_eq!(checked_with(&unusual, &options).unwrap().0, verdict, "{unusual}");
         }
     }
 }
@@ -187,14 +187,14 @@ fn a_missing_value_gets_a_note() {
         ("1 add 2, 1 add 0, 2 read null 3", "0", Pass, "at line 3"),
     ] {
         for text in without(operations, value) {
-            let (found, notes) = judged(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
+            let (found, notes) = checked(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
             assert_eq!(found, verdict, "{notes}\n{text}");
             assert!(notes.contains(&format!("1 event has no `value` (first {wanted})")), "{notes}");
         }
     }
     for text in without("1 append 0, 2 read null []", "0") {
         assert!(
-            judged(&text).unwrap_err().to_string().contains("an append needs a value"),
+            checked(&text).unwrap_err().to_string().contains("an append needs a value"),
             "{text}"
         );
     }
@@ -203,6 +203,6 @@ fn a_missing_value_gets_a_note() {
 #[test]
 fn a_node_may_be_a_number() {
     for text in with_field("0 write 1, 0 write 2, 1 read null 1", "node", "2") {
-        assert_eq!(judged(&text).unwrap().0, Violation, "{text}");
+        assert_eq!(checked(&text).unwrap().0, Violation, "{text}");
     }
 }

@@ -160,8 +160,8 @@ fn reads_are_compared_with_the_initial_values() {
             if expected.is_empty() { Pass } else { Violation },
             "{script}"
         );
-        let told = analysis.checks[0].findings.first().map_or("", |it| &it.explanation);
-        assert!(told.contains(expected), "{told}");
+        let explanation = analysis.checks[0].findings.first().map_or("", |it| &it.explanation);
+        assert!(explanation.contains(expected), "{explanation}");
     }
     for (script, initial, expected) in [
         ("0 r a 0, w a 1; 1 w a 0", "0", "file:3: key \"a\" already has 0"),
@@ -280,6 +280,9 @@ fn a_read_may_see_a_failed_attempt_only_at_read_uncommitted() {
     }
     let dirty = lines("0 fail a x 1, r y []; 1 r x [1]; 0 a x 1");
     let (analysis, _) = check_text(&dirty, &default()).unwrap();
-    let told = &analysis.checks[0].findings[0].explanation;
-    assert!(told.starts_with("T2 read x as [1], which shows T1's append of 1, but"), "{told}");
+    let explanation = &analysis.checks[0].findings[0].explanation;
+    assert!(
+        explanation.starts_with("T2 read x as [1], which shows T1's append of 1, but"),
+        "{explanation}"
+    );
 }

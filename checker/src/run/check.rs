@@ -82,9 +82,9 @@ pub fn check_run_with_report(
             return Err(CheckError::NothingToCheck { path: folder.to_owned(), wanted });
         }
         let records = records.into_iter().flatten();
-        let records = records.map(|it| it.map(|(place, record)| (place, (&record).into())));
+        let records = records.map(|it| it.map(|(location, record)| (location, (&record).into())));
         let events = (declared.unwrap_or_default(), records.chain(events.into_iter().flatten()));
-        check_all(observed, events, files, |places| fetch(&paths, places), options)
+        check_all(observed, events, files, |locations| fetch(&paths, locations), options)
     })
 }
 
@@ -128,7 +128,7 @@ pub fn check_run_reduced_with_report(
             }
             Err(error) => vec![Err(error)],
         });
-        let fetch = |places: &_| fetch(&paths, places);
+        let fetch = |locations: &_| fetch(&paths, locations);
         check_all(observed, (reduction.sources(), events), files, fetch, options)
     })
 }
@@ -173,14 +173,14 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
     let plan = PlanOutline::read(folder)?;
     let (is_planned, plan) = (plan.is_some(), plan.unwrap_or_default());
     let (missing, traced) = missing_files(&plan, settings.as_ref(), folder);
-    let asked = plan.requirements.map_or(RunRequirements::Nothing, RunRequirements::For);
+    let planned = plan.requirements.map_or(RunRequirements::Nothing, RunRequirements::For);
     Ok(Observed {
         history,
         name: path.display().to_string(),
         status: STATUS.read(folder)?,
         processes: PROCESSES.read(folder)?,
         faults,
-        requirements: if is_planned { asked } else { RunRequirements::Unknown },
+        requirements: if is_planned { planned } else { RunRequirements::Unknown },
         required_faults: crate::store::run_folder::plan::read_part(folder)?.unwrap_or_default(),
         bounds: plan.bounds,
         target: plan.target,
@@ -294,9 +294,10 @@ pub fn check_recorded(recorded: &Recorded<'_>, options: &Options) -> Result<Anal
             lines[file] += 1;
             Ok((LineLocation { file: file as u32, line: lines[file] }, record.into()))
         });
-        let fetch = |places: &BTreeSet<LineLocation>| {
-            let line = |place: &LineLocation| Some((*place, recorded.line(*place, &nodes)?));
-            Ok(places.iter().filter_map(line).collect())
+        let fetch = |locations: &BTreeSet<LineLocation>| {
+            let line =
+                |location: &LineLocation| Some((*location, recorded.line(*location, &nodes)?));
+            Ok(locations.iter().filter_map(line).collect())
         };
         let observed = recorded.observed(options)?;
         check_all(observed, (EventSources::default(), records), nodes.len() as u32, fetch, options)
@@ -326,8 +327,8 @@ impl Recorded<'_> {
 
     /// Formats a line of the files that a run folder would have: one trace per node, then the
     /// status polls, then the history.
-    fn line(&self, place: LineLocation, nodes: &[u64]) -> Option<String> {
-        let (file, at) = (place.file as usize, place.line as usize - 1);
+    fn line(&self, location: LineLocation, nodes: &[u64]) -> Option<String> {
+        let (file, at) = (location.file as usize, location.line as usize - 1);
         let (name, text) = match nodes.get(file) {
             Some(node) => {
                 let mut own = self.trace.iter().filter(|record| record.node == *node);
@@ -336,7 +337,7 @@ impl Recorded<'_> {
             None if file == nodes.len() => (STATUS.to_string(), json(self.status.get(at)?)),
             None => (HISTORY.to_string(), json(self.history.get(at)?)),
         };
-        Some(format!("{name}:{}: {text}", place.line))
+        Some(format!("{name}:{}: {text}", location.line))
     }
 }
 
@@ -486,9 +487,9 @@ fn effect(history: &History, nodes: &Nodes, operation: u32) -> Option<Effect> {
     if !nodes.is_exact() {
         return None;
     }
-    let place =
+    let index =
         history.commands.binary_search_by_key(&operation, |command| command.operation).ok()?;
-    let command = history.commands[place];
+    let command = history.commands[index];
     let operation = &history[operation];
     if operation.outcome != Outcome::Ok {
         return None;
@@ -498,8 +499,8 @@ fn effect(history: &History, nodes: &Nodes, operation: u32) -> Option<Effect> {
         None => {
             let node = number(history.node(operation)?)?;
             // A command that is missing from the traces proves nothing if they end before it did.
-            let is_told = nodes.trace_continues_after(node, operation.completed_at_ns);
-            is_told.then_some(None)
+            let is_traced = nodes.trace_continues_after(node, operation.completed_at_ns);
+            is_traced.then_some(None)
         }
     }
 }
@@ -528,12 +529,12 @@ fn answered(history: &History, file: u32) -> impl Iterator<Item = ClientResponse
             Outcome::Rejected | Outcome::Info => return None,
         };
         let (node, at_ns) = (number(history.node(operation)?)?, operation.completed_at_ns);
-        let place = LineLocation { file, line: history.line(operation.completed) as u32 };
+        let location = LineLocation { file, line: history.line(operation.completed) as u32 };
         Some(ClientResponse {
             command: (command.session, command.sequence),
             is_acknowledged: is_done,
             function: operation.function,
-            by: Evidence::new((node, 0), at_ns, place),
+            by: Evidence::new((node, 0), at_ns, location),
         })
     })
 }

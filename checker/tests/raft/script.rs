@@ -134,9 +134,12 @@ impl Verdicts {
     /// Asserts that a check reports this anomaly, with an explanation that contains `words`.
     pub(crate) fn fires(&self, check: &str, anomaly: &str, words: &str) {
         let findings = &self.check(check).findings;
-        let says =
+        let is_expected =
             |finding: &&Finding| finding.anomaly == anomaly && finding.explanation.contains(words);
-        assert!(findings.iter().any(|finding| says(&finding)), "{check} {anomaly} in {self}");
+        assert!(
+            findings.iter().any(|finding| is_expected(&finding)),
+            "{check} {anomaly} in {self}"
+        );
     }
 
     /// Like [`Verdicts::fires`], and asserts that no other check fires.

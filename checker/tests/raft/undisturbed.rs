@@ -60,7 +60,7 @@ fn lost_contact_a_transfer_and_a_failed_campaign_are_not_violations() {
 fn a_stall_of_the_machine_leaves_the_check_undecided() {
     let campaign = "at 3010; 3 term 2; 3 campaign; at 3510; 1 stepdown";
     let tried = format!("at 3008; 3 try; {campaign}");
-    for (story, held_ms, state, says) in [
+    for (story, held_ms, state, expected) in [
         (&*tried, None, Broken, ""),
         // A stall long before the election, or after it, is no excuse.
         (&tried, Some(1_000), Broken, ""),
@@ -77,6 +77,6 @@ fn a_stall_of_the_machine_leaves_the_check_undecided() {
         let found = check(Some(100), 3_500, story, held_ms);
         assert_eq!(found.state(NAME), state, "{found}");
         let anomaly = if state == Undecided { "held-up" } else { "disturbed-leader" };
-        found.fires(NAME, anomaly, says);
+        found.fires(NAME, anomaly, expected);
     }
 }

@@ -122,16 +122,16 @@ pub(super) mod evidence {
 }
 
 /// The first line of a crash's evidence: `processes.jsonl:7: n2 [exit code 1, ]logged: MESSAGE`.
-pub fn crash_line(place: &str, node: &str, crash: &Crash) -> String {
+pub fn crash_line(location: &str, node: &str, crash: &Crash) -> String {
     let logged = crash.message.as_ref().map(|message| format!("{LOGGED}{message}"));
     let parts: Vec<String> = crash.exit.iter().cloned().chain(logged).collect();
-    format!("{place}: {node} {}", parts.join(", "))
+    format!("{location}: {node} {}", parts.join(", "))
 }
 
 /// The crash of a finding of the `processes` check.
 pub fn crash(finding: &Finding) -> Option<Crash> {
-    let (place, rest) = finding.evidence.first()?.split_once(' ')?;
-    let (_node, line) = rest.split_once(' ').filter(|_| is_record_line(place))?;
+    let (location, rest) = finding.evidence.first()?.split_once(' ')?;
+    let (_node, line) = rest.split_once(' ').filter(|_| is_record_line(location))?;
     let (exit, message) = match line.split_once(LOGGED) {
         Some((exit, message)) => (exit.trim_end_matches(", "), Some(message.to_owned())),
         None => (line, None),

@@ -390,7 +390,7 @@ pub struct Slot {
 
 impl Slot {
     /// Names the position between two labels.
-    pub(crate) fn place_between(before: Option<String>, after: Option<String>) -> String {
+    pub(crate) fn describe_between(before: Option<String>, after: Option<String>) -> String {
         match (before, after) {
             (None, None) => "alone".to_owned(),
             (None, Some(after)) => format!("before {after}"),

@@ -279,12 +279,12 @@ fn linearizability(
         return Ok((HEADING.not_exercised(why, exercise), report));
     }
     // The single finding for all unexplained keys counts as one listed violation.
-    let is_told = |it: &&Finding| it.witness.is_some() || it.anomaly == UNEXPLAINED;
-    let told = found.findings.iter().filter(is_told).count() as u64;
+    let is_listed = |it: &&Finding| it.witness.is_some() || it.anomaly == UNEXPLAINED;
+    let listed = found.findings.iter().filter(is_listed).count() as u64;
     let summary = summary(&found, &report, &models.kinds);
     let check = HEADING.result(CheckState::Broken, summary, found.findings);
     let check = Assessment { state: found.verdict.into(), ..check }
-        .counting(None, found.violations.saturating_sub(told))
+        .counting(None, found.violations.saturating_sub(listed))
         .listing(linear::EXPLAINED_MAX);
     Ok((check, report))
 }
@@ -388,7 +388,7 @@ mod tests {
         assert_eq!(checks.last().unwrap().findings[0].anomaly, "canary");
     }
 
-    fn judged(lines: &[&str]) -> Analysis {
+    fn checked(lines: &[&str]) -> Analysis {
         let input = Box::new(std::io::Cursor::new(lines.join("\n").into_bytes()));
         check_reader("test", input, &Options::default()).unwrap().0
     }
@@ -414,17 +414,17 @@ mod tests {
             &[&rejected[0], &rejected[1]],
         ];
         for lines in silent {
-            let found = judged(lines);
+            let found = checked(lines);
             assert_eq!(found.verdict, Verdict::Undecided, "{lines:?}");
             let states: Vec<_> = found.checks.iter().map(|check| check.state).collect();
             assert_eq!(states, [CheckState::NotExercised, CheckState::Undecided], "{lines:?}");
             assert!(!found.checks[1].findings[0].explanation.is_empty(), "{lines:?}");
         }
         // A failed cas that reports the current value counts as a read.
-        assert_eq!(judged(&[&seen[0], &seen[1]]).verdict, Verdict::Pass);
+        assert_eq!(checked(&[&seen[0], &seen[1]]).verdict, Verdict::Pass);
         // A violation takes precedence over too little activity.
         let read = [line("invoke", "read", "null", ""), line("ok", "read", "7", "")];
-        assert_eq!(judged(&[&read[0], &read[1]]).verdict, Verdict::Violation);
+        assert_eq!(checked(&[&read[0], &read[1]]).verdict, Verdict::Violation);
     }
 
     #[test]

@@ -128,8 +128,8 @@ impl<M: Model> Picture<'_, M> {
     }
 
     fn label(&self, index: u32) -> String {
-        let place = self.shown.binary_search_by_key(&index, |shown| shown.0);
-        place.map_or_else(|_| "…".to_owned(), label)
+        let position = self.shown.binary_search_by_key(&index, |shown| shown.0);
+        position.map_or_else(|_| "…".to_owned(), label)
     }
 
     fn named(&self, index: u32) -> String {
@@ -144,8 +144,8 @@ impl<M: Model> Picture<'_, M> {
     fn replay(&self, order: &[u32], witness: &mut Witness) -> Result<(), Failure> {
         let blocked = self.call(self.window.blocked);
         let mut states = self.window.start.clone();
-        for place in 0..=order.len() {
-            let (before, after) = order.split_at(place);
+        for position in 0..=order.len() {
+            let (before, after) = order.split_at(position);
             let illegal = self.first_illegal(&states, after)?;
             let ended = after.iter().rev().find(|&&index| self.call(index).ended_before(blocked));
             let gap = ended.map(|&ended| Gap {
@@ -166,7 +166,7 @@ impl<M: Model> Picture<'_, M> {
                 witness.gap = gap;
             }
             let label = |index: Option<&u32>| index.map(|&index| self.label(index));
-            let place = Slot::place_between(label(before.last()), label(after.first()));
+            let place = Slot::describe_between(label(before.last()), label(after.first()));
             witness.slots.push(Slot { place, state: states.text(), reason });
             if let Some(&next) = after.first() {
                 states = self.step(&states, next)?;

@@ -152,5 +152,5 @@ pub(super) fn order<M: Model>(
     };
     let (decision, _) = object.search(start, calls, |it| tiny::decide(it, &is_before, budget))?;
     let valid = decision.filter(|decision| decision.linearizable);
-    Ok(valid.map(|valid| valid.longest.iter().map(|&place| calls[place].0).collect()))
+    Ok(valid.map(|valid| valid.longest.iter().map(|&index| calls[index].0).collect()))
 }

@@ -74,19 +74,20 @@ impl CheckError {
         expected: Option<&str>,
     ) -> impl FnOnce(serde_json::Error) -> CheckError {
         move |error| {
-            let said = without_place(&error);
+            let description = without_location(&error);
             CheckError::Malformed {
                 file: path.display().to_string(),
                 line: error.line() as u64,
                 column: error.column() as u64,
-                message: expected.map_or_else(|| said.clone(), |it| format!("{it}: {said}")),
+                message: expected
+                    .map_or_else(|| description.clone(), |it| format!("{it}: {description}")),
             }
         }
     }
 }
 
 /// The parser's message without its line and column, which our errors show first.
-pub fn without_place(error: &serde_json::Error) -> String {
+pub fn without_location(error: &serde_json::Error) -> String {
     let text = error.to_string();
     match text.rfind(" at line ") {
         Some(end) => text[..end].to_owned(),

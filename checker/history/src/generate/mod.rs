@@ -366,8 +366,8 @@ impl<W: Write> Generator<'_, W> {
             (_, true) => {
                 // The list ends at an acknowledged element, although a later one was acknowledged
                 // too.
-                let place = key.list.iter().position(|element| *element == value);
-                open.saw = place.map_or(0, |place| place as u64 + 1);
+                let position = key.list.iter().position(|element| *element == value);
+                open.saw = position.map_or(0, |position| position as u64 + 1);
             }
         }
         self.planted = true;

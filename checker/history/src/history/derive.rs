@@ -31,12 +31,12 @@ impl History {
         moments.sort_unstable();
         moments.dedup();
         let position = |at: u32| match moments.binary_search(&at) {
-            Ok(place) => place as u32 + 1,
+            Ok(rank) => rank as u32 + 1,
             Err(_) => NEVER,
         };
         let mut values = Values::default();
         let initial = initial.map(|json| values.intern(json));
-        let mut taken = |value: Value| match value.table_place() {
+        let mut taken = |value: Value| match value.table_index() {
             Some(_) => values.intern(&self.values.json(value)),
             None => value,
         };
@@ -44,8 +44,8 @@ impl History {
         let initial = initial.unwrap_or_else(|| taken(self.initial_of(operations)));
         let mut moved = HashMap::new();
         let mut own: Vec<Operation> = Vec::with_capacity(operations.len());
-        for (place, operation) in recorded().enumerate() {
-            moved.insert(operations[place], place as u32);
+        for (rank, operation) in recorded().enumerate() {
+            moved.insert(operations[rank], rank as u32);
             own.push(Operation {
                 key: 0,
                 invoked: position(operation.invoked),
@@ -140,15 +140,15 @@ impl History {
     /// original index of each operation, which is unchanged for [`Ties::Loose`].
     pub(crate) fn tied(&self, ties: Ties) -> (History, Vec<u32>) {
         let mut is_open = false;
-        let mut place_of: Vec<u32> = (0..=self.events as u32).collect();
+        let mut position_of: Vec<u32> = (0..=self.events as u32).collect();
         for key in 0..self.keys() as u32 {
             let own = self.by_key().operations(key);
             let events = events_of(own.iter().map(|&index| &self[index]));
             for moment in events.chunk_by(|one, other| one.time_ns == other.time_ns) {
                 let mut ranked: Vec<_> = ranks(moment, ties).into_iter().zip(moment).collect();
                 ranked.sort_by_key(|(rank, _)| *rank);
-                for ((_, event), place) in ranked.iter().zip(moment) {
-                    place_of[event.position as usize] = place.position;
+                for ((_, event), position) in ranked.iter().zip(moment) {
+                    position_of[event.position as usize] = position.position;
                 }
                 let between = ranked.iter().filter(|(rank, _)| *rank == Rank::Between);
                 let mut processes = between.map(|(_, event)| event.process);
@@ -157,7 +157,7 @@ impl History {
             }
         }
         let is_sorted = ties == Ties::Strict;
-        let (mut tied, from) = self.placed(&place_of, is_sorted);
+        let (mut tied, from) = self.placed(&position_of, is_sorted);
         tied.has_open_ties = is_open || ties == Ties::Loose;
         (tied, from)
     }
@@ -179,11 +179,11 @@ impl History {
         if !by_time.iter().all(&mut goes_on) {
             return false;
         }
-        let mut place_of: Vec<u32> = (0..=self.events as u32).collect();
-        for (event, place) in by_time.iter().zip(events) {
-            place_of[event.position as usize] = place.position;
+        let mut position_of: Vec<u32> = (0..=self.events as u32).collect();
+        for (event, position) in by_time.iter().zip(events) {
+            position_of[event.position as usize] = position.position;
         }
-        let (placed, from) = self.placed(&place_of, true);
+        let (placed, from) = self.placed(&position_of, true);
         let mut moved = vec![0; from.len()];
         from.iter().zip(0..).for_each(|(&old, new)| moved[old as usize] = new);
         self.renumber(&moved);
@@ -196,8 +196,8 @@ impl History {
 
     /// Moves each event to a new position, and also returns the original index of each operation.
     /// If `is_sorted`, the operations are sorted by invocation again.
-    fn placed(&self, place_of: &[u32], is_sorted: bool) -> (History, Vec<u32>) {
-        let moved = |at: u32| if at == NEVER { NEVER } else { place_of[at as usize] };
+    fn placed(&self, position_of: &[u32], is_sorted: bool) -> (History, Vec<u32>) {
+        let moved = |at: u32| if at == NEVER { NEVER } else { position_of[at as usize] };
         let mut from: Vec<u32> = (0..self.operations.len() as u32).collect();
         if is_sorted {
             from.sort_by_key(|&index| moved(self[index].invoked));
@@ -208,9 +208,9 @@ impl History {
             Operation { invoked, completed, ..operation }
         };
         let operations: Vec<Operation> = from.iter().map(operation).collect();
-        let mut lines = vec![0; place_of.len()];
-        for (at, &place) in place_of.iter().enumerate() {
-            lines[place as usize] = self.line(at as u32) as u32;
+        let mut lines = vec![0; position_of.len()];
+        for (at, &position) in position_of.iter().enumerate() {
+            lines[position as usize] = self.line(at as u32) as u32;
         }
         let (by_key, census) = ByKey::new(&operations, self.keys());
         let placed = History {
@@ -366,8 +366,8 @@ mod tests {
     fn verdict(events: &[impl AsRef<str>], reads: Reads) -> Verdict {
         let source = source(lines(events));
         let promised = Guarantees { reads, ..Guarantees::default() };
-        let judged = crate::check::check_with_guarantees(&source, promised, &Options::default());
-        judged.unwrap().verdict
+        let checked = crate::check::check_with_guarantees(&source, promised, &Options::default());
+        checked.unwrap().verdict
     }
 
     #[test]

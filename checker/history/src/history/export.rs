@@ -15,12 +15,12 @@ use super::{Function, History, NEVER, Operation, OperationKind, Outcome, Step, V
 pub fn edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
     let mut events: Vec<(u32, u32, bool)> = Vec::with_capacity(2 * history.operations.len());
     // A drain is written once, for its first element, with the list of all elements.
-    let told = |operation: &Operation| {
+    let is_written = |operation: &Operation| {
         operation.function != Function::Drain
-            || operation.second.number().is_none_or(|place| place == 0)
+            || operation.second.number().is_none_or(|part_index| part_index == 0)
     };
     for (index, operation) in history.operations.iter().enumerate() {
-        if !told(operation) {
+        if !is_written(operation) {
             continue;
         }
         if !history.lacks_invocations {

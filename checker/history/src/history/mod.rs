@@ -289,15 +289,15 @@ impl ByKey {
         for key in 0..keys {
             starts[key + 1] += starts[key];
         }
-        let mut places = starts.clone();
+        let mut next_slots = starts.clone();
         let mut indices = vec![0u32; starts[keys] as usize];
         let mut census = Census::default();
         for (index, operation) in operations.iter().enumerate() {
             census.count(operation);
             if operation.is_single_key() {
-                let place = &mut places[operation.key as usize];
-                indices[*place as usize] = index as u32;
-                *place += 1;
+                let slot = &mut next_slots[operation.key as usize];
+                indices[*slot as usize] = index as u32;
+                *slot += 1;
             }
         }
         (ByKey { starts, indices }, census)

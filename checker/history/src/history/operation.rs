@@ -303,7 +303,7 @@ impl Census {
             return;
         }
         self.functions[operation.function as usize] = true;
-        let is_telling = match operation.outcome {
+        let is_informative = match operation.outcome {
             Outcome::Ok if operation.new_sum().is_some() => true,
             Outcome::Ok => !matches!(
                 operation.function,
@@ -318,7 +318,7 @@ impl Census {
             Outcome::Rejected => operation.saw != Value::UNTOLD,
             Outcome::Fail | Outcome::Info => false,
         };
-        self.observations += u64::from(is_telling);
+        self.observations += u64::from(is_informative);
         self.has_write_without_value |= operation.is_write_without_value();
     }
 
@@ -338,8 +338,8 @@ mod tests {
 
     #[test]
     fn every_function_is_found_by_each_of_its_words() {
-        for (place, (function, words)) in Function::WORDS.iter().enumerate() {
-            assert_eq!(*function as usize, place, "the table is in the order of the type");
+        for (index, (function, words)) in Function::WORDS.iter().enumerate() {
+            assert_eq!(*function as usize, index, "the table is in the order of the type");
             for word in *words {
                 assert_eq!(Function::from_name(word.as_bytes()), Some(*function));
             }

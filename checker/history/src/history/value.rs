@@ -115,7 +115,7 @@ impl Value {
     }
 
     #[inline]
-    pub(crate) fn table_place(self) -> Option<u32> {
+    pub(crate) fn table_index(self) -> Option<u32> {
         (self.0 & 1 == 0 && self.0 != 0).then(|| (self.0 >> 1) - 1)
     }
 
@@ -191,7 +191,7 @@ impl Values {
 
     /// The entry of a value in the table: its JSON text, or the index of a long list.
     fn entry(&self, value: Value) -> Option<&str> {
-        let position = value.table_place()?;
+        let position = value.table_index()?;
         Some(self.0.text(position))
     }
 
@@ -446,7 +446,7 @@ mod tests {
             // Each list goes through a table of its own, as the chunks of a file do.
             let mut chunk = Values::default();
             let list = json!((0..length).collect::<Vec<u32>>());
-            let position = chunk.intern(&list).table_place().unwrap();
+            let position = chunk.intern(&list).table_index().unwrap();
             let value = whole.absorb(&chunk)[position as usize];
             assert_eq!(whole.json(value), list);
             assert_eq!(whole.intern(&list), value);

@@ -12,7 +12,7 @@ pub use crate::check::guarantees::{Guarantees, Reads};
 pub use crate::check::{HEADING, canary, check_guarantee, in_pool};
 pub use crate::custom::call::numbered_calls;
 pub use crate::custom::check::assess as assess_model;
-pub use crate::error::without_place;
+pub use crate::error::without_location;
 pub use crate::history::read::read_file;
 pub use crate::history::read::skim::{ClientEvent, Skimmer};
 pub use crate::linear::context::Effect;

@@ -37,9 +37,10 @@ impl Events {
         let words: Vec<&str> = words.split(' ').collect();
         let value: Value = serde_json::from_str(words[1]).expect("JSON");
         let outcome = EventType::of_word(words[2].as_bytes()).expect("an outcome");
-        let asked = if words[0] == "read" { Value::Null } else { value.clone() };
+        let argument = if words[0] == "read" { Value::Null } else { value.clone() };
         let process = Process::Client(self.0.len() as u64);
-        for (time_ns, kind, value) in [(from_ns, EventType::Invoke, asked), (to_ns, outcome, value)]
+        for (time_ns, kind, value) in
+            [(from_ns, EventType::Invoke, argument), (to_ns, outcome, value)]
         {
             self.0.push(Event {
                 time_ns,

@@ -285,11 +285,11 @@ fn explain_violations(
 }
 
 fn slowest(setting: &CheckContext<'_>, decided: &mut [Decided]) -> Vec<KeyReport> {
-    let place = decided.len().min(SLOWEST_MAX);
-    if place < decided.len() {
-        decided.select_nth_unstable_by_key(place, |decided| std::cmp::Reverse(decided.time));
+    let index = decided.len().min(SLOWEST_MAX);
+    if index < decided.len() {
+        decided.select_nth_unstable_by_key(index, |decided| std::cmp::Reverse(decided.time));
     }
-    let slowest = &mut decided[..place];
+    let slowest = &mut decided[..index];
     slowest.sort_unstable_by_key(|decided| std::cmp::Reverse(decided.time));
     slowest
         .iter()
@@ -315,7 +315,7 @@ impl CheckContext<'_> {
     pub(crate) fn explain(&self, own: &[u32], decision: &Decision, until: Instant) -> Confirmed {
         let mut confirmed = self.confirm(own, decision, until);
         if let Confirmed::Finding(finding) = &mut confirmed {
-            let tell = |history: &History, known: &Evidence<'_>| {
+            let explain_part = |history: &History, known: &Evidence<'_>| {
                 let part = CheckContext { history, known, ..*self };
                 let own = history.by_key().operations(0);
                 match part.confirm(own, &Decision::default(), self.budget.deadline) {
@@ -323,7 +323,7 @@ impl CheckContext<'_> {
                     Confirmed::Unconfirmed(_) => None,
                 }
             };
-            file::complete(self, own, finding, &tell);
+            file::complete(self, own, finding, &explain_part);
         }
         confirmed
     }

@@ -133,12 +133,12 @@ impl<'a> Evidence<'a> {
                     && operation.invoked_at_ns == id.invoked_at_ns
                     && operation.part() == id.part
             };
-            history.operations.iter().position(is_it).and_then(|place| u32::try_from(place).ok())
+            history.operations.iter().position(is_it).and_then(|index| u32::try_from(index).ok())
         };
         let mut proof: Vec<u32> = note.proof.iter().filter_map(find).collect();
         proof.sort_unstable();
-        let effect = |told: &WitnessEffect| {
-            Some((find(&told.operation)?, told.node.clone().zip(told.index)))
+        let effect = |stored: &WitnessEffect| {
+            Some((find(&stored.operation)?, stored.node.clone().zip(stored.index)))
         };
         let effects = note.effects.iter().filter_map(effect).collect();
         Evidence { traces: None, proof, effects, is_start_open: note.is_start_open }

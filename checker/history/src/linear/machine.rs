@@ -97,12 +97,12 @@ impl<M: Machine> Problem<M> {
     /// Returns the problem restricted to `operations`, which must be sorted. Operation numbers keep
     /// their meaning.
     pub(crate) fn only(&self, operations: &[u32]) -> Problem<M> {
-        let is_there = |place: &usize| operations.binary_search(&self.operations[*place]).is_ok();
-        let places: Vec<usize> = (0..self.steps.len()).filter(is_there).collect();
+        let is_there = |index: &usize| operations.binary_search(&self.operations[*index]).is_ok();
+        let indices: Vec<usize> = (0..self.steps.len()).filter(is_there).collect();
         Problem {
             machine: self.machine.clone(),
-            steps: places.iter().map(|&place| self.steps[place]).collect(),
-            operations: places.iter().map(|&place| self.operations[place]).collect(),
+            steps: indices.iter().map(|&index| self.steps[index]).collect(),
+            operations: indices.iter().map(|&index| self.operations[index]).collect(),
         }
     }
 }

@@ -106,8 +106,8 @@ pub(crate) fn positions(
         points.extend(returned.map(|returned| (returned.max(invoked), true, number)));
     }
     points.sort_unstable();
-    for (place, &(_, is_return, number)) in points.iter().enumerate() {
-        let position = place as u32 + 1;
+    for (rank, &(_, is_return, number)) in points.iter().enumerate() {
+        let position = rank as u32 + 1;
         if is_return { positions[number].1 = position } else { positions[number].0 = position }
     }
     positions

@@ -40,7 +40,7 @@ pub(crate) const MUTEX_SPEC: ModelSpec = ModelSpec {
     decide: |setting, operations| {
         setting.search(&LockObject::new(setting, operations).problem(operations))
     },
-    confirm: |asked| confirm(&LockObject::new(asked.setting, asked.all), asked),
+    confirm: |request| confirm(&LockObject::new(request.setting, request.all), request),
 };
 
 pub(crate) const OWNER_AWARE_SPEC: ModelSpec = ModelSpec {
@@ -215,9 +215,9 @@ impl Object for LockObject<'_> {
             return self.unheld_release(case, release);
         }
         let acquired = granted(case);
-        let places = 0..acquired.len();
-        let pairs =
-            places.flat_map(|first| (first + 1..acquired.len()).map(move |second| (first, second)));
+        let indices = 0..acquired.len();
+        let pairs = indices
+            .flat_map(|first| (first + 1..acquired.len()).map(move |second| (first, second)));
         let mut pairs = pairs.map(|(first, second)| (acquired[first], acquired[second]));
         if let Some((first, second)) =
             pairs.find(|&(first, second)| !self.may_both_succeed(case, first, second))

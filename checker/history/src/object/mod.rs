@@ -178,8 +178,8 @@ fn find(history: &History, json: &Json) -> Value {
 pub(crate) static MODELS: &[&ModelSpec] = &[
     &register::SPEC,
     &append::SPEC,
-    &set::CARD,
-    &counter::CARD,
+    &set::SPEC,
+    &counter::SPEC,
     &queue::SPEC,
     &queue::UNORDERED_SPEC,
     &locks::MUTEX_SPEC,
@@ -295,14 +295,14 @@ impl Models {
 pub(crate) fn models(
     file: &str,
     history: &History,
-    asked: Option<ModelKind>,
+    requested: Option<ModelKind>,
 ) -> Result<Models, CheckError> {
     let inferred = || MODELS.iter().rfind(|spec| (spec.matches)(history)).map(|spec| spec.kind());
     let noted = || noted_model(history)?.parse().ok();
-    let said = asked.or_else(noted).map(Models::from).or_else(|| Models::named(history));
-    let models =
-        said.unwrap_or_else(|| inferred().expect("the default model matches every history").into());
-    models.kinds.iter().try_for_each(|model| fits(file, history, &models, *model, asked))?;
+    let declared = requested.or_else(noted).map(Models::from).or_else(|| Models::named(history));
+    let models = declared
+        .unwrap_or_else(|| inferred().expect("the default model matches every history").into());
+    models.kinds.iter().try_for_each(|model| fits(file, history, &models, *model, requested))?;
     initial_fits(file, history, &models).map(|()| models)
 }
 
@@ -312,7 +312,7 @@ fn fits(
     history: &History,
     models: &Models,
     model: ModelKind,
-    asked: Option<ModelKind>,
+    requested: Option<ModelKind>,
 ) -> Result<(), CheckError> {
     let spec = model_spec(model);
     let is_own = |it: &&Operation| models.by_key.is_empty() || models.for_key(it.key) == model;
@@ -333,7 +333,7 @@ fn fits(
             model.article(),
             model.word(),
             words.join(", "),
-            match (asked, models.kinds.len()) {
+            match (requested, models.kinds.len()) {
                 (Some(_), _) => "",
                 (None, 1) =>
                     " (the model was inferred from the other operations; choose one with --model)",
@@ -423,9 +423,9 @@ mod tests {
 
     #[test]
     fn names_are_found_and_none_begins_like_one_that_counts() {
-        for (place, spec) in MODELS.iter().enumerate() {
+        for (index, spec) in MODELS.iter().enumerate() {
             assert!(!spec.functions.is_empty());
-            for other in MODELS.iter().skip(place + 1) {
+            for other in MODELS.iter().skip(index + 1) {
                 assert_ne!(spec.name, other.name);
             }
             for other in MODELS.iter().filter(|other| other.counted.is_some()) {

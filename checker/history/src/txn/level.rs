@@ -246,8 +246,8 @@ mod tests {
 
     #[test]
     fn each_level_comes_after_those_that_it_implies() {
-        for (place, level) in Level::ALL.iter().enumerate() {
-            assert!(Level::ALL[place + 1..].iter().all(|&later| !level.implies(later)), "{level}");
+        for (index, level) in Level::ALL.iter().enumerate() {
+            assert!(Level::ALL[index + 1..].iter().all(|&later| !level.implies(later)), "{level}");
         }
     }
 }

@@ -44,8 +44,10 @@ fn every_format_is_read_in_every_encoding() {
             ("with the line ends of Windows", text.replace('\n', "\r\n").into_bytes()),
         ] {
             for bytes in [gzipped(&bytes), bytes] {
-                let known = Ok((Verdict::Violation, format.to_owned(), Vec::new()));
-                assert_eq!(of_bytes(bytes), known, "{format} in {encoding}");
+                let known = (Verdict::Violation, format.to_owned(), Vec::new());
+                let found = of_bytes(bytes)
+                    .unwrap_or_else(|error| panic!("{format} in {encoding}: {error}"));
+                assert_eq!(found, known, "{format} in {encoding}");
             }
         }
     }

@@ -80,14 +80,14 @@ fn explanations_use_the_initial_value() {
 
 #[test]
 fn invalid_initial_values_are_refused() {
-    for (initial, script, says) in [
+    for (initial, script, expected) in [
         ("true", "0 acquire", "must be free"),
         ("x=1", "0 acquire", "given for key \"x\", but no operation"),
         ("b", "0 append \"a\"", "must be empty"),
         ("b", "0 add 2, 0 read null 2", "a counter must be a whole number, not \"b\""),
     ] {
         let error = refusal(&lines(script), &with(initial));
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
     let options = Options { model: Some(set::KIND), ..with("1") };
     assert!(refusal(&lines("0 invoke add 2"), &options).contains("a list of its elements"));

@@ -8,7 +8,7 @@ use crate::check_text;
 use crate::written::{exported, lines, refusal, verdict};
 
 /// The anomaly, the operations of the witness, and the explanation.
-fn told(script: &str, options: &Options) -> (String, String, String) {
+fn explained(script: &str, options: &Options) -> (String, String, String) {
     let (analysis, _) = check_text(&lines(script), options).expect("a good history");
     assert_eq!(analysis.verdict, Violation);
     let finding = &analysis.checks[0].findings[0];
@@ -18,7 +18,7 @@ fn told(script: &str, options: &Options) -> (String, String, String) {
     (finding.anomaly.clone(), texts.join(", "), finding.explanation.clone())
 }
 
-fn asked(model: ModelKind) -> Options {
+fn with_model(model: ModelKind) -> Options {
     Options { model: Some(model), ..Options::default() }
 }
 
@@ -48,7 +48,7 @@ fn each_kind_of_lock_has_its_own_rule() {
     ] {
         for (model, known) in models.into_iter().zip(known.chars()) {
             let known = if known == '+' { Pass } else { Violation };
-            assert_eq!(verdict(&lines(script), &asked(model)), known, "{model}: {script}");
+            assert_eq!(verdict(&lines(script), &with_model(model)), known, "{model}: {script}");
         }
     }
 }
@@ -59,23 +59,23 @@ fn a_lock_violation_names_the_holder_and_has_a_minimal_witness() {
     let by_another = "Client 0’s “release” (D) was granted, but client 0 had already ended its hold from “acquire” (A) \
                       with “release” (B). Client 1 held the lock, from “acquire” (C).";
     let released_by_another = "0 acquire, 0 release, 1 acquire, 0 release";
-    for (options, script, anomaly, operations, says) in [
+    for (options, script, anomaly, operations, expected) in [
         (
-            &asked(locks::OWNER_AWARE),
+            &with_model(locks::OWNER_AWARE),
             "0 acquire, 0 release, 1 acquire, 0 release, 1 release",
             "unheld-release",
             released_by_another,
             by_another,
         ),
         (
-            &asked(locks::REENTRANT),
+            &with_model(locks::REENTRANT),
             "0 acquire, 0 release, 1 acquire, 0 release, 1 release",
             "unheld-release",
             released_by_another,
             by_another,
         ),
         (
-            &asked(locks::OWNER_AWARE),
+            &with_model(locks::OWNER_AWARE),
             "1 release",
             "unheld-release",
             "1 release",
@@ -83,7 +83,7 @@ fn a_lock_violation_names_the_holder_and_has_a_minimal_witness() {
         ),
         // A lock that is acquired twice must be released twice.
         (
-            &asked(locks::REENTRANT),
+            &with_model(locks::REENTRANT),
             "0 acquire, 0 acquire, 0 release, 1 acquire",
             "double-acquire",
             "0 acquire, 0 acquire, 0 release, 1 acquire",
@@ -91,7 +91,7 @@ fn a_lock_violation_names_the_holder_and_has_a_minimal_witness() {
              from (A): its “release” (C) belongs to “acquire” (B).",
         ),
         (
-            &asked(locks::semaphore(2)),
+            &with_model(locks::semaphore(2)),
             "0 acquire, 0 release, 1 acquire, 2 acquire, 3 acquire",
             "too-many-permits",
             "1 acquire, 2 acquire, 3 acquire",
@@ -99,7 +99,7 @@ fn a_lock_violation_names_the_holder_and_has_a_minimal_witness() {
              nothing can have released a permit between them.",
         ),
         (
-            &asked(locks::semaphore(2)),
+            &with_model(locks::semaphore(2)),
             "0 acquire, 1 release, 2 release",
             "unheld-release",
             "0 acquire, 1 release, 2 release",
@@ -121,16 +121,16 @@ fn a_lock_violation_names_the_holder_and_has_a_minimal_witness() {
             "",
         ),
     ] {
-        let found = told(script, options);
+        let found = explained(script, options);
         assert_eq!((&*found.0, &*found.1), (anomaly, operations), "{script}");
-        assert!(found.2.contains(says), "{}", found.2);
+        assert!(found.2.contains(expected), "{}", found.2);
     }
 }
 
 #[test]
 fn earlier_turns_do_not_change_a_double_acquire_finding() {
     let before = "2 acquire, 2 release, 0 acquire, 0 acquire, 0 release, 0 release, 1 acquire";
-    let (anomaly, operations, _) = told(before, &Options::default());
+    let (anomaly, operations, _) = explained(before, &Options::default());
     assert_eq!(anomaly, "double-acquire");
     assert!(operations.ends_with("0 acquire, 0 acquire"), "{operations}");
 }
@@ -158,7 +158,7 @@ fn model_names_round_trip() {
         assert!(error.contains(wanted), "{word}: {error}");
     }
     let held = "{\"process\":\"init\",\"type\":\"ok\",\"f\":\"init\",\"key\":\"k\",\"value\":1}\n";
-    let error = refusal(&(held.to_owned() + &lines("0 acquire")), &asked(locks::OWNER_AWARE));
+    let error = refusal(&(held.to_owned() + &lines("0 acquire")), &with_model(locks::OWNER_AWARE));
     assert!(error.contains("an owner-aware-mutex must be free"), "{error}");
 }
 

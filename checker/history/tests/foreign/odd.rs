@@ -157,19 +157,23 @@ fn null_differs_from_a_missing_value() {
 
 #[test]
 fn set_reads_and_contains_results_are_validated() {
-    let asked = |answer: &str| lines(&format!("0 add 1, 1 contains 1 {answer}"));
-    passes(&asked("true"));
-    passes(&asked("[1,true]"));
+    let with_contains = |answer: &str| lines(&format!("0 add 1, 1 contains 1 {answer}"));
+    passes(&with_contains("true"));
+    passes(&with_contains("[1,true]"));
     for answer in ["false", "[1,false]"] {
-        let (analysis, _) = check_text(&asked(answer), &Options::default()).unwrap();
+        let (analysis, _) = check_text(&with_contains(answer), &Options::default()).unwrap();
         assert_eq!(analysis.verdict, Verdict::Violation, "{answer}");
         let witness = analysis.checks[0].findings[0].witness.as_ref().unwrap();
         let texts: Vec<&str> = witness.operations.iter().map(|one| one.text.as_str()).collect();
         assert_eq!(texts, ["add 1", "contains 1 → no"]);
     }
-    refused(&asked("1"), &["file:4:51: contains needs a value of [element, true or false], not 1"]);
+    refused(
+        &with_contains("1"),
+        &["file:4:51: contains needs a value of [element, true or false], not 1"],
+    );
     let read = |answer: &str| {
-        asked("true") + &lines(&format!("1 read null {answer}")).replace("_ns\":", "_ns\":1")
+        with_contains("true")
+            + &lines(&format!("1 read null {answer}")).replace("_ns\":", "_ns\":1")
     };
     passes(&read("[1]"));
     refused(&read("1"), &["file:6: a read of a set must return a list of its elements or null"]);

@@ -51,10 +51,10 @@ fn a_failed_cas_follows_the_format_or_the_option() {
 }
 
 /// A script as JSON lines. `more` gives extra fields for each event's place in time.
-fn placed(script: &str, places: &[u64], more: impl Fn(u64) -> String) -> String {
+fn placed(script: &str, positions: &[u64], more: impl Fn(u64) -> String) -> String {
     let [(_, text), ..] = in_each_format(script);
     let line = |(line, at): (&str, &u64)| line.replace('}', &format!("{}}}\n", more(*at)));
-    text.lines().zip(places).map(line).collect()
+    text.lines().zip(positions).map(line).collect()
 }
 
 /// One client writes 1 and 2, and another reads 1 in between. The lines are grouped by client.
@@ -106,10 +106,10 @@ fn a_return_and_a_call_of_the_same_instant_overlap() {
 
 #[test]
 fn a_completion_value_overrides_the_requested_value() {
-    for (f, asked, done, read) in
+    for (f, argument, done, read) in
         [("write", "1", "2", "2"), ("append", "\"a\"", "\"b\"", "\"b\""), ("add", "1", "5", "5")]
     {
-        let text = lines(&format!("0 {f} {asked} {done}, 1 read null {read}"));
+        let text = lines(&format!("0 {f} {argument} {done}, 1 read null {read}"));
         let (analysis, report) = check_text(&text, &default()).unwrap();
         assert_eq!(analysis.verdict, Verdict::Pass, "{text}");
         assert!(report.notes.iter().any(|note| note.contains("(at line 2)")), "{:?}", report.notes);
@@ -134,7 +134,7 @@ fn a_completion_value_overrides_the_requested_value() {
 }
 
 #[test]
-fn arrays_and_vectors_say_line_and_column() {
+fn arrays_and_vectors_report_line_and_column() {
     let event = |kind: &str, value: &str| {
         format!(
             "{{\"process\":0,\"type\":\"{kind}\",\"f\":\"read\",\"key\":\"k\",\"value\":{value},\"time_ns\":1}}"
@@ -142,7 +142,7 @@ fn arrays_and_vectors_say_line_and_column() {
     };
     let (invoke, ok) = (event("invoke", "null"), event("ok", "null"));
     assert_eq!(verdict(&format!(" [ {invoke} ,\n{ok}\n]\n"), &default()), Verdict::Pass);
-    for (text, place, what) in [
+    for (text, location, what) in [
         (format!("[{invoke},\n {ok},\n  7]"), "file:3:3", "expected an event"),
         (format!("[{invoke},{ok}"), "file:1:1", "this bracket is never closed"),
         (format!("[{invoke},\n{{\"process\":1"), "file:2:1", "this object is never closed"),
@@ -172,7 +172,7 @@ fn arrays_and_vectors_say_line_and_column() {
         ),
     ] {
         let message = refusal(&text, &default());
-        assert!(message.starts_with(place) && message.contains(what), "{message}\nfor\n{text}");
+        assert!(message.starts_with(location) && message.contains(what), "{message}\nfor\n{text}");
     }
 }
 
@@ -240,15 +240,16 @@ fn a_log_is_detected_after_any_preamble() {
 }
 
 #[test]
-fn a_witness_says_where_its_operations_are() {
+fn a_witness_locates_its_operations() {
     let text = "[{:index 10 :process 0 :type :invoke :f :write :value [\"a\" 1]}\n {:index 11 :process 0 :type :ok :f :write :value [\"a\" 1]}\n\n \
                 {:index 12 :process 1 :type :invoke :f :read :value [\"a\" nil]}\n {:index 13 :process 1 :type :ok :f :read :value [\"a\" nil]}]";
     let (analysis, _) = check_text(text, &default()).unwrap();
     let finding = &analysis.checks[0].findings[0];
     assert_eq!(finding.key.as_deref(), Some("a"));
     let operations = &finding.witness.as_ref().unwrap().operations;
-    let places: Vec<_> = operations.iter().map(|one| (one.process, one.line, one.index)).collect();
-    assert_eq!(places, [(0, Some(1), Some(10)), (1, Some(4), Some(12))]);
+    let positions: Vec<_> =
+        operations.iter().map(|one| (one.process, one.line, one.index)).collect();
+    assert_eq!(positions, [(0, Some(1), Some(10)), (1, Some(4), Some(12))]);
 }
 
 /// A script in every format.
@@ -294,14 +295,14 @@ fn values_can_contain_keys_in_every_format() {
 
 /// The file has several chunks, and the last one overturns the guess made from the first.
 #[test]
-fn the_last_operation_of_a_long_file_may_say_that_values_are_values() {
+fn the_last_operation_of_a_long_file_may_show_that_values_have_no_keys() {
     let mut text = String::new();
     for number in 0..20_000 {
         let read = |kind: &str, value: &str| {
             format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"read\",\"value\":{value}}}\n")
         };
-        let asked = if number == 19_999 { "null" } else { "[1,null]" };
-        text += &read("invoke", asked);
+        let argument = if number == 19_999 { "null" } else { "[1,null]" };
+        text += &read("invoke", argument);
         text += &read("ok", "[1,null]");
     }
     assert!(text.len() > 2 << 20);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
-use whitewater_history::internal::without_place;
+use whitewater_history::internal::without_location;
 use whitewater_raft::{Chain, NodeId};
 
 use super::assertion::{SdkLine, shortened};
@@ -111,7 +111,7 @@ impl<'a> NodeLookup<'a> {
             return Ok(None);
         }
         let mut fields: Map<String, Value> = serde_json::from_slice(line).map_err(|error| {
-            let error = shortened(&without_place(&error));
+            let error = shortened(&without_location(&error));
             EventError(format!("expected a JSON object such as {EXAMPLE}: {error}"))
         })?;
         let Some(Value::String(name)) = fields.remove("event") else {
@@ -148,7 +148,7 @@ pub fn assertions_in(line: &[u8]) -> impl Iterator<Item = Result<RaftEvent, Even
             Ok(RaftEvent { assertion, ..RaftEvent::new(EventKind::Assertion) })
         }),
         Err(error) => {
-            let error = shortened(&without_place(&error));
+            let error = shortened(&without_location(&error));
             Some(Err(EventError(format!("expected the JSON output of an Antithesis SDK: {error}"))))
         }
     };

@@ -30,7 +30,7 @@ fn advice(name: &str, pre_vote: bool) -> (String, String) {
 }
 
 #[test]
-fn checks_that_need_pre_vote_ask_for_it_only_if_it_was_disabled() {
+fn checks_that_need_pre_vote_suggest_it_only_if_it_was_disabled() {
     for name in ["undisturbed-leader", "election-timeouts"] {
         let (why, how) = advice(name, false);
         assert_eq!(why, "pre-vote was disabled in this run", "{name}");

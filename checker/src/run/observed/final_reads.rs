@@ -362,7 +362,7 @@ pub(crate) fn agreement(
     // reads from every node only if most keys were read through several.
     let is_usual = 2 * (compared + open) > history.keys() as u64;
     let silent: Vec<String> = nodes.difference(&readers(Some(history))).cloned().collect();
-    let not_compared = (is_usual && !silent.is_empty()).then(|| not_asked(silent));
+    let not_compared = (is_usual && !silent.is_empty()).then(|| unread_nodes(silent));
     AGREEMENT.broken(summary, findings.into_iter()).with_undecided(not_compared)
 }
 
@@ -389,7 +389,7 @@ fn is_open(operations: &[&Operation], seen: &BTreeMap<&str, Value>) -> bool {
 }
 
 /// The undecided finding for nodes that served no final read.
-fn not_asked(silent: Vec<String>) -> Finding {
+fn unread_nodes(silent: Vec<String>) -> Finding {
     let explanation = format!(
         "Most keys were read through several nodes, but no final read through {} succeeded, so \
          the data there could not be compared. Check the server logs. If a node restarts slowly, \

@@ -120,12 +120,12 @@ impl Interference {
             1 => String::new(),
             more => format!(", {} times", grouped(more)),
         };
-        let said = match &event.change {
+        let output = match &event.change {
             ProcessChange::Exited { last_words, .. } => last_words.clone(),
             ProcessChange::Complained { line } => vec![line.clone()],
             _ => Vec::new(),
         };
-        let place = format!("{PROCESSES}:{line}: {node} {anomaly}");
+        let location = format!("{PROCESSES}:{line}: {node} {anomaly}");
         let explanation = format!("{node} {}{times}. {}", self.words(), self.advice());
         let headline = match self {
             Interference::Machine(reason) => format!("A server failed because {reason}."),
@@ -134,7 +134,7 @@ impl Interference {
         Finding {
             at_ns: Some(event.time_ns),
             nodes: vec![node.clone()],
-            evidence: std::iter::once(place).chain(said).collect(),
+            evidence: std::iter::once(location).chain(output).collect(),
             ..Finding::new(anomaly, &headline, explanation)
         }
     }
@@ -148,16 +148,16 @@ pub(super) fn is_disk_full(events: &[(u32, ProcessEvent)]) -> bool {
 
 /// The host failure that made a server exit or panic, if the log shows one.
 pub(super) fn machine(change: &ProcessChange, is_disk_full: bool) -> Option<&'static str> {
-    let reason = |said: &str| {
-        let said = said.to_lowercase();
-        REASONS.iter().find(|(words, _)| said.contains(words)).map(|(_, reason)| *reason)
+    let reason = |output: &str| {
+        let output = output.to_lowercase();
+        REASONS.iter().find(|(words, _)| output.contains(words)).map(|(_, reason)| *reason)
     };
     match change {
         ProcessChange::Complained { line } => reason(line),
         ProcessChange::Exited { how, expected, last_words } => {
             let is_mute = !expected && !is_sent(how) && last_words.is_empty();
-            let said = last_words.iter().find_map(|words| reason(words));
-            said.or((is_mute && is_disk_full).then_some(FULL))
+            let logged = last_words.iter().find_map(|words| reason(words));
+            logged.or((is_mute && is_disk_full).then_some(FULL))
         }
         _ => None,
     }

@@ -110,8 +110,8 @@ impl Stuck {
             return None;
         }
         let tries_ns = tail.into_iter().filter(is_served).map(|it| it.invoked_at_ns).collect();
-        let asked: Vec<u64> = own.map(|it| it.invoked_at_ns).collect();
-        let unasked = asked.windows(2).filter(|pair| pair[1] - pair[0] > 2 * BESIDE_NS);
+        let invoked_ns: Vec<u64> = own.map(|it| it.invoked_at_ns).collect();
+        let unasked = invoked_ns.windows(2).filter(|pair| pair[1] - pair[0] > 2 * BESIDE_NS);
         let others = unasked.flat_map(|pair| history.invoked_during((pair[0], pair[1])));
         served.extend(others.filter(|it| it.read_result().is_some()).map(|it| it.invoked_at_ns));
         served.sort_unstable();
@@ -178,8 +178,8 @@ impl Others {
             let (all, decided) = ((to - from) as f64, self.decided[to] - self.decided[from]);
             (all - f64::from(decided) + one_more) / (all + 1.0)
         };
-        let place = |at_ns: u64| self.begun_ns.partition_point(|it| *it < at_ns);
-        let near = |at_ns: u64| (place(at_ns.saturating_sub(BESIDE_NS)), place(at_ns + BESIDE_NS));
+        let index = |at_ns: u64| self.begun_ns.partition_point(|it| *it < at_ns);
+        let near = |at_ns: u64| (index(at_ns.saturating_sub(BESIDE_NS)), index(at_ns + BESIDE_NS));
         let (Some(first), Some(last)) = (moments_ns.first(), moments_ns.last()) else { return 1.0 };
         // Add one failure, so that no data means a failure rate of 1. The overall rate is then the
         // prior for each local rate, which has few samples.
@@ -229,12 +229,12 @@ mod tests {
         let mut events = Events::default();
         for half in 2..60_u64 {
             let tried = if half >= 2 * locked_s { "a write fail" } else { "a write ok" };
-            for (place, own) in (0..).zip(["a read ok", "b write ok", tried]) {
+            for (index, own) in (0..).zip(["a read ok", "b write ok", tried]) {
                 let Some(line) = change(own, half / 2) else { continue };
                 let words: Vec<&str> = line.split(' ').collect();
                 let [key, f, outcome] = words[..] else { panic!("{line}") };
                 let value = if f == "read" { 0 } else { half };
-                let at_ns = half * S / 2 + 2 * place;
+                let at_ns = half * S / 2 + 2 * index;
                 events.operation((at_ns, at_ns + 1), &format!("{f} {value} {outcome} n1 {key}"));
             }
         }

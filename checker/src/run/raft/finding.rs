@@ -27,9 +27,9 @@ pub(crate) struct Evidence {
 }
 
 impl Evidence {
-    pub(crate) fn new((node, boot): (NodeId, u64), at_ns: u64, place: LineLocation) -> Evidence {
+    pub(crate) fn new((node, boot): (NodeId, u64), at_ns: u64, location: LineLocation) -> Evidence {
         let small = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
-        Evidence { node: small(node), boot: small(boot), at_ns, location: place }
+        Evidence { node: small(node), boot: small(boot), at_ns, location }
     }
 
     pub(crate) fn node(&self) -> NodeId {

@@ -65,7 +65,7 @@ pub(crate) trait Check {
     fn untested(&self) -> Option<Assessment> {
         None
     }
-    fn poll(&mut self, _poll: &StatusPoll, _place: LineLocation, _found: &mut Findings) {}
+    fn poll(&mut self, _poll: &StatusPoll, _location: LineLocation, _found: &mut Findings) {}
     fn end(&mut self, _nodes: &Nodes, _found: &mut Findings) {}
     fn answered(&mut self, _answered: &ClientResponse, _nodes: &Nodes, _found: &mut Findings) {}
     /// An apparent violation that cannot be proven. It makes the check undecided.
@@ -185,15 +185,16 @@ fn all_checks(promises: &LivenessBounds, starvation: Starvation, has_history: bo
 fn check_event(
     (checks, nodes): (&mut Checks, &mut Nodes),
     derived: &[(LineLocation, EventRecord)],
-    (place, record): (LineLocation, &EventRecord),
+    (location, record): (LineLocation, &EventRecord),
 ) {
-    let all = derived.iter().map(|(place, record)| (*place, record)).chain([(place, record)]);
-    for line in all.map(|(place, record)| Line::new(record, place, nodes)) {
+    let all =
+        derived.iter().map(|(location, record)| (*location, record)).chain([(location, record)]);
+    for line in all.map(|(location, record)| Line::new(record, location, nodes)) {
         for (check, found) in checks.iter_mut().filter(|it| !it.0.needs().is_empty()) {
             check.on_line(&line, found);
         }
     }
-    let by = Line::new(record, place, nodes).by;
+    let by = Line::new(record, location, nodes).by;
     nodes.take_partial(record, by);
 }
 
@@ -248,12 +249,12 @@ impl RaftChecks {
         let mut partial = context.nodes();
         self.context = context;
         for record in records {
-            let (place, record) = record?;
+            let (location, record) = record?;
             if record.source != Source::Bundled {
-                self.partial_event(&mut partial, place, record);
+                self.partial_event(&mut partial, location, record);
                 continue;
             }
-            let line = Line::new(&record, place, &self.nodes);
+            let line = Line::new(&record, location, &self.nodes);
             self.lines += 1;
             for (check, found) in &mut self.checks {
                 check.on_line(&line, found);
@@ -267,11 +268,16 @@ impl RaftChecks {
         Ok(())
     }
 
-    fn partial_event(&mut self, nodes: &mut Nodes, place: LineLocation, mut record: EventRecord) {
+    fn partial_event(
+        &mut self,
+        nodes: &mut Nodes,
+        location: LineLocation,
+        mut record: EventRecord,
+    ) {
         self.has_restarted |= record.boot > 1;
         self.problems.observe(&record);
         if let Some(assertion) = &record.event.assertion {
-            let line = Line::new(&record, place, nodes);
+            let line = Line::new(&record, location, nodes);
             for (check, found) in &mut self.checks {
                 check.on_assertion(&line, assertion, found);
             }
@@ -295,17 +301,22 @@ impl RaftChecks {
             _ if self.context.is_volatile && self.has_restarted => {
                 self.problems.add(&record, SourceProblem::NotPersistent);
             }
-            _ if is_primary => self.primary_event(nodes, place, record),
+            _ if is_primary => self.primary_event(nodes, location, record),
             _ => {
-                let Some(derived) = self.pairs.derive(place, &record) else { return };
+                let Some(derived) = self.pairs.derive(location, &record) else { return };
                 self.polled.prepare(&mut record, false);
-                check_event((&mut self.checks, &mut self.polled), &derived, (place, &record));
+                check_event((&mut self.checks, &mut self.polled), &derived, (location, &record));
             }
         }
     }
 
     /// Checks an event of the log or the trace in its Raft group.
-    fn primary_event(&mut self, nodes: &mut Nodes, place: LineLocation, mut record: EventRecord) {
+    fn primary_event(
+        &mut self,
+        nodes: &mut Nodes,
+        location: LineLocation,
+        mut record: EventRecord,
+    ) {
         let new = || Group {
             checks: all_checks(&LivenessBounds::default(), Starvation::default(), false),
             nodes: self.context.nodes(),
@@ -323,7 +334,7 @@ impl RaftChecks {
         }
         let has_lost_lines = self.problems.has_lost_lines(&record);
         nodes.prepare(&mut record, has_lost_lines);
-        check_event((checks, nodes), &[], (place, &record));
+        check_event((checks, nodes), &[], (location, &record));
     }
 
     /// Takes the node states that other checks may rely on. Those of a third-party server are too

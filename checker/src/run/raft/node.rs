@@ -33,8 +33,12 @@ pub(crate) struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    pub(crate) fn new(record: &'a EventRecord, place: LineLocation, nodes: &'a Nodes) -> Line<'a> {
-        let by = Evidence::new((record.node, record.boot), record.time_ns, place);
+    pub(crate) fn new(
+        record: &'a EventRecord,
+        location: LineLocation,
+        nodes: &'a Nodes,
+    ) -> Line<'a> {
+        let by = Evidence::new((record.node, record.boot), record.time_ns, location);
         Line { record, event: &record.event, by, nodes, node: nodes.get(record.node) }
     }
 

@@ -13,7 +13,7 @@ use rayon::prelude::*;
 use serde::de::DeserializeOwned;
 use whitewater_history::CheckError;
 use whitewater_history::internal::file::{self, Plain};
-use whitewater_history::internal::without_place;
+use whitewater_history::internal::without_location;
 use whitewater_raft::event::{Event, Record};
 
 use super::finding::{LineLocation, name};
@@ -68,8 +68,8 @@ impl Iterator for TraceFiles {
         }
         let (_, file) = earliest?;
         let (line, record) = self.readers[file].parsed.pop_front()?;
-        let place = LineLocation { file: u32::try_from(file).unwrap_or(u32::MAX), line };
-        Some(Ok((place, record)))
+        let location = LineLocation { file: u32::try_from(file).unwrap_or(u32::MAX), line };
+        Some(Ok((location, record)))
     }
 }
 
@@ -149,7 +149,7 @@ impl<T: DeserializeOwned + Send> Reader<T> {
                         file: self.path.display().to_string(),
                         line: number.into(),
                         column: error.column() as u64,
-                        message: format!("expected a trace line: {}", without_place(&error)),
+                        message: format!("expected a trace line: {}", without_location(&error)),
                     });
                 }
             }
@@ -172,29 +172,29 @@ fn read_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> std::io::Result<()
 /// Reads evidence lines again, and formats each as `trace/n1.jsonl:12: {...}`.
 pub(crate) fn fetch(
     paths: &[PathBuf],
-    places: &BTreeSet<LineLocation>,
+    locations: &BTreeSet<LineLocation>,
 ) -> Result<BTreeMap<LineLocation, String>, CheckError> {
     let mut texts = BTreeMap::new();
     for (number, path) in (0..).zip(paths) {
         let wanted: Vec<LineLocation> =
-            places.iter().copied().filter(|at| at.file == number).collect();
+            locations.iter().copied().filter(|at| at.file == number).collect();
         if wanted.is_empty() {
             continue;
         }
         let mut input = file::text(path)?;
         let (mut at, rewritten) = (0, rewritten_files(path));
-        for place in wanted {
+        for location in wanted {
             let mut line = Vec::new();
-            while at < place.line {
+            while at < location.line {
                 line.clear();
                 read_line(&mut input, &mut line).map_err(CheckError::read(path))?;
                 at += 1;
             }
             let own = || {
                 let text = String::from_utf8_lossy(&line);
-                format!("{}:{}: {}", short(path), place.line, text.trim_end())
+                format!("{}:{}: {}", short(path), location.line, text.trim_end())
             };
-            texts.insert(place, original(path, &line, &rewritten).unwrap_or_else(own));
+            texts.insert(location, original(path, &line, &rewritten).unwrap_or_else(own));
         }
     }
     Ok(texts)

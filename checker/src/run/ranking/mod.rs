@@ -159,9 +159,9 @@ pub fn seen_by_clients(analysis: &Analysis) -> Option<Found<'_>> {
 pub fn in_display_order(analysis: &Analysis) -> Vec<Found<'_>> {
     let mut all = ranked(analysis);
     if let Some((_, seen)) = seen_by_clients(analysis)
-        && let Some(place) = all.iter().position(|(_, finding)| std::ptr::eq(*finding, seen))
+        && let Some(position) = all.iter().position(|(_, finding)| std::ptr::eq(*finding, seen))
     {
-        all[1..=place].rotate_right(1);
+        all[1..=position].rotate_right(1);
     }
     all
 }
@@ -258,20 +258,20 @@ fn decides(analysis: &Analysis, check: &CheckResult) -> bool {
 fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, CheckLevel, u64, usize) {
     let standing = check_level(&check.name);
     let name = check.name.as_str();
-    let (moment_ns, place) = match standing {
+    let (moment_ns, position) = match standing {
         CheckLevel::Servers => {
             let class = class((check, finding));
-            let place = place(&STEPS, |step| *step == name || *step == class);
-            (finding.at_ns.unwrap_or(u64::MAX), place)
+            let position = position(&STEPS, |step| *step == name || *step == class);
+            (finding.at_ns.unwrap_or(u64::MAX), position)
         }
-        _ => (0, place(&LATE, |(late, _)| *late == name)),
+        _ => (0, position(&LATE, |(late, _)| *late == name)),
     };
     let is_open = check.state == CheckState::Broken && !is_violation_class(&finding.anomaly);
     let state = if is_open { CheckState::Undecided } else { check.state };
-    (std::cmp::Reverse(state), standing, moment_ns, place)
+    (std::cmp::Reverse(state), standing, moment_ns, position)
 }
 
-fn place<T>(table: &[T], is: impl Fn(&T) -> bool) -> usize {
+fn position<T>(table: &[T], is: impl Fn(&T) -> bool) -> usize {
     table.iter().position(is).unwrap_or(table.len())
 }
 
@@ -411,17 +411,17 @@ mod tests {
         let of = |checks: Vec<CheckResult>| {
             let analysis = Analysis::from_checks(checks);
             let seen = seen_by_clients(&analysis).map(|(_, finding)| finding.anomaly.clone());
-            let told: Vec<_> =
+            let displayed: Vec<_> =
                 in_display_order(&analysis).iter().map(|it| it.1.anomaly.clone()).collect();
-            (seen, told.join(" "))
+            (seen, displayed.join(" "))
         };
-        let (seen, told) = of([&rules[..], &[lost.clone(), stale.clone()]].concat());
+        let (seen, displayed) = of([&rules[..], &[lost.clone(), stale.clone()]].concat());
         assert_eq!(seen.as_deref(), Some("stale-read"));
-        assert_eq!(told, "double-vote stale-read diverge lost-write");
+        assert_eq!(displayed, "double-vote stale-read diverge lost-write");
         // It comes second even without a witness.
-        let (seen, told) = of([&rules[..], std::slice::from_ref(&lost)].concat());
+        let (seen, displayed) = of([&rules[..], std::slice::from_ref(&lost)].concat());
         assert_eq!(
-            (seen.as_deref(), told.as_str()),
+            (seen.as_deref(), displayed.as_str()),
             (Some("lost-write"), "double-vote lost-write diverge")
         );
         // The leading finding is not repeated, and an undecided finding is not a consequence.

@@ -129,7 +129,7 @@ fn an_uncertain_result_is_never_the_same() {
 
 /// This holds however fast the build is in its successful runs.
 #[test]
-fn builds_of_which_too_few_runs_say_something_are_not_the_same() {
+fn builds_with_too_few_informative_runs_are_not_the_same() {
     let outcome_of = |change: &dyn Fn(&mut ComparisonRecord)| {
         let mut record = record(16, 1.0, 0.01, 1);
         change(&mut record);

@@ -51,7 +51,7 @@ pub use whitewater_history::internal::file::text as file_text;
 
 /// The version of the run folder format.
 ///
-/// Version 2 added facts to the history and `judged` to the record, and replaced each check's
+/// Version 2 added facts to the history and `checked` to the record, and replaced each check's
 /// `verdict` with a `state`.
 pub const SCHEMA_VERSION: u32 = whitewater_history::internal::SCHEMA_VERSION;
 

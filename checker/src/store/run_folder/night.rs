@@ -224,8 +224,8 @@ impl KnownFailure {
 
 impl ShardRecord {
     /// The path of a shard's file in the runs directory.
-    pub fn path(runs_dir: &Path, night: &str, shard: Shard) -> PathBuf {
-        runs_dir.join(NIGHTS).join(night).join(shard.file_name())
+    pub fn path(runs_dir: &Path, campaign: &str, shard: Shard) -> PathBuf {
+        runs_dir.join(NIGHTS).join(campaign).join(shard.file_name())
     }
 
     /// The path of the shard's Markdown summary for CI.
@@ -239,8 +239,8 @@ impl ShardRecord {
     }
 
     /// The path of the smallest plan that reproduces a failed run.
-    pub fn plan_path(runs_dir: &Path, night: &str, run: &str) -> PathBuf {
-        runs_dir.join(NIGHTS).join(night).join(format!("{run}.plan"))
+    pub fn plan_path(runs_dir: &Path, campaign: &str, run: &str) -> PathBuf {
+        runs_dir.join(NIGHTS).join(campaign).join(format!("{run}.plan"))
     }
 
     /// Writes the shard's file atomically.
@@ -268,14 +268,14 @@ impl ShardRecord {
 /// Fails if a folder exists but cannot be listed.
 pub fn shards(runs_dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    let nights = runs_dir.join(NIGHTS);
-    let nights = if nights.is_dir() { Some(nights.read_dir()?) } else { None };
-    for night in nights.into_iter().flatten() {
-        let night = night?.path();
-        if !night.is_dir() {
+    let campaigns = runs_dir.join(NIGHTS);
+    let campaigns = if campaigns.is_dir() { Some(campaigns.read_dir()?) } else { None };
+    for campaign in campaigns.into_iter().flatten() {
+        let folder = campaign?.path();
+        if !folder.is_dir() {
             continue;
         }
-        for shard in night.read_dir()? {
+        for shard in folder.read_dir()? {
             found.push(shard?.path());
         }
     }
@@ -318,8 +318,8 @@ impl Campaign {
 
     /// Of the named campaigns, the one that started last.
     pub fn newest_of(runs_dir: &Path, names: impl Iterator<Item = String>) -> Option<Campaign> {
-        let nights = names.filter_map(|name| Campaign::read(runs_dir, &name));
-        nights.max_by(|one, other| one.started_at().cmp(&other.started_at()))
+        let campaigns = names.filter_map(|name| Campaign::read(runs_dir, &name));
+        campaigns.max_by(|one, other| one.started_at().cmp(&other.started_at()))
     }
 
     /// Reads a campaign by name. Returns `None` if no shard wrote a file.
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_says_which_shard_it_is_of() {
+    fn a_file_identifies_its_shard() {
         let of = |name: &str| Shard::from_file_name(name).map(|shard| (shard.index, shard.of));
         assert_eq!(of("shard-2-of-4.json"), Some((2, 4)));
         for wrong in ["shard-5-of-4.json", "shard-0-of-4.json", "shard-02-of-4.json", "x.json"] {
@@ -473,12 +473,12 @@ mod tests {
     #[test]
     fn a_shard_is_read_as_it_was_written_and_a_newer_one_is_refused() {
         let folder = tempfile::tempdir().unwrap();
-        let night = record(1, 2, false);
-        let path = ShardRecord::path(folder.path(), "2026-12-17", night.shard);
+        let shard_record = record(1, 2, false);
+        let path = ShardRecord::path(folder.path(), "2026-12-17", shard_record.shard);
         assert_eq!(ShardRecord::read(&path).unwrap(), None);
-        night.write(folder.path()).unwrap();
+        shard_record.write(folder.path()).unwrap();
         assert!(path.ends_with("nights/2026-12-17/shard-1-of-2.json"), "{path:?}");
-        assert_eq!(ShardRecord::read(&path).unwrap(), Some(night));
+        assert_eq!(ShardRecord::read(&path).unwrap(), Some(shard_record));
         std::fs::write(&path, r#"{"schema_version": 2, "night": []}"#).unwrap();
         let error = ShardRecord::read(&path).unwrap_err().to_string();
         assert!(error.contains("schema_version 2 is newer than 1"), "{error}");
@@ -493,8 +493,8 @@ mod tests {
         let torn = ShardRecord::path(folder.path(), "2026-12-17", Shard { index: 4, of: 4 });
         std::fs::write(torn, r#"{"schema_version": 1, "nig"#).unwrap();
         assert_eq!(Campaign::names(folder.path()), ["2026-12-17"]);
-        let night = Campaign::read(folder.path(), "2026-12-17").unwrap();
-        let gaps = night.gaps();
+        let campaign = Campaign::read(folder.path(), "2026-12-17").unwrap();
+        let gaps = campaign.gaps();
         assert_eq!(gaps.len(), 3, "{gaps:?}");
         assert!(gaps[0].starts_with("shard 2/4 has not ended: 1 of 2 runs were made"), "{gaps:?}");
         assert!(gaps[1].starts_with("shard 3/4 is missing"), "{gaps:?}");
@@ -502,7 +502,10 @@ mod tests {
             gaps[2].contains("shard 4/4 cannot be read") && gaps[2].contains(":1:"),
             "{gaps:?}"
         );
-        assert_eq!((night.started_at(), night.runs().count()), (Some("2026-12-17T03:44:01Z"), 4));
+        assert_eq!(
+            (campaign.started_at(), campaign.runs().count()),
+            (Some("2026-12-17T03:44:01Z"), 4)
+        );
     }
 
     #[test]
@@ -510,7 +513,7 @@ mod tests {
         let files =
             [record(1, 2, true), record(1, 3, true), record(2, 3, true), record(3, 3, true)];
         let files = files.into_iter().map(|record| (record.shard, Ok(record))).collect();
-        let night = Campaign::from_shards("2026-12-17", files).unwrap();
-        assert_eq!((night.shards.len(), night.gaps()), (3, Vec::new()));
+        let campaign = Campaign::from_shards("2026-12-17", files).unwrap();
+        assert_eq!((campaign.shards.len(), campaign.gaps()), (3, Vec::new()));
     }
 }

@@ -627,8 +627,8 @@ mod tests {
         for part in parts {
             assert_eq!(part.to_string().parse(), Ok(part.clone()));
         }
-        let told = Part::Replay { run: "x".into() }.to_string();
-        assert_eq!(told, r#"{"of":"replay","run":"x"}"#);
+        let text = Part::Replay { run: "x".into() }.to_string();
+        assert_eq!(text, r#"{"of":"replay","run":"x"}"#);
         assert!("replay".parse::<Part>().unwrap_err().contains("as JSON"));
     }
 

@@ -26,7 +26,7 @@ use rayon::prelude::*;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use whitewater_history::CheckError;
-use whitewater_history::internal::{file, without_place};
+use whitewater_history::internal::{file, without_location};
 
 use super::{EVENTS, HISTORY, STATUS, traces};
 
@@ -144,7 +144,7 @@ impl<T: DeserializeOwned> Stream<T> {
                         file: path.display().to_string(),
                         line: number.into(),
                         column: error.column() as u64,
-                        message: without_place(&error),
+                        message: without_location(&error),
                     });
                 }
             }

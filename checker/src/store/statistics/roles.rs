@@ -228,11 +228,11 @@ fn cut(spans: Vec<Span>, time: (u64, u64), state: State) -> Vec<Span> {
 /// Each runs from one of its answers to the next, or to the last answer of any node. A run without
 /// polls has no silences.
 fn silences(recording: &Recording, node: &str, known: &[(u64, u64)]) -> Vec<(u64, u64)> {
-    let Some(asked_until) = recording.polls.iter().map(|poll| poll.time_ns).max() else {
+    let Some(polled_until) = recording.polls.iter().map(|poll| poll.time_ns).max() else {
         return Vec::new();
     };
     let own = recording.polls.iter().filter(|poll| poll.node == node).map(|poll| poll.time_ns);
-    let answers: Vec<u64> = own.chain([asked_until]).collect();
+    let answers: Vec<u64> = own.chain([polled_until]).collect();
     let gaps = || answers.windows(2).map(|pair| (pair[0], pair[1]));
     let mut lengths: Vec<u64> = gaps().map(|(from, to)| to - from).collect();
     lengths.sort_unstable();

@@ -49,14 +49,14 @@ fn other_spellings(history: &History) -> Option<String> {
     });
     let read =
         |(it, step): (&Operation, &Step)| (step.key, history.result_json(step), it.completed);
-    let (line, (given, told)) =
+    let (line, (given, returned)) =
         single.chain(transactions::reads(history).map(read)).find_map(found)?;
     let what = match given.is_number() {
         true => "a string, but clients wrote it to this key as the number",
         false => "a number, but clients wrote it to this key as the string",
     };
     Some(format!(
-        "line {line}: {told} is {what} {given}. These are different values; record both with the \
+        "line {line}: {returned} is {what} {given}. These are different values; record both with the \
          same type"
     ))
 }

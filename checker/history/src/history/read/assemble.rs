@@ -87,9 +87,9 @@ impl Occurrences {
 #[derive(Debug, Default)]
 pub(crate) struct Assembler {
     file: String,
-    manner: ReadMode,
+    mode: ReadMode,
     watch: OrderTracker,
-    asked: KeyEvidence,
+    key_evidence: KeyEvidence,
     /// The timestamp of the previous event, if events are ordered by index.
     time_ns: u64,
     moment: SameTimeEvents,
@@ -112,8 +112,8 @@ pub(crate) struct Assembler {
 }
 
 impl Assembler {
-    pub(crate) fn new(file: &str, manner: ReadMode) -> Self {
-        Assembler { file: file.to_owned(), manner, ..Assembler::default() }
+    pub(crate) fn new(file: &str, mode: ReadMode) -> Self {
+        Assembler { file: file.to_owned(), mode, ..Assembler::default() }
     }
 
     fn reserve<'a>(&self, memory: &'a Memory, bytes: usize) -> Result<Reservation<'a>, CheckError> {
@@ -134,7 +134,7 @@ impl Assembler {
     }
 
     pub(crate) fn take(&mut self, chunk: Chunk, memory: &Memory) -> Result<(), Stop> {
-        self.asked.add(chunk.key_evidence);
+        self.key_evidence.add(chunk.key_evidence);
         self.settle_keys(chunk.error.is_some())?;
         self.check_limits(&chunk)?;
         let _reserved = self.reserve(memory, self.growth(&chunk))?;
@@ -155,13 +155,13 @@ impl Assembler {
     }
 
     fn take_events(&mut self, chunk: &Chunk) -> Result<(), Stop> {
-        self.waiting.reserve(if self.manner.is_sorted { chunk.events.len() } else { 0 });
+        self.waiting.reserve(if self.mode.is_sorted { chunk.events.len() } else { 0 });
         let keys: Vec<u32> =
             chunk.keys.texts().map(|text| self.history.keys.intern(text)).collect();
         let nodes: Vec<u16> = chunk.nodes.texts().map(|name| self.node(name)).collect();
         let values = self.history.values.absorb(&chunk.values);
-        let translated = |value: Value| match value.table_place() {
-            Some(place) => values[place as usize],
+        let translated = |value: Value| match value.table_index() {
+            Some(index) => values[index as usize],
             None => value,
         };
         let lists = self.history.steps.lists();
@@ -187,19 +187,19 @@ impl Assembler {
             };
             let command = commands.next_if(|(event, _)| *event as usize == number);
             let command = command.map(|(_, command)| *command);
-            if self.manner.is_sorted {
+            if self.mode.is_sorted {
                 self.waiting_commands.extend(command.map(|command| (event.position, command)));
                 self.waiting.push(event);
                 continue;
             }
             if !self.watch.is_next(&event) {
-                return Err(Stop::Again(ReadMode { is_sorted: true, ..self.manner }));
+                return Err(Stop::Again(ReadMode { is_sorted: true, ..self.mode }));
             }
             match self.event(&event, command) {
                 // The sequence may be valid after sorting, for example if the newest event comes
                 // first.
                 Err(_) if self.watch.by != OrderField::Line => {
-                    return Err(Stop::Again(ReadMode { is_sorted: true, ..self.manner }));
+                    return Err(Stop::Again(ReadMode { is_sorted: true, ..self.mode }));
                 }
                 taken => taken?,
             }
@@ -224,17 +224,17 @@ impl Assembler {
 
     /// Requests another pass if keys turn out to be stored differently than assumed.
     fn settle_keys(&self, is_end: bool) -> Result<(), Stop> {
-        let keys = self.manner.keys.after(self.asked, is_end);
-        match keys == self.manner.keys {
+        let keys = self.mode.keys.after(self.key_evidence, is_end);
+        match keys == self.mode.keys {
             true => Ok(()),
-            false => Err(Stop::Again(ReadMode { keys, ..self.manner })),
+            false => Err(Stop::Again(ReadMode { keys, ..self.mode })),
         }
     }
 
-    /// Builds the history. Operations that are still open count as `info`. `asked` has the initial
+    /// Builds the history. Operations that are still open count as `info`. `requested` has the initial
     /// values from the options.
-    pub(crate) fn finish(mut self, asked: &Initial, memory: &Memory) -> Result<History, Stop> {
-        self.settle_keys(self.manner.keys == KeyLayout::InValues)?;
+    pub(crate) fn finish(mut self, requested: &Initial, memory: &Memory) -> Result<History, Stop> {
+        self.settle_keys(self.mode.keys == KeyLayout::InValues)?;
         let sorting = self.reserve(memory, self.waiting.len() * SORTING_BYTES)?;
         self.take_sorted()?;
         drop(sorting);
@@ -242,7 +242,7 @@ impl Assembler {
         let _indexing = self.reserve(memory, indexed * INDEXING_BYTES)?;
         let notes = self.replies.resolve(&mut self.history.operations, &self.history.values);
         self.history.notes.extend(notes);
-        self.set_initial_values(asked)?;
+        self.set_initial_values(requested)?;
         self.settle_times();
         if self.has_dequeue {
             let _reserved = self.reserve(memory, self.history.expansion_bytes())?;
@@ -251,7 +251,7 @@ impl Assembler {
             self.history.expand_drains();
         }
         // Later releases may add fields to the events of a run.
-        if self.asked.is_ours {
+        if self.key_evidence.is_ours {
             self.unused.forget(Unused::Field);
         }
         self.history.notes.extend(self.unused.notes());
@@ -267,7 +267,7 @@ impl Assembler {
         self.history.commands.sort_unstable_by_key(|command| command.operation);
         self.history.commands.dedup();
         self.history.ambiguities.has_lock_pairs =
-            self.asked.lock_pairs > 0 && self.manner.keys == KeyLayout::InValues;
+            self.key_evidence.lock_pairs > 0 && self.mode.keys == KeyLayout::InValues;
         self.history.split_versions();
         self.history.accept_missing_keys();
         self.history.reindex();
@@ -303,9 +303,9 @@ impl Assembler {
         command: Option<(u64, u64)>,
     ) -> Result<(), CheckError> {
         if self.watch.by == OrderField::Index {
-            let place = event.position as usize;
-            self.history.indices.resize(place + 1, NONE);
-            self.history.indices[place] = event.index;
+            let index = event.position as usize;
+            self.history.indices.resize(index + 1, NONE);
+            self.history.indices[index] = event.index;
             if event.time_ns < self.time_ns {
                 self.history.disputed_line.get_or_insert(event.line.into());
             }
@@ -345,9 +345,9 @@ impl Assembler {
         let lines: Vec<(u32, u32)> = moved.iter().map(line).collect();
         for (position, member) in moved {
             let operation = &mut self.history.operations[member.operation as usize];
-            let place =
+            let index =
                 if member.is_return { &mut operation.completed } else { &mut operation.invoked };
-            *place = position;
+            *index = position;
         }
         self.history.moved.extend(lines);
     }
@@ -387,20 +387,21 @@ impl Assembler {
 
     /// Sets the initial values. An option for one key takes precedence over the file, which takes
     /// precedence over the option for all keys.
-    fn set_initial_values(&mut self, asked: &Initial) -> Result<(), CheckError> {
-        if asked.is_empty() && self.initial.is_empty() {
+    fn set_initial_values(&mut self, requested: &Initial) -> Result<(), CheckError> {
+        if requested.is_empty() && self.initial.is_empty() {
             return Ok(());
         }
-        let all = asked.all.as_ref().map_or(Value::NIL, |json| self.history.intern_initial(json));
+        let all =
+            requested.all.as_ref().map_or(Value::NIL, |json| self.history.intern_initial(json));
         let mut initial = vec![all; self.history.keys.len()];
-        let mut told_at: HashMap<u32, u32> = HashMap::new();
+        let mut recorded_at: HashMap<u32, u32> = HashMap::new();
         for InitialValue { line, key, value } in std::mem::take(&mut self.initial) {
             let Some(key) = self.history.keys.find(&key) else {
                 self.unused.add(Unused::InitialValue, &key, line);
                 continue;
             };
             let value = self.history.intern_initial(&value);
-            if let Some(first) = told_at.insert(key, line)
+            if let Some(first) = recorded_at.insert(key, line)
                 && initial[key as usize] != value
             {
                 let name = self.history.keys.text(key);
@@ -410,7 +411,7 @@ impl Assembler {
             }
             initial[key as usize] = value;
         }
-        for (key, value) in &asked.keys {
+        for (key, value) in &requested.keys {
             let Some(number) = self.history.keys.find(key) else {
                 let (file, key) = (self.file.clone(), key.clone());
                 return Err(CheckError::NoSuchKey { file, key });
@@ -429,11 +430,11 @@ impl Assembler {
         if process >= DENSE_PROCESSES {
             return self.sparse.entry(process).or_default();
         }
-        let place = process as usize;
-        if self.dense.len() <= place {
-            self.dense.resize(place + 1, ProcessState::Unknown);
+        let index = process as usize;
+        if self.dense.len() <= index {
+            self.dense.resize(index + 1, ProcessState::Unknown);
         }
-        &mut self.dense[place]
+        &mut self.dense[index]
     }
 
     #[inline]
@@ -486,7 +487,7 @@ impl Assembler {
             let message = self.mismatch(event, number);
             return Err(self.error_at(event, message));
         }
-        let is_other_value = complete(operation, event, self.manner.is_mismatch);
+        let is_other_value = complete(operation, event, self.mode.is_mismatch);
         if operation.outcome == Outcome::Rejected
             && operation.saw == Value::UNTOLD
             && !event.is_rejected

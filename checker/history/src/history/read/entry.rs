@@ -294,14 +294,14 @@ pub(crate) enum KeyLayout {
 impl KeyLayout {
     /// The mode to use given the evidence so far. `is_end` means that no more evidence will come,
     /// because the file has ended or has an error.
-    pub(crate) fn after(self, asked: KeyEvidence, is_end: bool) -> KeyLayout {
+    pub(crate) fn after(self, evidence: KeyEvidence, is_end: bool) -> KeyLayout {
         match self {
-            _ if asked.has_transactions() => KeyLayout::InSteps,
+            _ if evidence.has_transactions() => KeyLayout::InSteps,
             // The error may have been caused by a value that contains its key.
-            KeyLayout::Unsure if asked.plainly == 0 && (asked.with_key > 0 || is_end) => {
+            KeyLayout::Unsure if evidence.plainly == 0 && (evidence.with_key > 0 || is_end) => {
                 KeyLayout::InValues
             }
-            KeyLayout::InValues if asked.plainly > 0 || asked.with_key == 0 && is_end => {
+            KeyLayout::InValues if evidence.plainly > 0 || evidence.with_key == 0 && is_end => {
                 KeyLayout::Apart
             }
             decided => decided,

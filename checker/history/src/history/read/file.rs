@@ -340,17 +340,17 @@ mod tests {
     #[test]
     fn text_files_are_read_in_any_common_encoding() {
         let folder = tempfile::tempdir().unwrap();
-        let said = |bytes: &[u8]| {
+        let decode = |bytes: &[u8]| {
             let path = folder.path().join("plan.json");
             std::fs::write(&path, bytes).unwrap();
             text_of(&path).map_err(|error| error.to_string())
         };
         let wide =
             |number: fn(u16) -> [u8; 2]| "\u{feff}{\"é\": 1}".encode_utf16().flat_map(number);
-        assert_eq!(said(&wide(u16::to_le_bytes).collect::<Vec<_>>()).unwrap(), "{\"é\": 1}");
-        assert_eq!(said(&wide(u16::to_be_bytes).collect::<Vec<_>>()).unwrap(), "{\"é\": 1}");
-        assert_eq!(said("\u{feff}{}".as_bytes()).unwrap(), "{}");
-        assert_eq!(said(b"{\xE9}").unwrap_err(), "the file is not valid UTF-8");
+        assert_eq!(decode(&wide(u16::to_le_bytes).collect::<Vec<_>>()).unwrap(), "{\"é\": 1}");
+        assert_eq!(decode(&wide(u16::to_be_bytes).collect::<Vec<_>>()).unwrap(), "{\"é\": 1}");
+        assert_eq!(decode("\u{feff}{}".as_bytes()).unwrap(), "{}");
+        assert_eq!(decode(b"{\xE9}").unwrap_err(), "the file is not valid UTF-8");
     }
 
     #[test]

@@ -19,7 +19,7 @@ use super::error::{EventError, ParseError, ParseProblem};
 use super::formats::scan::{Fields, Scalar, StepPart, scan, scan_steps};
 use super::memory::footprint::Table;
 use super::unused::{Unused, UnusedInput};
-use crate::error::without_place;
+use crate::error::without_location;
 use crate::event::{Event, EventType};
 use crate::history::custom::{self, CustomOperation};
 use crate::history::operation::{Function, NO_NODE, OperationKind};
@@ -103,7 +103,7 @@ pub(crate) struct Chunk {
     /// The number of positions used, including blank lines.
     pub(crate) positions: u32,
     /// The line and column of the current event, if the file does not have one event per line.
-    pub(crate) place: Option<(u32, u32)>,
+    pub(crate) location: Option<(u32, u32)>,
     pub(crate) key_layout: KeyLayout,
     pub(crate) key_evidence: KeyEvidence,
     pub(crate) labels: Labels,
@@ -133,14 +133,14 @@ impl Chunk {
 
     /// The line and column of the current event.
     #[inline]
-    fn current_place(&self) -> (u32, u32) {
-        self.place.unwrap_or((self.positions, 1))
+    fn current_location(&self) -> (u32, u32) {
+        self.location.unwrap_or((self.positions, 1))
     }
 
     /// Counts a part of the current event or line as unused.
     #[cold]
     pub(crate) fn ignore(&mut self, what: Unused, name: &str) {
-        self.unused.add(what, name, self.current_place().0);
+        self.unused.add(what, name, self.current_location().0);
     }
 
     /// Parses whole lines with `take`, and stops at the first error.
@@ -168,7 +168,7 @@ impl Chunk {
 
     pub(crate) fn line(&mut self, line: &[u8]) -> Result<(), ParseError> {
         if steps::has_too_many_steps(line) {
-            return Err(ParseProblem::TooManySteps.at(place_of(line, "value")));
+            return Err(ParseProblem::TooManySteps.at(offset_of(line, "value")));
         }
         let mut fields = Fields::default();
         if scan(line, &mut fields).and_then(|()| self.add_scanned(&fields)).is_some()
@@ -186,7 +186,7 @@ impl Chunk {
         self.entry(entry).map_err(|error| match error {
             EventError::NoFunction => missing_field(line, error.to_string()),
             _ => {
-                let offset = place_of(line, error.field());
+                let offset = offset_of(line, error.field());
                 ParseProblem::Event(error).at(offset)
             }
         })
@@ -316,9 +316,9 @@ impl Chunk {
             Some(name) => u16::try_from(self.nodes.intern_bytes(name)?).unwrap_or(NO_NODE),
             None => NO_NODE,
         };
-        let place = self.events.len() as u32;
-        self.commands.extend(fields.command.map(|command| (place, command)));
-        let (line, column) = self.current_place();
+        let index = self.events.len() as u32;
+        self.commands.extend(fields.command.map(|command| (index, command)));
+        let (line, column) = self.current_location();
         self.key_evidence.has_invocation |= kind == EventType::Invoke;
         if !fields.error.is_empty() && matches!(kind, EventType::Invoke | EventType::Ok) {
             self.ignore(Unused::Error, "");
@@ -510,7 +510,7 @@ impl Chunk {
         }
         let key = event.key.as_ref().map(word).unwrap_or_default().into_owned();
         let value = event.value.unwrap_or_default();
-        self.initial.push(InitialValue { line: self.current_place().0, key, value });
+        self.initial.push(InitialValue { line: self.current_location().0, key, value });
         Ok(())
     }
 
@@ -596,15 +596,15 @@ fn is_mere_success(function: Function, kind: EventType) -> bool {
 
 /// Converts a JSON error into a problem at an offset of the event.
 fn json_error(event: &[u8], error: &serde_json::Error) -> ParseError {
-    let said = without_place(error);
+    let message = without_location(error);
     let lines_before = event.split_inclusive(|&byte| byte == b'\n').take(error.line().max(1) - 1);
     let at = lines_before.map(<[u8]>::len).sum::<usize>() + error.column().max(1) - 1;
     match error.classify() {
         // The parser notices a missing field at the end of the event, but the start is more
         // helpful.
-        Category::Data if said.starts_with("missing field") => missing_field(event, said),
-        Category::Data => ParseProblem::NotEvent(said).at(at),
-        _ => ParseProblem::NotJson(said).at(at),
+        Category::Data if message.starts_with("missing field") => missing_field(event, message),
+        Category::Data => ParseProblem::NotEvent(message).at(at),
+        _ => ParseProblem::NotJson(message).at(at),
     }
 }
 
@@ -646,7 +646,7 @@ fn long_number(line: &[u8]) -> Option<usize> {
 }
 
 /// The offset of a field in a valid JSON line, or 0 if it is not found.
-fn place_of(line: &[u8], field: &str) -> usize {
+fn offset_of(line: &[u8], field: &str) -> usize {
     memchr::memmem::find(line, format!("\"{field}\"").as_bytes()).unwrap_or(0)
 }
 

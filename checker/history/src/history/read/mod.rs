@@ -148,10 +148,10 @@ impl Reading<'_> {
     /// wrong.
     fn read(&self, mut input: impl Rewind) -> Result<Source, CheckError> {
         let begun = Instant::now();
-        let (mut manner, limits) = (ReadMode::default(), Limits::new(self.options));
+        let (mut mode, limits) = (ReadMode::default(), Limits::new(self.options));
         for _ in 0..READINGS_MAX {
-            match self.once(&mut input, manner, &limits) {
-                Err(Stop::Again(other)) => manner = other,
+            match self.once(&mut input, mode, &limits) {
+                Err(Stop::Again(other)) => mode = other,
                 Err(Stop::Error(error)) => return Err(error),
                 Ok(mut source) => {
                     source.history.notes.extend(self.unused_option(&source.history));
@@ -161,7 +161,7 @@ impl Reading<'_> {
             }
             input.restart().map_err(|error| self.failed(error))?;
         }
-        panic!("{}: too many passes; the next would use {manner:?}", self.file);
+        panic!("{}: too many passes; the next would use {mode:?}", self.file);
     }
 
     fn unused_option(&self, history: &History) -> Option<String> {
@@ -174,38 +174,38 @@ impl Reading<'_> {
     fn once(
         &self,
         input: &mut impl Rewind,
-        manner: ReadMode,
+        mode: ReadMode,
         limits: &Limits,
     ) -> Result<Source, Stop> {
         let is_cut = AtomicBool::new(false);
         let (start, input) = file::plain_until_cut(input, (!self.is_run).then_some(&is_cut))
             .and_then(|text| file::peek(text, detect::PEEK_BYTES))
             .map_err(|error| self.failed(error))?;
-        let told = detect::format(&start);
-        let format = self.options.format.unwrap_or(told);
+        let detected = detect::format(&start);
+        let format = self.options.format.unwrap_or(detected);
         if matches!(format, Format::Jsonl | Format::Json) && records::is_record(&start) {
             return self.records(input, format, &is_cut);
         }
         let failed_cas = self.options.failed_cas.unwrap_or(format.failed_cas());
-        let is_whole = manner.is_whole || detect::is_whole(format, &start);
-        let manner = ReadMode {
+        let is_whole = mode.is_whole || detect::is_whole(format, &start);
+        let mode = ReadMode {
             is_mismatch: failed_cas == FailedCas::Mismatch,
-            is_sorted: manner.is_sorted || is_whole,
+            is_sorted: mode.is_sorted || is_whole,
             is_whole,
-            ..manner
+            ..mode
         };
-        let has_steps = manner.keys == KeyLayout::InSteps || steps::has_several(&start);
+        let has_steps = mode.keys == KeyLayout::InSteps || steps::has_several(&start);
         let limits = (has_steps && !self.is_run).then_some(limits);
         let input: Box<dyn Read + Send> = match limits {
             Some(limits) => Box::new(limits.apply(input, is_whole)),
             None => Box::new(input),
         };
-        let mut assembler = Assembler::new(&self.file, manner);
+        let mut assembler = Assembler::new(&self.file, mode);
         let (bytes, tail) = if is_whole {
-            (self.whole(input, &mut assembler, (format, manner), limits)?, None)
+            (self.whole(input, &mut assembler, (format, mode), limits)?, None)
         } else {
             let mut lines = Lines::new(input, &is_cut, &self.memory);
-            self.lines(&mut lines, &mut assembler, (format, manner))?;
+            self.lines(&mut lines, &mut assembler, (format, mode))?;
             (lines.bytes, lines.tail)
         };
         let mut history = assembler.finish(&self.options.initial, &self.memory)?;
@@ -239,9 +239,9 @@ impl Reading<'_> {
         let parsed = records::parse(&text, &self.memory).map_err(|error| self.failed(error))?;
         let bytes = text.len() as u64;
         drop(text);
-        let manner =
+        let mode =
             ReadMode { is_mismatch: true, is_sorted: true, is_whole: true, keys: KeyLayout::Apart };
-        let mut assembler = Assembler::new(&self.file, manner);
+        let mut assembler = Assembler::new(&self.file, mode);
         assembler.take(parsed.chunk, &self.memory)?;
         let mut history = assembler.finish(&self.options.initial, &self.memory)?;
         history.notes.extend(parsed.notes);
@@ -272,7 +272,7 @@ impl Reading<'_> {
         &self,
         input: impl Read,
         assembler: &mut Assembler,
-        (format, manner): (Format, ReadMode),
+        (format, mode): (Format, ReadMode),
         limits: Option<&Limits>,
     ) -> Result<u64, Stop> {
         let text = self.all(input).map_err(|error| self.failed(error))?;
@@ -288,7 +288,7 @@ impl Reading<'_> {
             }
             limits.map_or(Ok(()), |it| it.check_time(at as u64).map_err(ParseProblem::Limit))
         };
-        let chunk = detect::parse(&text, manner.keys, notation, &mut may_go_on);
+        let chunk = detect::parse(&text, mode.keys, notation, &mut may_go_on);
         reserved.map_err(|error| self.failed(error))?;
         let bytes = text.len() as u64;
         drop(text);
@@ -300,7 +300,7 @@ impl Reading<'_> {
         &self,
         lines: &mut Lines<'_>,
         assembler: &mut Assembler,
-        (format, manner): (Format, ReadMode),
+        (format, mode): (Format, ReadMode),
     ) -> Result<(), Stop> {
         let take_line = match format {
             Format::Edn => edn::line,
@@ -315,7 +315,7 @@ impl Reading<'_> {
                     if is_bad && format == Format::Edn =>
                 {
                     let keys = KeyLayout::Unsure;
-                    Err(Stop::Again(ReadMode { is_whole: true, keys, ..manner }))
+                    Err(Stop::Again(ReadMode { is_whole: true, keys, ..mode }))
                 }
                 taken => taken,
             }
@@ -328,7 +328,7 @@ impl Reading<'_> {
                 let tree = footprint::tree_bytes(piece, b"\n", separator(format));
                 let tables = PARSED_FACTOR * piece.len().min(2 * CHUNK_BYTES);
                 let _reserved = self.memory.reserve(tables + tree)?;
-                Ok(Chunk { tree_bytes: tree, ..Chunk::from_lines(piece, manner.keys, take_line) })
+                Ok(Chunk { tree_bytes: tree, ..Chunk::from_lines(piece, mode.keys, take_line) })
             };
             let (next_parsed, next_batch) = rayon::join(
                 || batch.par_iter().map(parse).collect::<io::Result<Vec<Chunk>>>(),

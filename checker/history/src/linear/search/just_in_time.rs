@@ -170,13 +170,13 @@ impl<'a, M: Machine> JustInTime<'a, M> {
             };
             let end = start + length;
             let from = kept;
-            for place in start..end {
+            for index in start..end {
                 meter.work(length.min(4 * PAIRS_MAX) / 16)?;
-                let config = configs[place];
+                let config = configs[index];
                 let better = |other: &Config| {
                     other.covers(&config) && multisets.is_within(other.spent, config.spent)
                 };
-                let later = &configs[place + 1..end];
+                let later = &configs[index + 1..end];
                 let is_covered = length <= 4 * PAIRS_MAX
                     && (configs[from..kept].iter().any(better) || later.iter().any(better));
                 if !is_covered {

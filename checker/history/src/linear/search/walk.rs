@@ -180,7 +180,7 @@ impl Multisets {
         let members = &self.all[multiset as usize];
         members
             .binary_search_by_key(&operation, |member| member.0)
-            .map_or(0, |place| members[place].1)
+            .map_or(0, |index| members[index].1)
     }
 
     pub(super) fn with(&mut self, multiset: u32, operation: u32) -> u32 {
@@ -189,8 +189,8 @@ impl Multisets {
         }
         let mut members = self.all[multiset as usize].to_vec();
         match members.binary_search_by_key(&operation, |member| member.0) {
-            Ok(place) => members[place].1 += 1,
-            Err(place) => members.insert(place, (operation, 1)),
+            Ok(index) => members[index].1 += 1,
+            Err(index) => members.insert(index, (operation, 1)),
         }
         let number = self.number(members.into_boxed_slice());
         self.with.insert((multiset, operation), number);
@@ -260,12 +260,12 @@ impl Open {
     }
 
     fn offer(&mut self, operation: u32, more: i32) {
-        let place = self.offers.binary_search_by_key(&operation, |offer| offer.0);
-        let place = place.unwrap_or_else(|place| {
-            self.offers.insert(place, (operation, 0));
-            place
+        let index = self.offers.binary_search_by_key(&operation, |offer| offer.0);
+        let index = index.unwrap_or_else(|index| {
+            self.offers.insert(index, (operation, 0));
+            index
         });
-        self.offers[place].1 = self.offers[place].1.saturating_add_signed(more);
+        self.offers[index].1 = self.offers[index].1.saturating_add_signed(more);
     }
 
     fn begin<M: Machine>(&mut self, machine: &M, operation: u32, slot: u8) {
@@ -457,8 +457,8 @@ impl<M: Machine> Walker<M> {
     }
 
     fn branch_offers(&mut self, config: Config, target: u8, any: bool, results: &mut Vec<Config>) {
-        for place in 0..self.open.offers.len() {
-            let (operation, offered) = self.open.offers[place];
+        for index in 0..self.open.offers.len() {
+            let (operation, offered) = self.open.offers[index];
             if !any {
                 match self.machine.leaves(operation) {
                     Some(state) if self.wanted.contains(&state) => {}
@@ -532,8 +532,8 @@ impl<M: Machine> Walker<M> {
                 return true;
             }
         }
-        for place in 0..self.open.offers.len() {
-            let operation = self.open.offers[place].0;
+        for index in 0..self.open.offers.len() {
+            let operation = self.open.offers[index].0;
             if !self.machine.overwrites(operation) && self.machine.step(state, operation).is_some()
             {
                 return true;

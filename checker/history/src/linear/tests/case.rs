@@ -41,12 +41,12 @@ impl Case {
         let turns = shape.iter().map(|&(begin, _)| begin).max().map_or(0, |last| last + 1);
         for turn in 0..turns {
             let of = |chosen: fn(&(u8, u8)) -> u8, make: fn(usize) -> CaseEvent| {
-                let places = (0..shape.len()).filter(move |&place| chosen(&shape[place]) == turn);
-                places.map(make).collect::<Vec<_>>()
+                let indices = (0..shape.len()).filter(move |&index| chosen(&shape[index]) == turn);
+                indices.map(make).collect::<Vec<_>>()
             };
             for mut run in [of(|one| one.0, CaseEvent::Begin), of(|one| one.1, CaseEvent::End)] {
-                for place in (1..run.len()).rev() {
-                    run.swap(place, random.below(place as u64 + 1) as usize);
+                for index in (1..run.len()).rev() {
+                    run.swap(index, random.below(index as u64 + 1) as usize);
                 }
                 moments.extend(run);
             }
@@ -60,12 +60,12 @@ impl Case {
     pub(super) fn is_well_formed(&self) -> bool {
         let mut open: Vec<u8> = Vec::new();
         self.moments.iter().all(|&moment| match moment {
-            CaseEvent::Begin(place) => self.labels[place].0.process().is_none_or(|process| {
+            CaseEvent::Begin(index) => self.labels[index].0.process().is_none_or(|process| {
                 open.push(process);
                 open.iter().filter(|&&other| other == process).count() == 1
             }),
-            CaseEvent::End(place) => {
-                open.retain(|&process| Some(process) != self.labels[place].0.process());
+            CaseEvent::End(index) => {
+                open.retain(|&process| Some(process) != self.labels[index].0.process());
                 true
             }
         })
@@ -80,18 +80,18 @@ impl Case {
     /// Decides linearizability by brute force: for every subset of operations, it computes all
     /// states that a valid order can reach. A drain counts as a sequence of dequeues.
     pub(super) fn has_order(&self) -> bool {
-        let says = |place: usize| match self.labels[place].1 {
+        let has_result = |index: usize| match self.labels[index].1 {
             Ending::Answered => true,
             Ending::Failed => false,
             // A read without a result constrains nothing.
-            Ending::Unknown => !matches!(self.labels[place].0, Word::Read(_)),
+            Ending::Unknown => !matches!(self.labels[index].0, Word::Read(_)),
         };
         let taken_max = self.added();
         let mut parts: Vec<Word> = Vec::new();
         let mut own: Vec<std::ops::Range<usize>> = Vec::new();
-        for (place, (word, _)) in self.labels.iter().enumerate() {
+        for (index, (word, _)) in self.labels.iter().enumerate() {
             let begin = parts.len();
-            if says(place) {
+            if has_result(index) {
                 parts.extend(word.parts(taken_max));
             }
             own.push(begin..parts.len());
@@ -100,13 +100,13 @@ impl Case {
         let mut required = 0usize;
         for &moment in &self.moments {
             match moment {
-                CaseEvent::Begin(place) => {
-                    for part in own[place].clone() {
-                        let in_turn = if part > own[place].start { 1 << (part - 1) } else { 0 };
+                CaseEvent::Begin(index) => {
+                    for part in own[index].clone() {
+                        let in_turn = if part > own[index].start { 1 << (part - 1) } else { 0 };
                         before[part] = required | in_turn;
                     }
                 }
-                CaseEvent::End(place) => own[place].clone().for_each(|part| required |= 1 << part),
+                CaseEvent::End(index) => own[index].clone().for_each(|part| required |= 1 << part),
             }
         }
         let mut states: Vec<Vec<u64>> = vec![Vec::new(); 1 << parts.len()];
@@ -140,14 +140,14 @@ impl Case {
         let mut processes = vec![0; self.labels.len()];
         let mut free: Vec<usize> = (0..OPERATIONS_MAX).rev().collect();
         for (time, &moment) in self.moments.iter().enumerate() {
-            let (place, is_end) = match moment {
-                CaseEvent::Begin(place) => (place, false),
-                CaseEvent::End(place) => (place, true),
+            let (index, is_end) = match moment {
+                CaseEvent::Begin(index) => (index, false),
+                CaseEvent::End(index) => (index, true),
             };
             if !is_end && let Some(process) = free.pop() {
-                processes[place] = process;
+                processes[index] = process;
             }
-            let (word, ending) = self.labels[place];
+            let (word, ending) = self.labels[index];
             let (name, begin, end) = word.json(self.model);
             let (kind, more) = match (is_end, ending, word) {
                 (false, ..) => ("invoke", String::new()),
@@ -159,10 +159,10 @@ impl Case {
             };
             let value = if is_end && ending == Ending::Answered { end } else { begin };
             let at = key * 2 * OPERATIONS_MAX + time;
-            let process = word.process().map_or(processes[place], usize::from);
+            let process = word.process().map_or(processes[index], usize::from);
             let process = key * OPERATIONS_MAX + process;
             if is_end {
-                free.push(processes[place]);
+                free.push(processes[index]);
             }
             let _ = writeln!(
                 text,

@@ -18,10 +18,12 @@ pub(super) fn parts_have_orders<O: Object>(object: &O, tried: &Tried<'_>) {
     let Tried { setting, own, case, .. } = *tried;
     let left_out: Vec<u64> = match own.len() {
         0..=SELECTED_MAX => (1..1 << own.len()).collect(),
-        more => (0..more).map(|place| 1 << place).collect(),
+        more => (0..more).map(|position| 1 << position).collect(),
     };
     for out in left_out {
-        let rest = (0..own.len()).filter(|place| out >> place & 1 == 0).map(|place| own[place]);
+        let rest = (0..own.len())
+            .filter(|position| out >> position & 1 == 0)
+            .map(|position| own[position]);
         let Some(rest) = object.close(&rest.collect::<Vec<u32>>()) else { continue };
         let is_before = |one, other| setting.history.ended_before(one, other);
         let found = tiny::decide(&object.problem(&rest), &is_before, setting.budget);
@@ -55,8 +57,8 @@ fn operation<'a>(witness: &'a Witness, label: &str, all: &str) -> &'a WitnessOpe
 
 /// Verifies that every label in the text refers to a displayed operation and quotes it correctly.
 fn names(finding: &Finding, witness: &Witness, all: &str) {
-    for (place, _) in finding.explanation.match_indices("” (") {
-        let (before, after) = finding.explanation.split_at(place);
+    for (position, _) in finding.explanation.match_indices("” (") {
+        let (before, after) = finding.explanation.split_at(position);
         let label = after["” (".len()..].split(')').next().expect("a label");
         let text = before.rsplit('“').next().expect("a quotation");
         assert_eq!(operation(witness, label, all).text, text, "{finding:#?}\n{all}");
@@ -71,8 +73,8 @@ fn names(finding: &Finding, witness: &Witness, all: &str) {
 fn slots(model: ModelKind, witness: &Witness, all: &str) {
     let Some(blocked) = &witness.blocked else { return };
     assert_eq!(witness.slots.len(), witness.order.len() + 1);
-    let place_of = |label: &str| witness.order.iter().position(|step| step.label == label);
-    for (place, slot) in witness.slots.iter().enumerate() {
+    let position_of = |label: &str| witness.order.iter().position(|step| step.label == label);
+    for (position, slot) in witness.slots.iter().enumerate() {
         if let Some(reason) = slot.reason.strip_prefix("real time: ") {
             let words: Vec<&str> = reason.split(' ').collect();
             let (ended, began) = (words[0], words[words.len() - 2]);
@@ -80,18 +82,18 @@ fn slots(model: ModelKind, witness: &Witness, all: &str) {
             assert!(end < operation(witness, began, all).invoked_at_ns, "{slot:?}\n{all}");
             // The slot must put the two operations in the opposite order.
             let is_wrong = match (ended == blocked, began == blocked) {
-                (true, false) => place_of(began).expect("in the order") < place,
-                (false, true) => place_of(ended).expect("in the order") >= place,
+                (true, false) => position_of(began).expect("in the order") < position,
+                (false, true) => position_of(ended).expect("in the order") >= position,
                 _ => false,
             };
             assert!(is_wrong, "{slot:?} {witness:#?}\n{all}");
         } else if model == register::KIND {
-            let state = match place {
+            let state = match position {
                 0 => &witness.initial,
-                place => &witness.order[place - 1].state,
+                position => &witness.order[position - 1].state,
             };
             assert_eq!(&slot.state, state);
-            wrong_value(witness, slot, place, all);
+            wrong_value(witness, slot, position, all);
         } else {
             assert!(slot.reason.starts_with("wrong value: "), "{slot:?}\n{all}");
         }
@@ -119,14 +121,14 @@ fn after(text: &str, value: &str) -> Option<String> {
     }
 }
 
-fn wrong_value(witness: &Witness, slot: &Slot, place: usize, all: &str) {
+fn wrong_value(witness: &Witness, slot: &Slot, position: usize, all: &str) {
     let blocked = witness.blocked.as_deref().expect("a blocked operation");
     let reason = slot.reason.strip_prefix("wrong value: ").expect("a wrong value");
     let (label, rest) = reason.split_once(" is “").expect("an operation");
     let (text, value) = rest.split_once("”, but the value would be ").expect("a value");
     assert_eq!(operation(witness, label, all).text, text);
     let mut state = slot.state.clone();
-    let after_it = witness.order[place..].iter().map(|step| step.label.as_str());
+    let after_it = witness.order[position..].iter().map(|step| step.label.as_str());
     for next in [blocked].into_iter().chain(after_it) {
         let text = &operation(witness, next, all).text;
         match after(text, &state) {
@@ -161,8 +163,8 @@ fn again(model: ModelKind, finding: &Finding, witness: &Witness, all: &str) {
         }
     }
     let history = source(text.clone()).history;
-    let told = object::models("file", &history, None).expect("a model").for_key(0);
-    assert_eq!(told, model, "{text}");
+    let detected = object::models("file", &history, None).expect("a model").for_key(0);
+    assert_eq!(detected, model, "{text}");
     let other = with_setting(&history, model, |setting| {
         let decision = setting.decide(setting.operations(0));
         assert_eq!(decision.linearizable, Some(false), "{finding:#?}\n{all}\nits file:\n{text}");
@@ -171,10 +173,10 @@ fn again(model: ModelKind, finding: &Finding, witness: &Witness, all: &str) {
             Confirmed::Unconfirmed(why) => panic!("{why}: {finding:#?}\n{all}\nits file:\n{text}"),
         }
     });
-    let told = |finding: &Finding| {
+    let summary = |finding: &Finding| {
         [finding.anomaly.clone(), finding.headline.clone(), finding.explanation.clone()]
     };
-    assert_eq!(told(&other), told(finding), "{finding:#?}\n{all}\nits file:\n{text}");
+    assert_eq!(summary(&other), summary(finding), "{finding:#?}\n{all}\nits file:\n{text}");
     let other = other.witness.expect("a witness");
     assert_eq!(other.slots, witness.slots, "{all}\nits file:\n{text}");
 }

@@ -11,7 +11,7 @@ fn pick<T: Copy>(random: &mut Random, all: &[T]) -> Option<T> {
 
 /// An operation that has begun and not ended.
 struct Open {
-    place: usize,
+    position: usize,
     has_effect: bool,
     process: u8,
 }
@@ -58,21 +58,21 @@ pub(super) fn case(model: ModelKind, operations_max: usize, seed: u64) -> Case {
     let mut state = 0;
     while case.labels.len() < operations || !open.is_empty() {
         if case.labels.len() < operations && open.len() < processes && random.below(2) == 0 {
-            let place = case.labels.len();
+            let position = case.labels.len();
             case.labels.push((answered[0], Ending::Answered));
-            case.moments.push(CaseEvent::Begin(place));
+            case.moments.push(CaseEvent::Begin(position));
             processes_all += u8::from(idle.is_empty());
             let process = idle.pop().unwrap_or(processes_all);
-            open.push(Open { place, has_effect: false, process });
+            open.push(Open { position, has_effect: false, process });
             continue;
         }
         if open.is_empty() {
             continue;
         }
         let chosen = random.below(open.len() as u64) as usize;
-        let place = open[chosen].place;
+        let position = open[chosen].position;
         if open[chosen].has_effect {
-            case.moments.push(CaseEvent::End(place));
+            case.moments.push(CaseEvent::End(position));
             idle.push(open.swap_remove(chosen).process);
             continue;
         }
@@ -81,7 +81,7 @@ pub(super) fn case(model: ModelKind, operations_max: usize, seed: u64) -> Case {
         if random.below(100) < lost
             && let Some(word) = pick(&mut random, &unknown)
         {
-            case.labels[place] = (word, Ending::Unknown);
+            case.labels[position] = (word, Ending::Unknown);
             if random.below(2) == 0 {
                 state = word.step(model, state).unwrap_or(state);
             }
@@ -91,7 +91,7 @@ pub(super) fn case(model: ModelKind, operations_max: usize, seed: u64) -> Case {
         if random.below(100) < failed
             && let Some(word) = pick(&mut random, &unknown)
         {
-            case.labels[place] = (word, Ending::Failed);
+            case.labels[position] = (word, Ending::Failed);
             open[chosen].has_effect = true;
             continue;
         }
@@ -102,10 +102,10 @@ pub(super) fn case(model: ModelKind, operations_max: usize, seed: u64) -> Case {
         let is_wrong = random.below(100) < wrong;
         let word = pick(&mut random, if is_wrong { &answered } else { &fitting });
         if let Some(word) = word {
-            case.labels[place].0 = word;
+            case.labels[position].0 = word;
             state = word.step(model, state).unwrap_or(state);
         } else {
-            case.labels[place] = (answered[0], Ending::Failed);
+            case.labels[position] = (answered[0], Ending::Failed);
         }
         open[chosen].has_effect = true;
     }

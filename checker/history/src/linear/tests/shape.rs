@@ -61,9 +61,9 @@ fn extend(
         see(shape);
         return;
     }
-    for (place, &interval) in intervals.iter().enumerate() {
+    for (position, &interval) in intervals.iter().enumerate() {
         shape.push(interval);
-        extend(shape, &intervals[place..], operations, see);
+        extend(shape, &intervals[position..], operations, see);
         shape.pop();
     }
 }
@@ -100,16 +100,19 @@ impl Choice {
         labels: &mut Labels,
         see: &mut impl FnMut(&[(Word, Ending)]),
     ) {
-        let place = labels.len();
-        if place == shape.len() {
+        let position = labels.len();
+        if position == shape.len() {
             if self.is_least(shape, labels) {
                 see(labels);
             }
             return;
         }
-        for &label in self.at(shape[place]) {
+        for &label in self.at(shape[position]) {
             // Equal intervals are interchangeable, so only try their labels in ascending order.
-            if place > 0 && shape[place] == shape[place - 1] && label < labels[place - 1] {
+            if position > 0
+                && shape[position] == shape[position - 1]
+                && label < labels[position - 1]
+            {
                 continue;
             }
             labels.push(label);

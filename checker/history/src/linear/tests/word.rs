@@ -156,11 +156,11 @@ impl Word {
             format!("[{}]", elements(list).into_iter().map(number).collect::<Vec<_>>().join(","))
         };
         let same = |name, text: String| (name, text.clone(), text);
-        let told = |name, text: String| (name, "null".to_owned(), text);
+        let with_result = |name, text: String| (name, "null".to_owned(), text);
         match self {
             Word::Write(0) => same("delete", number(0)),
             Word::Write(written) => same("write", value(written)),
-            Word::Read(state) => told(
+            Word::Read(state) => with_result(
                 "read",
                 match model {
                     append::KIND => letters(state),
@@ -186,9 +186,9 @@ impl Word {
             Word::Contains(element, is_in) => {
                 ("contains", number(element), format!("[{element},{is_in}]"))
             }
-            Word::Take(element) => told("dequeue", number(element)),
+            Word::Take(element) => with_result("dequeue", number(element)),
             Word::TakeAny => same("dequeue", number(0)),
-            Word::Drain(taken) => told("drain", list(taken)),
+            Word::Drain(taken) => with_result("drain", list(taken)),
             Word::DrainAny => same("drain", number(0)),
             Word::Acquire(_) => same("acquire", number(0)),
             Word::Release(_) => same("release", number(0)),
@@ -203,9 +203,9 @@ fn packed(elements: impl IntoIterator<Item = u8>) -> u64 {
 
 /// Unpacks a list.
 fn elements(list: u64) -> Vec<u8> {
-    let places = (0..u64::BITS / ELEMENT_BITS).rev();
-    let element = |place| (list >> (place * ELEMENT_BITS)) as u8 & ((1 << ELEMENT_BITS) - 1);
-    places.map(element).filter(|element| *element != 0).collect()
+    let positions = (0..u64::BITS / ELEMENT_BITS).rev();
+    let element = |position| (list >> (position * ELEMENT_BITS)) as u8 & ((1 << ELEMENT_BITS) - 1);
+    positions.map(element).filter(|element| *element != 0).collect()
 }
 
 /// Sorts a packed list if the model is unordered.
@@ -225,9 +225,9 @@ fn has(list: u64, element: u8) -> bool {
 /// Removes an element if the model allows it. A FIFO queue only gives up its first element.
 fn take(model: ModelKind, list: u64, element: u8) -> Option<u64> {
     let mut elements = elements(list);
-    let place = elements.iter().position(|other| *other == element)?;
-    elements.remove(place);
-    (place == 0 || model != queue::KIND).then(|| packed(elements))
+    let position = elements.iter().position(|other| *other == element)?;
+    elements.remove(position);
+    (position == 0 || model != queue::KIND).then(|| packed(elements))
 }
 
 /// Formats a packed list as a JSON string of letters.

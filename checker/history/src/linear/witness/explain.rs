@@ -52,9 +52,9 @@ pub(crate) fn named(text: &str) -> Vec<u32> {
 /// Replaces each marker with the operation's label.
 pub(crate) fn labelled(text: &str, label_of: &dyn Fn(u32) -> String) -> String {
     let mut out = String::with_capacity(text.len());
-    for (place, part) in text.split(MARK).enumerate() {
+    for (position, part) in text.split(MARK).enumerate() {
         match part.parse() {
-            Ok(index) if place % 2 == 1 => out.push_str(&label_of(index)),
+            Ok(index) if position % 2 == 1 => out.push_str(&label_of(index)),
             _ => out.push_str(part),
         }
     }

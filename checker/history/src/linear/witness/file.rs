@@ -71,7 +71,7 @@ pub(crate) fn complete(
     setting: &CheckContext<'_>,
     all: &[u32],
     finding: &mut Finding,
-    tell: &Explain<'_>,
+    explain: &Explain<'_>,
 ) -> Option<()> {
     finding.witness.as_mut()?.file.note.model = Some(setting.model.to_string());
     let (history, file) = (setting.history, &finding.witness.as_ref()?.file);
@@ -81,7 +81,7 @@ pub(crate) fn complete(
     let lines = all.chunk_by(|&one, &next| history[one].invoked == history[next].invoked);
     let (least, others): (Vec<&[u32]>, Vec<&[u32]>) =
         lines.partition(|line| named.contains(&of_id(&id(&history[line[0]]))));
-    let trial = Candidate { history, finding, note: &file.note, explain: tell };
+    let trial = Candidate { history, finding, note: &file.note, explain };
     let least = least.concat();
     let (operations, initial) = trial.grown(&least, others, setting.budget)?;
     let file = &mut finding.witness.as_mut()?.file;
@@ -171,7 +171,7 @@ impl Candidate<'_> {
 
 /// Whether two findings are equal, ignoring line numbers and indices, which differ between files.
 fn is_same(page: &Finding, file: &Finding) -> bool {
-    let told = |finding: &Finding| {
+    let summary = |finding: &Finding| {
         let mut witness = finding.witness.clone()?;
         witness.file = WitnessFile::default();
         for operation in &mut witness.operations {
@@ -180,6 +180,6 @@ fn is_same(page: &Finding, file: &Finding) -> bool {
         let text = [&finding.anomaly, &finding.headline, &finding.explanation].map(String::clone);
         Some((text, witness))
     };
-    let page = told(page);
-    page.is_some() && page == told(file)
+    let page = summary(page);
+    page.is_some() && page == summary(file)
 }

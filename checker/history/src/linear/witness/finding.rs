@@ -29,10 +29,10 @@ struct Blocked {
 
 pub(super) fn finding<O: Object>(
     object: &O,
-    asked: &ConfirmRequest<'_>,
+    request: &ConfirmRequest<'_>,
     shrunk: &Shrunk,
 ) -> Finding {
-    let CheckContext { history, known, budget, .. } = *asked.setting;
+    let CheckContext { history, known, budget, .. } = *request.setting;
     let operations = &shrunk.operations;
     let blocked = find_blocked(&Confirmer { object, history, budget }, operations);
     let about = blocked
@@ -40,16 +40,16 @@ pub(super) fn finding<O: Object>(
         .map_or_else(|| last_returned(history, operations), |blocked| blocked.operation);
     let case = Case {
         history,
-        all: asked.all,
+        all: request.all,
         operations,
         blocked: about,
         is_blocked: blocked.is_some(),
-        initial: history.initial_of(asked.all),
+        initial: history.initial_of(request.all),
         known,
         budget,
     };
-    let told = object.explain(&case);
-    let mut explanation = told.explanation;
+    let explained = object.explain(&case);
+    let mut explanation = explained.explanation;
     if !shrunk.is_minimal {
         explanation.push_str(" (Shrinking ran out of time, so a smaller witness may exist.)");
     }
@@ -71,7 +71,7 @@ pub(super) fn finding<O: Object>(
         at_ns: (at.completed_at_ns != NEVER_NS).then_some(at.completed_at_ns),
         nodes: nodes.into_iter().map(str::to_owned).collect(),
         witness: Some(witness),
-        ..Finding::new(told.anomaly, told.headline, explanation)
+        ..Finding::new(explained.anomaly, explained.headline, explanation)
     }
 }
 
@@ -97,8 +97,8 @@ impl DisplayedOperations {
     }
 
     fn label(&self, index: u32) -> String {
-        let place = self.0.binary_search_by_key(&index, |shown| shown.0);
-        place.map_or_else(|_| "…".to_owned(), label)
+        let position = self.0.binary_search_by_key(&index, |shown| shown.0);
+        position.map_or_else(|_| "…".to_owned(), label)
     }
 }
 
@@ -135,7 +135,8 @@ fn find_blocked<O: Object>(opinion: &Confirmer<'_, O>, operations: &[u32]) -> Op
         };
         let longest = best.as_ref().and_then(|best| best.order.as_ref()).map(Vec::len);
         if decision.linearizable && Some(decision.longest.len()) > longest {
-            let order = decision.longest.iter().map(|&place| rest.operations[place]).collect();
+            let order =
+                decision.longest.iter().map(|&position| rest.operations[position]).collect();
             best = Some(Blocked { operation, order: Some(order) });
         }
     }
@@ -149,9 +150,9 @@ fn last_returned(history: &History, operations: &[u32]) -> u32 {
 }
 
 /// The label of the operation at this position: `A`, `B`, …, `Z`, `A1`, and so on.
-pub(crate) fn label(place: usize) -> String {
-    let letter = char::from(b'A' + (place % 26) as u8);
-    if place < 26 { letter.to_string() } else { format!("{letter}{}", place / 26) }
+pub(crate) fn label(position: usize) -> String {
+    let letter = char::from(b'A' + (position % 26) as u8);
+    if position < 26 { letter.to_string() } else { format!("{letter}{}", position / 26) }
 }
 
 fn witness<O: Object>(
@@ -233,13 +234,14 @@ impl<O: Object> Replay<'_, O> {
         }
         witness.blocked = Some(self.shown.label(self.blocked));
         let (mut fitting, mut any) = (None, None);
-        for (place, (state, words)) in states.into_iter().enumerate() {
-            let (apart, wrong_value) = (self.apart(place), self.wrong_value(place, state, &words));
+        for (position, (state, words)) in states.into_iter().enumerate() {
+            let (apart, wrong_value) =
+                (self.apart(position), self.wrong_value(position, state, &words));
             any = apart.or(any);
             fitting = apart.filter(|_| wrong_value.is_none()).or(fitting);
             let real_time = apart.map(|(ended, began)| self.real_time(ended, began));
             let reason = real_time.or(wrong_value).unwrap_or_default();
-            witness.slots.push(Slot { place: self.place(place), state: words, reason });
+            witness.slots.push(Slot { place: self.describe_slot(position), state: words, reason });
         }
         witness.gap = fitting.or(any).map(|(ended, began)| {
             let (before, after) = (self.case.operation(ended), self.case.operation(began));
@@ -252,21 +254,21 @@ impl<O: Object> Replay<'_, O> {
     }
 
     fn step(&mut self, state: u32, operation: u32) -> Option<u32> {
-        let place = self.problem.operations.iter().position(|&index| index == operation)?;
-        self.problem.machine.step(state, self.problem.steps[place].operation)
+        let position = self.problem.operations.iter().position(|&index| index == operation)?;
+        self.problem.machine.step(state, self.problem.steps[position].operation)
     }
 
-    fn place(&self, place: usize) -> String {
-        let before = place.checked_sub(1).map(|place| self.shown.label(self.order[place]));
-        let after = self.order.get(place).map(|&operation| self.shown.label(operation));
-        Slot::place_between(before, after)
+    fn describe_slot(&self, position: usize) -> String {
+        let before = position.checked_sub(1).map(|position| self.shown.label(self.order[position]));
+        let after = self.order.get(position).map(|&operation| self.shown.label(operation));
+        Slot::describe_between(before, after)
     }
 
-    /// Checks whether placing the blocked operation before `order[place]` breaks real-time order.
+    /// Checks whether placing the blocked operation before `order[position]` breaks real-time order.
     /// If so, returns the operation that ended first and the one that began later.
-    fn apart(&self, place: usize) -> Option<(u32, u32)> {
+    fn apart(&self, position: usize) -> Option<(u32, u32)> {
         let (history, own) = (self.case.history, self.blocked);
-        let (before, after) = self.order.split_at(place);
+        let (before, after) = self.order.split_at(position);
         let before_me = after.iter().rev().find(|&&index| history.ended_before(index, own));
         let after_me = before.iter().find(|&&index| history.ended_before(own, index));
         before_me.map(|&ended| (ended, own)).or(after_me.map(|&began| (own, began)))
@@ -280,10 +282,10 @@ impl<O: Object> Replay<'_, O> {
         format!("real time: {ended} had ended {gap}before {began} began")
     }
 
-    /// Places the blocked operation at `place`, where the state is described by `words`, and
+    /// Places the blocked operation at `position`, where the state is described by `words`, and
     /// describes the first operation whose result becomes impossible.
-    fn wrong_value(&mut self, place: usize, mut state: u32, words: &str) -> Option<String> {
-        for &operation in [self.blocked].iter().chain(&self.order[place..]) {
+    fn wrong_value(&mut self, position: usize, mut state: u32, words: &str) -> Option<String> {
+        for &operation in [self.blocked].iter().chain(&self.order[position..]) {
             let Some(next) = self.step(state, operation) else {
                 let value = match operation == self.blocked {
                     true => words.to_owned(),

@@ -115,22 +115,22 @@ impl Case<'_> {
     }
 }
 
-pub(crate) fn confirm<O: Object>(object: &O, asked: &ConfirmRequest<'_>) -> Confirmed {
-    let CheckContext { history, budget, .. } = *asked.setting;
-    let opinion = Confirmer { object, history, budget: &budget.until(asked.until) };
-    let Some(start) = opinion.start(asked) else {
+pub(crate) fn confirm<O: Object>(object: &O, request: &ConfirmRequest<'_>) -> Confirmed {
+    let CheckContext { history, budget, .. } = *request.setting;
+    let opinion = Confirmer { object, history, budget: &budget.until(request.until) };
+    let Some(start) = opinion.start(request) else {
         return Confirmed::Unconfirmed(
             "a violation was suspected, but the second checker did not confirm it",
         );
     };
     let shrunk = opinion.shrink(start);
-    let opinion = Confirmer { budget: &budget.until(asked.until + CONFIRM_TIME), ..opinion };
+    let opinion = Confirmer { budget: &budget.until(request.until + CONFIRM_TIME), ..opinion };
     if opinion.is_confirmed(&shrunk.operations) != Some(true) {
         return Confirmed::Unconfirmed(
             "a violation was suspected, but the second checker ran out of time",
         );
     }
-    Confirmed::Finding(Box::new(finding::finding(object, asked, &shrunk)))
+    Confirmed::Finding(Box::new(finding::finding(object, request, &shrunk)))
 }
 
 #[derive(Clone, Debug)]
@@ -150,14 +150,14 @@ struct Confirmer<'a, O> {
 
 impl<O: Object> Confirmer<'_, O> {
     /// Returns the smallest known violating set, from which shrinking starts.
-    fn start(&self, asked: &ConfirmRequest<'_>) -> Option<Vec<u32>> {
-        let (object, history, all) = (self.object, self.history, asked.all);
+    fn start(&self, request: &ConfirmRequest<'_>) -> Option<Vec<u32>> {
+        let (object, history, all) = (self.object, self.history, request.all);
         // A witness file lists its proof. Like every other hint, it is verified before it is used.
-        let noted = asked.setting.known.proof.iter().copied();
+        let noted = request.setting.known.proof.iter().copied();
         let noted: Vec<u32> = noted.filter(|index| all.binary_search(index).is_ok()).collect();
         let noted = Some(noted).filter(|noted| !noted.is_empty());
-        let core = asked.decision.core.as_ref().map(|core| object.complete(core));
-        let until_failed = asked.decision.failed.map(|failed| {
+        let core = request.decision.core.as_ref().map(|core| object.complete(core));
+        let until_failed = request.decision.failed.map(|failed| {
             let certain_at = history[failed].completed;
             all.iter().copied().filter(|&index| history[index].invoked < certain_at).collect()
         });

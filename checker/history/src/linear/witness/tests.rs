@@ -161,7 +161,7 @@ fn the_second_checker_looks_at_the_clock_often_and_ends_with_it() {
 }
 
 #[test]
-fn shrinking_and_telling_look_at_the_clock_often_and_end_with_it() {
+fn shrinking_and_explaining_check_the_deadline_often_and_stop_at_it() {
     // With this many operations, a quadratic loop that does not read the clock exceeds the limit.
     let history = history("write", 3_000, 3, 1_000_000);
     let own = history.by_key().operations(0);
@@ -182,9 +182,9 @@ fn shrinking_and_telling_look_at_the_clock_often_and_end_with_it() {
         let setting =
             &CheckContext { history: &history, model: register::KIND, known, budget: &budget };
         let until = Instant::now() + Duration::from_secs(3600);
-        let asked = ConfirmRequest { setting, all: own, decision: &Decision::default(), until };
-        let is_told = matches!(confirm(&object, &asked), Confirmed::Finding(_));
-        assert!(is_told || end < 1_000);
+        let request = ConfirmRequest { setting, all: own, decision: &Decision::default(), until };
+        let is_explained = matches!(confirm(&object, &request), Confirmed::Finding(_));
+        assert!(is_explained || end < 1_000);
         assert!(looks.most() < WORK_MAX, "{} while explaining, of {end}", looks.most());
         assert!(looks.looks() < end + 100, "{} clock reads of {end}", looks.looks());
     }

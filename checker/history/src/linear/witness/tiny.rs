@@ -44,8 +44,8 @@ pub(crate) fn decide<M: Machine>(
     };
     let before: Vec<u64> = (0..steps.len()).map(predecessors).collect();
     let required = (0..steps.len())
-        .filter(|&place| steps[place].returned != NEVER)
-        .fold(0u64, |mask, place| mask | 1 << place);
+        .filter(|&index| steps[index].returned != NEVER)
+        .fold(0u64, |mask, index| mask | 1 << index);
     let mut machine = machine.clone();
     let state = machine.initial();
     let mut tiny = Tiny {
@@ -91,14 +91,14 @@ impl<M: Machine> Tiny<'_, M> {
         {
             return None;
         }
-        for place in 0..self.steps.len() {
-            let is_free = done >> place & 1 == 0 && self.before[place] & !done & self.required == 0;
+        for index in 0..self.steps.len() {
+            let is_free = done >> index & 1 == 0 && self.before[index] & !done & self.required == 0;
             if !is_free {
                 continue;
             }
-            if let Some(next) = self.machine.step(state, self.steps[place].operation) {
-                self.path.push(place);
-                let found = self.explore(done | 1 << place, next)?;
+            if let Some(next) = self.machine.step(state, self.steps[index].operation) {
+                self.path.push(index);
+                let found = self.explore(done | 1 << index, next)?;
                 self.path.pop();
                 if found {
                     return Some(true);

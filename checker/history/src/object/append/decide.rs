@@ -52,7 +52,7 @@ struct Tree {
     /// Maps a prefix and an element to the prefix extended by that element.
     longer: HashMap<(u32, u32), u32>,
     /// For each element, the pairs of prefixes before and after it.
-    places: HashMap<u32, Vec<(u32, u32)>>,
+    positions: HashMap<u32, Vec<(u32, u32)>>,
 }
 
 impl Tree {
@@ -63,15 +63,15 @@ impl Tree {
             let (before, new) = (prefix, self.longer.len() as u32 + 1);
             prefix = *self.longer.entry((before, element)).or_insert(new);
             if prefix == new {
-                self.places.entry(element).or_default().push((before, new));
+                self.positions.entry(element).or_default().push((before, new));
             }
             prefix
         };
         elements.iter().map(&mut next).collect()
     }
 
-    fn places(&self, element: u32) -> &[(u32, u32)] {
-        self.places.get(&element).map_or(&[], Vec::as_slice)
+    fn positions(&self, element: u32) -> &[(u32, u32)] {
+        self.positions.get(&element).map_or(&[], Vec::as_slice)
     }
 }
 
@@ -103,9 +103,9 @@ impl<'a> Reads<'a> {
         }
         let mut all_once = true;
         for element in self.lists.sequences.iter().flat_map(|sequence| &sequence.elements) {
-            let (places, made) = (self.tree.places(*element), made.get(element).copied());
-            if places.len() > made.unwrap_or(0) {
-                let reads = places.iter().filter_map(|&(_, prefix)| self.read_of(prefix));
+            let (positions, made) = (self.tree.positions(*element), made.get(element).copied());
+            if positions.len() > made.unwrap_or(0) {
+                let reads = positions.iter().filter_map(|&(_, prefix)| self.read_of(prefix));
                 return Err(by_invocation(reads.collect()));
             }
             all_once &= made == Some(1);
@@ -137,8 +137,8 @@ impl<'a> Reads<'a> {
         let mut call = |&index: &u32| {
             let operation = &self.history[index];
             let element = self.lists.element_of.get(&index).copied().flatten();
-            let place = element.and_then(|element| self.tree.places(element).first());
-            let (effect, a, b) = match (operation.function, operation.outcome, place) {
+            let position = element.and_then(|element| self.tree.positions(element).first());
+            let (effect, a, b) = match (operation.function, operation.outcome, position) {
                 (_, Outcome::Fail, _) | (Function::Read, Outcome::Info, _) => return None,
                 (Function::Read, ..) => {
                     (Effect::Read, self.shown(index).last().copied().unwrap_or(EMPTY), NIL)
@@ -164,8 +164,8 @@ impl<'a> Reads<'a> {
     fn with_reads(&self, core: Vec<u32>) -> Vec<u32> {
         let prefixes = core.iter().flat_map(|index| {
             let element = self.lists.element_of.get(index).copied().flatten();
-            let made = element.and_then(|element| self.tree.places(element).first());
-            [made.map(|place| place.1), self.shown(*index).first().copied()]
+            let made = element.and_then(|element| self.tree.positions(element).first());
+            [made.map(|position| position.1), self.shown(*index).first().copied()]
         });
         let reads = prefixes.flatten().filter_map(|prefix| self.read_of(prefix));
         by_invocation(core.iter().copied().chain(reads).collect())
@@ -220,7 +220,7 @@ impl PrefixMachine {
         };
         let acts: Vec<(u32, PrefixOperation)> = calls.iter().map(&mut act).collect();
         let stays = |(element, made): (u32, usize)| {
-            (one_by_one && made <= tree.places(element).len()).then_some(element)
+            (one_by_one && made <= tree.positions(element).len()).then_some(element)
         };
         let kept = made.into_iter().filter_map(stays).collect();
         let machine = |acts| PrefixMachine { acts, longer: tree.longer, kept };

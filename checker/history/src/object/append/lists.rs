@@ -164,8 +164,8 @@ impl Lists {
                 continue;
             }
             if sequence.text.starts_with(text) {
-                if let Ok(place) = sequence.ends.binary_search(&text.len()) {
-                    return Ok(ReadPrefix { sequence: number as u32, length: place as u32 + 1 });
+                if let Ok(index) = sequence.ends.binary_search(&text.len()) {
+                    return Ok(ReadPrefix { sequence: number as u32, length: index as u32 + 1 });
                 }
             } else if text.starts_with(sequence.text.as_str()) {
                 let unknown = words.split(text, sequence)?;

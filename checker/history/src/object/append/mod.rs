@@ -33,7 +33,7 @@ pub(crate) const SPEC: ModelSpec = ModelSpec {
     validate_value: None,
     other: None,
     decide: decide::decide,
-    confirm: |asked| confirm(&ListObject::new(asked.setting.history, asked.all), asked),
+    confirm: |request| confirm(&ListObject::new(request.setting.history, request.all), request),
 };
 
 /// A list whose elements are identified by numbers.

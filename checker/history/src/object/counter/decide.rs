@@ -66,17 +66,17 @@ fn refute_near(
     })
 }
 
-pub(super) fn confirm(asked: &ConfirmRequest<'_>) -> Confirmed {
-    let (history, all) = (asked.setting.history, asked.all);
+pub(super) fn confirm(request: &ConfirmRequest<'_>) -> Confirmed {
+    let (history, all) = (request.setting.history, request.all);
     // A candidate for a witness's file comes without a decision, and may be too long to search.
-    let is_undecided = asked.decision.linearizable.is_none();
-    let direct = is_undecided.then(|| decide_directly(asked.setting, all)).flatten();
-    let decision = direct.as_ref().unwrap_or(asked.decision);
+    let is_undecided = request.decision.linearizable.is_none();
+    let direct = is_undecided.then(|| decide_directly(request.setting, all)).flatten();
+    let decision = direct.as_ref().unwrap_or(request.decision);
     if decision.linearizable == Some(true) {
         return Confirmed::Unconfirmed("the operations have a valid order");
     }
     let object = CounterObject::new(history, all);
-    let mut confirmed = witness::confirm(&object, &ConfirmRequest { decision, ..*asked });
+    let mut confirmed = witness::confirm(&object, &ConfirmRequest { decision, ..*request });
     if let Confirmed::Finding(finding) = &mut confirmed
         && let Some(witness) = &mut finding.witness
     {

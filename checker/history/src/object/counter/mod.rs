@@ -31,9 +31,9 @@ pub use model::{Counter, CounterOperation};
 pub(crate) use witness::CounterObject;
 
 /// The model's name.
-pub const KIND: ModelKind = CARD.kind();
+pub const KIND: ModelKind = SPEC.kind();
 
-pub(crate) const CARD: ModelSpec = ModelSpec {
+pub(crate) const SPEC: ModelSpec = ModelSpec {
     name: "counter",
     plural: "counters",
     counted: None,

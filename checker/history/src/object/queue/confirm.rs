@@ -18,32 +18,32 @@ use crate::object::listed;
 /// The longest proof that is confirmed by trying every order. Concurrent enqueues make that cost factorial.
 const SHORT_PROOF_MAX: usize = 12;
 
-pub(super) fn confirm(asked: &ConfirmRequest<'_>) -> Confirmed {
-    let queue = QueueObject::new(asked.setting, asked.all);
+pub(super) fn confirm(request: &ConfirmRequest<'_>) -> Confirmed {
+    let queue = QueueObject::new(request.setting, request.all);
     // A witness file is explained again without having been decided.
-    let is_new = asked.decision.linearizable.is_none() && asked.setting.known.proof.is_empty();
+    let is_new = request.decision.linearizable.is_none() && request.setting.known.proof.is_empty();
     let decided = is_new.then(|| decide::directly(&queue)).flatten();
-    let decision = decided.as_ref().unwrap_or(asked.decision);
-    let asked = &ConfirmRequest { decision, ..*asked };
+    let decision = decided.as_ref().unwrap_or(request.decision);
+    let request = &ConfirmRequest { decision, ..*request };
     if let Decision { core: Some(core), failed: Some(dequeue), .. } = decision {
         let proof = queue.complete(core);
         if proof.len() > SHORT_PROOF_MAX
-            && let Some(finding) = by_counting(&queue, asked, &proof, *dequeue)
+            && let Some(finding) = by_counting(&queue, request, &proof, *dequeue)
         {
             return Confirmed::Finding(Box::new(finding));
         }
-        if rests_on_ties(&queue, asked, &proof) {
+        if rests_on_ties(&queue, request, &proof) {
             return Confirmed::Unconfirmed("the violation depends on events with equal timestamps");
         }
     }
-    witness::confirm(&queue, asked)
+    witness::confirm(&queue, request)
 }
 
 /// Whether the proof holds only for one arbitrary order of events with equal timestamps. The generic code would then
 /// search the whole key for another proof, although the direct check finds none.
-fn rests_on_ties(queue: &QueueObject<'_>, asked: &ConfirmRequest<'_>, proof: &[u32]) -> bool {
-    let CheckContext { history, budget, .. } = *asked.setting;
-    if !history.has_open_ties || asked.all.len() <= tiny::STEPS_MAX {
+fn rests_on_ties(queue: &QueueObject<'_>, request: &ConfirmRequest<'_>, proof: &[u32]) -> bool {
+    let CheckContext { history, budget, .. } = *request.setting;
+    if !history.has_open_ties || request.all.len() <= tiny::STEPS_MAX {
         return false;
     }
     let is_before = |one, other| history.ended_before(one, other);
@@ -53,14 +53,14 @@ fn rests_on_ties(queue: &QueueObject<'_>, asked: &ConfirmRequest<'_>, proof: &[u
 
 fn by_counting(
     queue: &QueueObject<'_>,
-    asked: &ConfirmRequest<'_>,
+    request: &ConfirmRequest<'_>,
     proof: &[u32],
     dequeue: u32,
 ) -> Option<Finding> {
-    let CheckContext { history, known, budget, .. } = *asked.setting;
+    let CheckContext { history, known, budget, .. } = *request.setting;
     let operations = &queue.close(proof)?;
     let refutation = counting::refute(queue, operations, dequeue)?;
-    let (all, initial) = (asked.all, history.initial_of(asked.all));
+    let (all, initial) = (request.all, history.initial_of(request.all));
     let case = Case {
         history,
         all,
@@ -74,13 +74,13 @@ fn by_counting(
     Some(finding(queue, &case, &explain::refuted(queue, &case, &refutation)))
 }
 
-fn finding(queue: &QueueObject<'_>, case: &Case<'_>, told: &Explanation) -> Finding {
+fn finding(queue: &QueueObject<'_>, case: &Case<'_>, explained: &Explanation) -> Finding {
     let history = case.history;
-    let shown: BTreeSet<u32> = witness::named(&told.explanation).into_iter().collect();
+    let shown: BTreeSet<u32> = witness::named(&explained.explanation).into_iter().collect();
     let label = |index: u32| char::from(b'A' + shown.range(..index).count() as u8).to_string();
     let explanation = format!(
         "{} (The proof has {} operations. The witness file contains all of them.)",
-        witness::labelled(&told.explanation, &label),
+        witness::labelled(&explained.explanation, &label),
         case.operations.len(),
     );
     let operations: Vec<WitnessOperation> =
@@ -104,7 +104,7 @@ fn finding(queue: &QueueObject<'_>, case: &Case<'_>, told: &Explanation) -> Find
         at_ns: Some(case.blocked().completed_at_ns),
         nodes: nodes.into_iter().collect(),
         witness: Some(Witness { initial, operations, file, ..Witness::default() }),
-        ..Finding::new(told.anomaly, told.headline, explanation)
+        ..Finding::new(explained.anomaly, explained.headline, explanation)
     }
 }
 

@@ -108,14 +108,14 @@ pub enum QueueOperation {
 
 impl QueueState {
     /// Counts one step of a drain. Returns false if the step is out of turn.
-    fn advance(&mut self, drain: u32, place: u32) -> bool {
+    fn advance(&mut self, drain: u32, position: u32) -> bool {
         let at = self.drains.binary_search_by_key(&drain, |entry| entry.0);
         let taken = at.map_or(0, |at| self.drains[at].1);
         match at {
             Ok(at) => self.drains[at].1 += 1,
             Err(at) => self.drains.insert(at, (drain, 1)),
         }
-        taken == place
+        taken == position
     }
 }
 
@@ -153,8 +153,8 @@ impl Model for Queue {
                 true
             }
             QueueOperation::Dequeue(element) => self.take(&mut queue.elements, element),
-            QueueOperation::Drain { drain, place, element } => {
-                queue.advance(drain, place) && self.take(&mut queue.elements, element)
+            QueueOperation::Drain { drain, place: position, element } => {
+                queue.advance(drain, position) && self.take(&mut queue.elements, element)
             }
             QueueOperation::Empty => queue.elements.is_empty(),
             QueueOperation::DequeueAny => {

@@ -19,7 +19,7 @@ impl Object for QueueObject<'_> {
         let enqueues = operations.iter().filter(|&&it| self.role(it) == Role::Enqueue).count();
         let mut calls: Vec<(u32, QueueOperation)> = Vec::with_capacity(operations.len());
         // The current drain's invocation, and how many of its parts came before this one.
-        let (mut drain, mut place) = (None, 0);
+        let (mut drain, mut position) = (None, 0);
         let mut first_unanswered_ns = None;
         for &index in operations {
             let operation = &self.history[index];
@@ -30,9 +30,9 @@ impl Object for QueueObject<'_> {
                 Role::Enqueue => QueueOperation::Enqueue(element),
                 Role::Empty => QueueOperation::Empty,
                 Role::Dequeue if is_drain => {
-                    place = if drain == Some(operation.invoked) { place + 1 } else { 0 };
+                    position = if drain == Some(operation.invoked) { position + 1 } else { 0 };
                     drain = Some(operation.invoked);
-                    QueueOperation::Drain { drain: operation.invoked, place, element }
+                    QueueOperation::Drain { drain: operation.invoked, place: position, element }
                 }
                 Role::Dequeue => QueueOperation::Dequeue(element),
                 Role::Unanswered if is_drain => {

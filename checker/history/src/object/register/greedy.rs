@@ -57,12 +57,12 @@ impl Greedy {
     /// Linearizes every call that returned before `position`. Like the methods below, it returns
     /// false if it cannot.
     fn close_until(&mut self, position: u32, ahead: &[Call]) -> bool {
-        while let Some(place) = self.earliest() {
-            let returning = self.open[place];
+        while let Some(index) = self.earliest() {
+            let returning = self.open[index];
             if returning.call.returned >= position {
                 break;
             }
-            if !self.look(self.open.len()) || !self.close(place, returning, ahead) {
+            if !self.look(self.open.len()) || !self.close(index, returning, ahead) {
                 return false;
             }
         }
@@ -78,7 +78,7 @@ impl Greedy {
 
     /// The open call that returns first.
     fn earliest(&self) -> Option<usize> {
-        let returned = |&place: &usize| self.open[place].call.returned;
+        let returned = |&index: &usize| self.open[index].call.returned;
         (0..self.open.len()).min_by_key(returned)
     }
 
@@ -91,19 +91,19 @@ impl Greedy {
     }
 
     /// Linearizes a returning call.
-    fn close(&mut self, place: usize, returning: Open, ahead: &[Call]) -> bool {
+    fn close(&mut self, index: usize, returning: Open, ahead: &[Call]) -> bool {
         let call = returning.call;
         match call.effect {
             Effect::Write if returning.is_covered && !self.is_wanted(call.a, ahead) => {
-                self.open.swap_remove(place);
+                self.open.swap_remove(index);
                 true
             }
             Effect::Write => {
-                self.open.swap_remove(place);
+                self.open.swap_remove(index);
                 self.write(call.a)
             }
             Effect::Cas => {
-                self.open.swap_remove(place);
+                self.open.swap_remove(index);
                 if call.a != self.state && !self.bring(call.a) {
                     return false;
                 }
@@ -133,12 +133,12 @@ impl Greedy {
             Effect::Cas => call.a == state && call.b == value,
             _ => false,
         };
-        let found = (0..self.open.len()).filter(|&place| leads(&self.open[place].call));
-        let call = match found.min_by_key(|&place| self.open[place].call.returned) {
-            Some(place) => self.open.swap_remove(place).call,
+        let found = (0..self.open.len()).filter(|&index| leads(&self.open[index].call));
+        let call = match found.min_by_key(|&index| self.open[index].call.returned) {
+            Some(index) => self.open.swap_remove(index).call,
             None => {
-                let Some(place) = self.offers.iter().position(leads) else { return false };
-                self.offers.remove(place)
+                let Some(index) = self.offers.iter().position(leads) else { return false };
+                self.offers.remove(index)
             }
         };
         match call.effect {
@@ -150,12 +150,12 @@ impl Greedy {
     /// Linearizes a blind write.
     fn write(&mut self, value: u32) -> bool {
         // This is the last chance for any cas that expects the current state.
-        while let Some(place) = self.open.iter().position(|open| {
+        while let Some(index) = self.open.iter().position(|open| {
             open.call.effect == Effect::Cas
                 && open.call.a == self.state
                 && open.call.b != open.call.a
         }) {
-            let cas = self.open.swap_remove(place).call;
+            let cas = self.open.swap_remove(index).call;
             if !self.look(self.open.len()) || !self.change(cas.b) {
                 return false;
             }
@@ -170,12 +170,12 @@ impl Greedy {
     fn change(&mut self, value: u32) -> bool {
         self.state = value;
         let is_enough = self.look(self.open.len());
-        let mut place = 0;
-        while let Some(open) = self.open.get(place) {
+        let mut index = 0;
+        while let Some(open) = self.open.get(index) {
             if self.holds(&open.call) {
-                self.open.swap_remove(place);
+                self.open.swap_remove(index);
             } else {
-                place += 1;
+                index += 1;
             }
         }
         is_enough

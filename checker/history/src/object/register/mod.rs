@@ -30,7 +30,7 @@ pub(crate) const SPEC: ModelSpec = ModelSpec {
     validate_value: Some(validate_value),
     other: None,
     decide,
-    confirm: |asked| confirm(&RegisterObject::new(asked.setting.history, asked.all), asked),
+    confirm: |request| confirm(&RegisterObject::new(request.setting.history, request.all), request),
 };
 
 /// Rejects multi-key reads. A read is taken for one if it returns a map that is larger than any

@@ -32,8 +32,8 @@ impl<'a> RegisterObject<'a> {
 
     fn calls(&self, operations: &[u32]) -> Vec<Call> {
         let mut calls = register_calls(self.history, operations);
-        for place in self.unexplained(&calls) {
-            let call = &mut calls[place];
+        for index in self.unexplained(&calls) {
+            let call = &mut calls[index];
             (call.effect, call.a, call.b) = (Effect::Write, call.b, NIL);
         }
         calls
@@ -45,7 +45,7 @@ impl<'a> RegisterObject<'a> {
         let is_unexplained = |call: &Call| {
             call.effect == Effect::Cas && !self.has_writers(calls, &overwriting, call)
         };
-        (0..calls.len()).filter(|&place| is_unexplained(&calls[place])).collect()
+        (0..calls.len()).filter(|&index| is_unexplained(&calls[index])).collect()
     }
 
     /// Whether `calls` include every writer that `call` may have read from. Without its real
@@ -150,16 +150,16 @@ impl Object for RegisterObject<'_> {
     }
 
     fn explain(&self, case: &Case<'_>) -> Explanation {
-        let mut told = explain(case);
+        let mut explanation = explain(case);
         let calls = register_calls(self.history, case.operations);
-        for call in self.unexplained(&calls).into_iter().map(|place| &calls[place]) {
-            told.explanation.push_str(&format!(
+        for call in self.unexplained(&calls).into_iter().map(|index| &calls[index]) {
+            explanation.explanation.push_str(&format!(
                 " When {} took effect the value was {}; how it had got there does not matter here.",
                 case.describe(call.index),
                 self.history.values.words(self.codes.value(call.a)),
             ));
         }
-        told
+        explanation
     }
 }
 
@@ -192,10 +192,10 @@ fn explain(case: &Case<'_>) -> Explanation {
     };
     let is_initial = value == case.initial;
     if !is_initial
-        && let Some(told) =
+        && let Some(explanation) =
             case.explain_unwritten(&NOUNS, &words::value(case.history, value), makes)
     {
-        return told;
+        return explanation;
     }
     let early = case.whole().filter(|(_, operation)| {
         left(operation) == Some(value) && operation.invoked < blocked.completed
@@ -203,8 +203,8 @@ fn explain(case: &Case<'_>) -> Explanation {
     let early = early.map(|(index, _)| index).collect();
     let older = Older { case, value, is_initial, early };
     let is_update = blocked.function == Function::Cas && blocked.outcome == Outcome::Ok;
-    let told = is_update.then(|| two_updates(case, &older)).flatten();
-    told.or_else(|| replaced(case, &older)).unwrap_or_else(|| case.fallback(""))
+    let explanation = is_update.then(|| two_updates(case, &older)).flatten();
+    explanation.or_else(|| replaced(case, &older)).unwrap_or_else(|| case.fallback(""))
 }
 
 /// The completed writers in return order, each with the latest invocation so far.
@@ -218,8 +218,8 @@ impl Overwriting {
             .map(|call| (call.returned, call.invoked))
             .collect();
         writers.sort_unstable();
-        for place in 1..writers.len() {
-            writers[place].1 = writers[place].1.max(writers[place - 1].1);
+        for index in 1..writers.len() {
+            writers[index].1 = writers[index].1.max(writers[index - 1].1);
         }
         Overwriting(writers)
     }
@@ -414,10 +414,10 @@ fn replaced(case: &Case<'_>, older: &Older<'_>) -> Option<Explanation> {
 /// Explains that the blocked operation saw the value from before an acknowledged write.
 fn acknowledged(case: &Case<'_>, older: &Older<'_>, newer: Newer, reason: &str) -> Explanation {
     let got = words::value(case.history, older.value);
-    let told = case.acknowledged(newer.shown_by, &format!(" and got {got}{reason}"));
+    let explanation = case.acknowledged(newer.shown_by, &format!(" and got {got}{reason}"));
     if case.blocked().function == Function::Cas && case.blocked().outcome == Outcome::Ok {
         let headline = "A compare-and-set succeeded on a value older than an acknowledged one.";
-        return Explanation::new("lost-update", headline, told + UNSEEN_UPDATE);
+        return Explanation::new("lost-update", headline, explanation + UNSEEN_UPDATE);
     }
     let value = words::value(case.history, newer.value);
     let shows = |_: u32, operation: &Operation| seen(operation) == Some(newer.value);
@@ -429,7 +429,7 @@ fn acknowledged(case: &Case<'_>, older: &Older<'_>, newer: Newer, reason: &str) 
         "A write was acknowledged and then lost.",
         "A write was acknowledged, and no later read shows it.",
     ];
-    case.explain_missing(headlines, (newer.shown_by, &value, told), shows, replaces)
+    case.explain_missing(headlines, (newer.shown_by, &value, explanation), shows, replaces)
 }
 
 const UNSEEN_UPDATE: &str = " It overwrote an update that it had not seen.";
@@ -442,7 +442,7 @@ fn shown(
     writer: u32,
     reason: &str,
 ) -> Explanation {
-    let told = format!(
+    let explanation = format!(
         "{} had shown {}, from {}. {} and got {}{reason}.",
         case.describe_capitalized(newer.shown_by),
         words::value(case.history, newer.value),
@@ -452,10 +452,10 @@ fn shown(
     );
     if case.blocked().function == Function::Cas && case.blocked().outcome == Outcome::Ok {
         let headline = "A compare-and-set succeeded on a value older than one already read.";
-        return Explanation::new("lost-update", headline, told + UNSEEN_UPDATE);
+        return Explanation::new("lost-update", headline, explanation + UNSEEN_UPDATE);
     }
     let headline = "A client read a value after another had read a newer one.";
-    Explanation::new("stale-read", headline, told)
+    Explanation::new("stale-read", headline, explanation)
 }
 
 /// Explains that reads observed two concurrent writes in both orders.

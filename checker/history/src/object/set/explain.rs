@@ -20,8 +20,8 @@ pub(super) fn explain(contents: &Contents<'_>, case: &Case<'_>) -> Explanation {
         return case.fallback("");
     }
     let explainer = Explainer { contents, case };
-    let told = explainer.never_added().or_else(|| explainer.duplicated());
-    told.or_else(|| explainer.missing_addition()).unwrap_or_else(|| {
+    let explanation = explainer.never_added().or_else(|| explainer.duplicated());
+    explanation.or_else(|| explainer.missing_addition()).unwrap_or_else(|| {
         let reason = explainer.conflicting_reads().or_else(|| explainer.skipped_addition());
         case.fallback(&reason.unwrap_or_default())
     })

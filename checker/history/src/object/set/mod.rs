@@ -22,9 +22,9 @@ pub use model::{Set, SetOperation};
 pub(crate) use witness::SetObject;
 
 /// The model's name.
-pub const KIND: ModelKind = CARD.kind();
+pub const KIND: ModelKind = SPEC.kind();
 
-pub(crate) const CARD: ModelSpec = ModelSpec {
+pub(crate) const SPEC: ModelSpec = ModelSpec {
     name: "set",
     plural: "sets",
     counted: None,
@@ -37,7 +37,7 @@ pub(crate) const CARD: ModelSpec = ModelSpec {
     validate_value: Some(invalid_value),
     other: None,
     decide,
-    confirm: |asked| confirm(&SetObject::new(asked.setting.history, asked.all), asked),
+    confirm: |request| confirm(&SetObject::new(request.setting.history, request.all), request),
 };
 
 fn invalid_value(history: &History, operation: &Operation) -> Option<String> {

@@ -112,10 +112,10 @@ impl Guess {
             let pairs = sequence.windows(2).filter(|pair| pair[0].2 != pair[1].2);
             springs.extend(pairs.map(|pair| Spring { from: pair[0].2, to: pair[1].2, length }));
         }
-        let places = relax(origin as usize + 1, &springs, meter)?;
+        let positions = relax(origin as usize + 1, &springs, meter)?;
         // The origin's group comes first.
         txns.sort_by(|&one, &other| {
-            let (one, other) = (places[one as usize], places[other as usize]);
+            let (one, other) = (positions[one as usize], positions[other as usize]);
             other.0.cmp(&one.0).then(one.1.total_cmp(&other.1))
         });
         Ok(Guess::in_order(dependencies, txns))

@@ -115,8 +115,8 @@ impl Outage<'_> {
 
     /// Checks each of the given parts of the stretch separately.
     pub(super) fn check_parts(&self, history: &History, parts: &[Span]) -> Option<Finding> {
-        let asked = parts.iter().filter(|part| has_requests(self.counted, **part));
-        asked.copied().find_map(|part| {
+        let with_requests = parts.iter().filter(|part| has_requests(self.counted, **part));
+        with_requests.copied().find_map(|part| {
             let (stretch, stalled_ns) = (self.stretch.within(part), stalled_ns(history, part));
             Outage { stretch, stalled_ns, ..*self }.check()
         })

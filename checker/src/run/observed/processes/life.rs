@@ -26,7 +26,7 @@ pub(super) struct Life<'a> {
     started_ns: Option<u64>,
     /// Its fatal log lines: the line number in `processes.jsonl`, the time it was read, and the
     /// text.
-    said: Vec<(u32, u64, &'a str)>,
+    complaints: Vec<(u32, u64, &'a str)>,
     exit: Option<Exit<'a>>,
 }
 
@@ -62,12 +62,13 @@ pub(super) fn lives(events: &[(u32, ProcessEvent)]) -> Vec<Life<'_>> {
                 let (line, at_ns, is_expected) = (*line, event.time_ns, *expected);
                 own[last].exit = Some(Exit { line, at_ns, how, is_expected, last_words });
             }
-            ProcessChange::Complained { line: said } => {
+            ProcessChange::Complained { line: message } => {
                 // Logs are read with a delay, so the node may have been restarted in the meantime.
                 // The same line may also be a repeat by the new process.
-                let own_words = own.iter().rposition(|life| life.has_last_words(said));
-                let own_words = own_words.filter(|at| own[*at].said.iter().all(|it| it.2 != said));
-                own[own_words.unwrap_or(last)].said.push((*line, event.time_ns, said));
+                let own_words = own.iter().rposition(|life| life.has_last_words(message));
+                let own_words =
+                    own_words.filter(|at| own[*at].complaints.iter().all(|it| it.2 != message));
+                own[own_words.unwrap_or(last)].complaints.push((*line, event.time_ns, message));
             }
             _ => own[last].started_ns = Some(event.time_ns),
         }
@@ -80,28 +81,28 @@ fn is_crash(how: &str) -> bool {
     signal(how).is_some_and(|number| [4, 6, 7, 8, 11].contains(&number))
 }
 
-fn is_panic(said: &str) -> bool {
-    PANICS.iter().any(|mark| said.contains(mark))
+fn is_panic(message: &str) -> bool {
+    PANICS.iter().any(|mark| message.contains(mark))
 }
 
 impl Life<'_> {
-    fn has_last_words(&self, said: &str) -> bool {
+    fn has_last_words(&self, message: &str) -> bool {
         let words = self.exit.iter().flat_map(|exit| exit.last_words);
-        words.map(|word| word.trim()).any(|word| !word.is_empty() && said.starts_with(word))
+        words.map(|word| word.trim()).any(|word| !word.is_empty() && message.starts_with(word))
     }
 
     /// This process's distinct failures, the first one first. Each is a panic, another fatal log
     /// line, or an exit that no panic explains.
     pub(super) fn failures(&self, history: Option<&History>) -> Vec<Problem> {
         let exited_ns = self.exit.map_or(u64::MAX, |exit| exit.at_ns);
-        let read = self.said.iter().map(|(line, at_ns, said)| match is_panic(said) {
-            true => self.panic(said, *line, Some(*at_ns), history),
-            false => self.complaint(said, *line, exited_ns.min(*at_ns)),
+        let read = self.complaints.iter().map(|(line, at_ns, message)| match is_panic(message) {
+            true => self.panic(message, *line, Some(*at_ns), history),
+            false => self.complaint(message, *line, exited_ns.min(*at_ns)),
         });
         let mut all: Vec<Problem> = read.collect();
         if let Some(exit) = self.exit {
             for (first, words) in panics_in(exit.last_words) {
-                if !self.said.iter().any(|(_, _, said)| said.starts_with(first)) {
+                if !self.complaints.iter().any(|(_, _, message)| message.starts_with(first)) {
                     all.push(self.panic(&words, exit.line, None, history));
                 }
             }
@@ -166,16 +167,16 @@ impl Life<'_> {
         };
         let then = match served(history, self.node, (read_ns, end_ns)) {
             (0, _) => format!("{lived}."),
-            (asked, 0) if asked >= OUTAGE_OPERATIONS_MIN => {
-                let asked = grouped(asked as u64);
+            (sent, 0) if sent >= OUTAGE_OPERATIONS_MIN => {
+                let sent = grouped(sent as u64);
                 let then = format!(
-                    "{lived}, and none of the {asked} operations sent to it in that time \
+                    "{lived}, and none of the {sent} operations sent to it in that time \
                      succeeded."
                 );
                 return ("A server panicked and kept running without serving requests.", then);
             }
-            (asked, served) => {
-                format!("{lived}, and served {served} of {asked} operations in that time.")
+            (sent, served) => {
+                format!("{lived}, and served {served} of {sent} operations in that time.")
             }
         };
         ("A server panicked.", then)
@@ -185,7 +186,7 @@ impl Life<'_> {
     fn wrong_exit(&self) -> Option<Problem> {
         let exit = self.exit?;
         let has_panicked = exit.last_words.iter().any(|words| is_panic(words))
-            || self.said.iter().any(|(_, _, said)| is_panic(said));
+            || self.complaints.iter().any(|(_, _, message)| is_panic(message));
         // The `outside` check reports processes that were killed externally.
         if has_panicked || is_sent(exit.how) || exit.is_expected && !is_crash(exit.how) {
             return None;
@@ -219,14 +220,14 @@ impl Life<'_> {
     }
 
     /// The finding for a fatal log line other than a panic.
-    fn complaint(&self, said: &str, line: u32, at_ns: u64) -> Problem {
+    fn complaint(&self, message: &str, line: u32, at_ns: u64) -> Problem {
         let explanation = format!(
             "{} logged a line that matches a `panics` pattern of its target: {}",
             self.node,
-            sentence(said)
+            sentence(message)
         );
         let finding = Finding::new("complaint", "A server logged a fatal error.", explanation);
-        self.finding(finding, at_ns, (line, logged(said)))
+        self.finding(finding, at_ns, (line, logged(message)))
     }
 
     /// Adds the time, the node and the evidence to a finding. `line` is where the crash is recorded.
@@ -269,7 +270,7 @@ fn sentence(line: &str) -> String {
 fn served(history: Option<&History>, node: &str, span: Span) -> (usize, usize) {
     let Some(history) = history else { return (0, 0) };
     let own = history.invoked_during(span).iter().filter(|it| history.node(it) == Some(node));
-    own.fold((0, 0), |(asked, served), it| (asked + 1, served + usize::from(it.is_answered())))
+    own.fold((0, 0), |(sent, served), it| (sent + 1, served + usize::from(it.is_answered())))
 }
 
 /// The panics in a process's last words, each as its first line and its whole message. A Rust panic

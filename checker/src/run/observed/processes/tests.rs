@@ -110,7 +110,7 @@ fn panicked(rest: &[(u64, ProcessChange)]) -> Vec<(u32, ProcessEvent)> {
 }
 
 /// A history of `count` operations sent to n1 from 13 s on, of which `served` succeed.
-fn asked(count: usize, served: usize) -> History {
+fn requests(count: usize, served: usize) -> History {
     let mut events = Events::default();
     for at in 0..count {
         let (at_ns, outcome) = (13 * S + at as u64, if at < served { "ok" } else { "fail" });
@@ -124,7 +124,7 @@ fn a_server_that_survives_a_panic_is_reported_with_its_availability() {
     let killed = exited("signal 9", true, &["thread 'raft' panicked at src/node.rs:7:", "a vote"]);
     let events = panicked(&[(20, killed.1.change)]);
     let described = |events: &[(u32, ProcessEvent)], count, served| {
-        let check = processes(Some(events), Some(&asked(count, served)));
+        let check = processes(Some(events), Some(&requests(count, served)));
         assert_eq!((check.state, check.findings.len()), (CheckState::Broken, 1), "{check:?}");
         let Finding { headline, explanation, at_ns, .. } = check.findings[0].finding.clone();
         assert_eq!(at_ns, Some(12 * S), "the time at which the panic was read");

@@ -245,10 +245,10 @@ impl Counts {
 
     /// The number of operations required during the faults: the plan's minimum, reduced for a slow
     /// server.
-    fn needed_during(&self, kind: &str, asked: u64) -> u64 {
+    fn needed_during(&self, kind: &str, requested: u64) -> u64 {
         let undisturbed = |times| self.of_kind(kind)[0] as f64 * times;
         let share = self.faults_per_warm_up.map(|times| undisturbed(times) / UNDISTURBED_SHARE);
-        share.map_or(asked, |share| asked.min(DURING_LEAST.max(share as u64)))
+        share.map_or(requested, |share| requested.min(DURING_LEAST.max(share as u64)))
     }
 
     fn total(&self) -> u64 {
@@ -284,8 +284,9 @@ fn too_few(required: &Requirements, counts: &Counts) -> Vec<Problem> {
 
 /// A plan that asks for very few transactions does not have to contend more than those.
 fn too_little_contention(required: &Requirements, counts: &Counts) -> Option<String> {
-    let asked = required.operations_ok_min.get("txn").map(|it| it.before + it.during + it.after);
-    let least = asked.map_or(CONTENDED_MIN, |asked| asked.clamp(1, CONTENDED_MIN));
+    let requested =
+        required.operations_ok_min.get("txn").map(|it| it.before + it.during + it.after);
+    let least = requested.map_or(CONTENDED_MIN, |requested| requested.clamp(1, CONTENDED_MIN));
     let count = counts.contended.filter(|count| *count < least)?;
     Some(format!(
         "Too few committed transactions overlapped in time with another one and conflicted with \
@@ -355,10 +356,10 @@ fn leader_spared_or_hit(required: &Requirements, faults: &[FaultRecord]) -> Vec<
             continue;
         }
         let kind = family.map_or_else(String::new, |family| format!("{family} "));
-        for (is_asked, hit, verb) in
+        for (is_required, hit, verb) in
             [(minimum.leader_hit, true, "hit"), (minimum.leader_spared, false, "spared")]
         {
-            if is_asked && !own.iter().any(|fault| fault.leader_hit == Some(hit)) {
+            if is_required && !own.iter().any(|fault| fault.leader_hit == Some(hit)) {
                 reasons.push(format!(
                     "No effective {kind}fault {verb} the current leader. Raise --time to inject \
                      more faults; for a third-party server, also check that `[status.*]` reports \
@@ -374,10 +375,10 @@ fn leader_spared_or_hit(required: &Requirements, faults: &[FaultRecord]) -> Vec<
 /// Families that were not requested are only injected when possible, so they may be skipped.
 fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<Problem> {
     let kinds = &required.fault_kinds;
-    let is_asked_for = |fault: &&FaultRecord| kinds.is_empty() || kinds.contains(&fault.kind);
+    let is_required_kind = |fault: &&FaultRecord| kinds.is_empty() || kinds.contains(&fault.kind);
     // The distinct descriptions with their counts.
     let mut texts: Vec<(String, u64)> = Vec::new();
-    for fault in faults.iter().filter(is_asked_for) {
+    for fault in faults.iter().filter(is_required_kind) {
         let FaultStatus::Skipped { reason } = &fault.status else { continue };
         if fault.is_out_of_time() {
             continue;
@@ -457,9 +458,13 @@ mod tests {
         }
     }
 
-    fn observed(asked: Requirements, history: Option<Source>, faults: &[FaultRecord]) -> Observed {
-        let (asked, faults) = (RunRequirements::For(asked), faults.to_vec());
-        Observed { history, faults, requirements: asked, ..Observed::default() }
+    fn observed(
+        requested: Requirements,
+        history: Option<Source>,
+        faults: &[FaultRecord],
+    ) -> Observed {
+        let (requested, faults) = (RunRequirements::For(requested), faults.to_vec());
+        Observed { history, faults, requirements: requested, ..Observed::default() }
     }
 
     fn required() -> Requirements {
@@ -657,7 +662,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_asked_for_no_faults_says_so() {
+    fn a_run_that_required_no_faults_reports_that() {
         let required = Requirements::default();
         let check = strength(&observed(required, None, &[]));
         assert_eq!(check.state, CheckState::Holds);

@@ -109,7 +109,7 @@ impl Check for Elections {
         self.claim("", term, Logged { value: is, by: line.by }, found);
     }
 
-    fn poll(&mut self, poll: &StatusPoll, place: LineLocation, found: &mut Findings) {
+    fn poll(&mut self, poll: &StatusPoll, location: LineLocation, found: &mut Findings) {
         self.polls += 1;
         let Some(node) = number(&poll.node) else { return };
         for (group, own) in poll.of_groups() {
@@ -127,7 +127,7 @@ impl Check for Elections {
                 }
             }
             if own.leads && before.is_none_or(|before| before.term != own.term) {
-                let by = Evidence::new((node, 0), poll.time_ns, place);
+                let by = Evidence::new((node, 0), poll.time_ns, location);
                 let claim = Logged { value: "answered a status request as leader", by };
                 let first = Unconfirmed { term: own.term, claim, has_led: before.is_some() };
                 self.unconfirmed.insert(key, first);

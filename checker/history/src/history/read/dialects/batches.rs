@@ -80,9 +80,9 @@ impl History {
                 after.push(Operation { value: Value::UNTOLD, ..operation });
                 continue;
             }
-            for (place, element) in taken.iter().enumerate() {
+            for (index, element) in taken.iter().enumerate() {
                 let value = self.values.intern(element);
-                let second = Value::direct(place as u64).unwrap_or(Value::UNTOLD);
+                let second = Value::direct(index as u64).unwrap_or(Value::UNTOLD);
                 after.push(Operation { value, second, ..operation });
             }
         }

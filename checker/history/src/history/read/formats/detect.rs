@@ -50,7 +50,7 @@ fn take(
     notation: &Notation,
     may_go_on: &mut MayGoOn<'_>,
 ) -> Result<(), ParseError> {
-    let mut places = LineCounter::new(text.as_bytes());
+    let mut counter = LineCounter::new(text.as_bytes());
     // The closing bracket of the enclosing list, and the offset of its opening bracket.
     let (mut at, mut list) = (0, None);
     loop {
@@ -71,7 +71,7 @@ fn take(
             _ => {
                 may_go_on(chunk, at).map_err(|problem| problem.at(at))?;
                 chunk.positions += 1;
-                chunk.place = Some(places.locate(at));
+                chunk.location = Some(counter.locate(at));
                 at = (notation.event)(chunk, text, at)?;
             }
         }
@@ -99,7 +99,7 @@ fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> 
 /// closed.
 pub(crate) fn length(bytes: &[u8]) -> Option<usize> {
     let (mut depth, mut in_string, mut is_escaped) = (0_usize, false, false);
-    for (place, &byte) in bytes.iter().enumerate() {
+    for (offset, &byte) in bytes.iter().enumerate() {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' if in_string => is_escaped = true,
@@ -110,7 +110,7 @@ pub(crate) fn length(bytes: &[u8]) -> Option<usize> {
             _ => continue,
         }
         if depth == 0 && !in_string {
-            return Some(place + 1);
+            return Some(offset + 1);
         }
     }
     None

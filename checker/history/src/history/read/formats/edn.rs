@@ -390,7 +390,7 @@ mod tests {
 
     #[test]
     fn errors_have_line_and_column() {
-        for (text, place, what) in [
+        for (text, location, what) in [
             (
                 "{:process 0 :type :invoke :f :read}\n{:process 0 :value [}",
                 (2, 21),
@@ -402,7 +402,7 @@ mod tests {
             ("{:process 0 :type :invoke :f \"read}", (1, 30), "this string is never closed"),
         ] {
             let error = read(text).error.unwrap();
-            assert_eq!((error.line, error.column), place, "{}", error.message);
+            assert_eq!((error.line, error.column), location, "{}", error.message);
             assert!(error.message.contains(what), "{}", error.message);
         }
     }

@@ -96,19 +96,19 @@ struct LogEvent<'a> {
 
 fn event_in(line: &[u8]) -> Option<LogEvent<'_>> {
     let words = words(line);
-    let text = |place: usize| std::str::from_utf8(&line[words.get(place)?.clone()]).ok();
-    let kind = |place: usize| EventType::of_word(text(place)?.strip_prefix(':')?.as_bytes());
-    let place = (0..words.len()).find(|&place| kind(place).is_some())?;
-    let name = text(place.checked_sub(1)?)?;
-    let function = text(place + 1)?.strip_prefix(':')?;
+    let text = |index: usize| std::str::from_utf8(&line[words.get(index)?.clone()]).ok();
+    let kind = |index: usize| EventType::of_word(text(index)?.strip_prefix(':')?.as_bytes());
+    let index = (0..words.len()).find(|&index| kind(index).is_some())?;
+    let name = text(index.checked_sub(1)?)?;
+    let function = text(index + 1)?.strip_prefix(':')?;
     let is_known = function == "txn" || Function::from_name(function.as_bytes()).is_some();
     let process = match name.parse::<u64>() {
         Ok(number) => number.into(),
         Err(_) if name == ":nemesis" || !is_known => return None,
         Err(_) => name.into(),
     };
-    let rest = words.get(place + 2).map_or(line.len(), |word| word.start);
-    Some(LogEvent { process, kind: kind(place)?, function, rest })
+    let rest = words.get(index + 2).map_or(line.len(), |word| word.start);
+    Some(LogEvent { process, kind: kind(index)?, function, rest })
 }
 
 /// The byte range of each word in a line.
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_value_is_an_error_with_its_place() {
+    fn a_bad_value_is_an_error_with_its_location() {
         let chunk = Chunk::from_lines(b"0 :invoke :cas [1 2", KeyLayout::Unsure, line);
         let error = chunk.error.unwrap();
         assert_eq!((error.line, error.column), (1, 16));

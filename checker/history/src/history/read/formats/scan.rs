@@ -380,20 +380,20 @@ mod tests {
     }
 
     #[test]
-    fn any_byte_at_any_place_of_a_string_is_seen() {
+    fn any_byte_at_any_offset_of_a_string_is_seen() {
         for length in [0, 1, 7, 8, 9, 15, 16, 20] {
-            for place in 0..length {
+            for offset in 0..length {
                 for byte in 0..=255u8 {
                     let mut text = vec![b'a'; length];
-                    text[place] = byte;
+                    text[offset] = byte;
                     let line = [&b"\""[..], &text, b"\"tail of the line"].concat();
                     let read = Cursor { bytes: &line, at: 0 }.string();
                     let wanted = match byte {
-                        b'"' => Some(&text[..place]),
+                        b'"' => Some(&text[..offset]),
                         b'\\' | 0..0x20 => None,
                         _ => Some(&text[..]),
                     };
-                    assert_eq!(read, wanted, "{byte} at {place} of {length}");
+                    assert_eq!(read, wanted, "{byte} at {offset} of {length}");
                 }
             }
         }
@@ -410,13 +410,13 @@ mod tests {
                 assert_eq!(cursor.at, length);
             }
         }
-        for place in 0..8 {
+        for offset in 0..8 {
             for byte in 0..=255u8 {
                 let mut text = *b"12345678";
-                text[place] = byte;
+                text[offset] = byte;
                 let wanted = std::str::from_utf8(&text).ok().and_then(|text| text.parse().ok());
                 let wanted = wanted.filter(|_| byte.is_ascii_digit());
-                assert_eq!(eight_digits(text), wanted, "{byte} at {place}");
+                assert_eq!(eight_digits(text), wanted, "{byte} at {offset}");
             }
         }
     }

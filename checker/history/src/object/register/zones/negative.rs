@@ -78,7 +78,7 @@ pub(super) fn rounds(calls: &[Call], clusters: &Clusters, zones: &[Zone]) -> Opt
 /// Step 1: returns a conflict if the denied value was certainly present for the whole call.
 fn forced(calls: &[Call], clusters: &Clusters, number: u32) -> Option<Conflict> {
     let negative = &calls[number as usize];
-    let cluster = clusters.of_value(negative.a).map(|place| clusters.all[place as usize])?;
+    let cluster = clusters.of_value(negative.a).map(|position| clusters.all[position as usize])?;
     if !cluster.took_effect {
         return None;
     }
@@ -109,14 +109,14 @@ fn place_all(calls: &[Call], clusters: &Clusters, zones: &[Zone], blocks: &[u32]
     let mut floor = 0;
     for &number in &clusters.negatives {
         let call = &calls[number as usize];
-        while let Some(&Reverse((at, place))) = placed.peek()
+        while let Some(&Reverse((at, position))) = placed.peek()
             && at < call.invoked
         {
-            floor = floor.max(place);
+            floor = floor.max(position);
             placed.pop();
         }
-        match order.place(call, floor) {
-            Some(place) => placed.push(Reverse((call.returned, place))),
+        match order.first_fit(call, floor) {
+            Some(position) => placed.push(Reverse((call.returned, position))),
             None => unplaced.push(number),
         }
     }
@@ -137,8 +137,8 @@ impl Order {
     fn new(calls: &[Call], clusters: &Clusters, zones: &[Zone], blocks: &[u32]) -> Order {
         let order = cluster_order(clusters, zones, blocks);
         let mut rank = vec![u32::MAX; clusters.all.len()];
-        for (place, &cluster) in order.iter().enumerate() {
-            rank[cluster as usize] = place as u32;
+        for (position, &cluster) in order.iter().enumerate() {
+            rank[cluster as usize] = position as u32;
         }
         let ranks = ranks_of_calls(calls, clusters, &rank);
         let ranked = || calls.iter().zip(&ranks).filter(|(_, rank)| **rank != u32::MAX);
@@ -163,15 +163,15 @@ impl Order {
     }
 
     /// Returns the first position at or after `floor` at which a negative read fits.
-    fn place(&self, call: &Call, floor: u32) -> Option<u32> {
+    fn first_fit(&self, call: &Call, floor: u32) -> Option<u32> {
         let returned = self.by_return.partition_point(|&(at, _)| at < call.invoked);
         let lowest = returned.checked_sub(1).map_or(0, |last| self.by_return[last].1).max(floor);
         let later = self.by_invocation.partition_point(|&(at, _)| at <= call.returned);
         let last = self.clusters.len() as u32 - 1;
         let highest = self.by_invocation.get(later).map_or(last, |next| next.1);
         // Adjacent clusters have different values, unless the values were never observed.
-        (lowest..=highest).take(2).find(|&place| {
-            let (value, writer_invoked) = self.clusters[place as usize];
+        (lowest..=highest).take(2).find(|&position| {
+            let (value, writer_invoked) = self.clusters[position as usize];
             value != call.a && writer_invoked < call.returned
         })
     }
@@ -208,8 +208,8 @@ fn ranks_of_calls(calls: &[Call], clusters: &Clusters, rank: &[u32]) -> Vec<u32>
 }
 
 fn running(entries: &mut [(u32, u32)], better: fn(u32, u32) -> u32) {
-    for place in 1..entries.len() {
-        entries[place].1 = better(entries[place].1, entries[place - 1].1);
+    for position in 1..entries.len() {
+        entries[position].1 = better(entries[position].1, entries[position - 1].1);
     }
 }
 
@@ -221,7 +221,7 @@ const LOOKED_AT_MAX: usize = 512;
 
 /// How many writes with an unknown outcome a read tries. Any unused one will do, so it takes the
 /// latest.
-const OFFERS_TRIED_MAX: usize = 4;
+const CANDIDATES_TRIED_MAX: usize = 4;
 
 /// How many positions behind a value's block its new successor may be.
 const FOLLOWER_DISTANCE_MAX: usize = 16;
@@ -294,7 +294,7 @@ impl<'a> Moves<'a> {
         let zones = self.zones.iter().zip(&self.points).enumerate();
         let mut order: Vec<(SortKey, u32)> = zones
             .filter(|(_, (_, point))| **point != LEFT_OUT)
-            .map(|(number, (zone, &point))| (place(&forward, zone, point), number as u32))
+            .map(|(number, (zone, &point))| (sort_key(&forward, zone, point), number as u32))
             .collect();
         order.sort_unstable();
         order.into_iter().map(|(_, number)| number).collect()
@@ -313,13 +313,13 @@ impl<'a> Moves<'a> {
 
     /// Applies the next moves for each unplaced read. Returns false if a read has none left.
     fn make_room(&mut self, unplaced: &[u32], order: &[u32]) -> bool {
-        let places = BlockPositions::new(self, order);
+        let positions = BlockPositions::new(self, order);
         unplaced.iter().all(|&read| {
             for Move { zone, point } in self.undo.remove(&read).into_iter().flatten() {
                 self.points[zone as usize] = point;
             }
             if !self.left.contains_key(&read) {
-                let moves = self.moves_for(read, order, &places);
+                let moves = self.moves_for(read, order, &positions);
                 self.left.insert(read, moves);
             }
             let Some(group) = self.left.get_mut(&read).and_then(Vec::pop) else {
@@ -336,25 +336,28 @@ impl<'a> Moves<'a> {
     }
 
     /// Lists the moves that might make room for a read. The most promising is last.
-    fn moves_for(&self, read: u32, order: &[u32], places: &BlockPositions) -> Vec<Vec<Move>> {
+    fn moves_for(&self, read: u32, order: &[u32], positions: &BlockPositions) -> Vec<Vec<Move>> {
         let read = &self.calls[read as usize];
-        let own = self.clusters.of_value(read.a).and_then(|cluster| places.get(self.head(cluster)));
+        let own =
+            self.clusters.of_value(read.a).and_then(|cluster| positions.get(self.head(cluster)));
         let mut moves = Vec::new();
         let began = |zone: &Zone| zone.last_invocation < read.returned;
-        let offers = self.certain + self.zones[self.certain..].partition_point(began);
-        let free = (self.certain..offers).rev().filter(|&offer| self.points[offer] == LEFT_OUT);
-        for offer in free.take(OFFERS_TRIED_MAX) {
-            moves.extend(self.within(read, offer));
+        let candidates_end = self.certain + self.zones[self.certain..].partition_point(began);
+        let free = (self.certain..candidates_end)
+            .rev()
+            .filter(|&candidate| self.points[candidate] == LEFT_OUT);
+        for candidate in free.take(CANDIDATES_TRIED_MAX) {
+            moves.extend(self.within(read, candidate));
         }
-        let Some((own, place)) = own else { return alone(moves) };
-        let near = &order[place.saturating_sub(LOOKED_AT_MAX)..];
+        let Some((own, position)) = own else { return alone(moves) };
+        let near = &order[position.saturating_sub(LOOKED_AT_MAX)..];
         let others = near.iter().take(2 * LOOKED_AT_MAX).map(|&zone| zone as usize);
         let others = others.filter(|&number| {
             number < self.certain && number != own && !self.zones[number].is_forward()
         });
         moves.extend(others.filter_map(|number| self.within(read, number)).take(BLOCKS_TRIED_MAX));
         let mut moves = alone(moves);
-        moves.extend(self.follow(read, &order[place + 1..]));
+        moves.extend(self.follow(read, &order[position + 1..]));
         moves
     }
 
@@ -401,7 +404,7 @@ struct BlockPositions {
     /// For each cluster that starts a block, its zone.
     zone: Vec<u32>,
     /// For each zone, its position in the order.
-    place: Vec<u32>,
+    position: Vec<u32>,
 }
 
 /// Marks a cluster that starts no block, or a zone that is not in the order.
@@ -413,17 +416,17 @@ impl BlockPositions {
         for (number, of) in moves.zones.iter().enumerate() {
             zone[of.head as usize] = number as u32;
         }
-        let mut place = vec![NOWHERE; moves.zones.len()];
+        let mut position = vec![NOWHERE; moves.zones.len()];
         for (at, &number) in order.iter().enumerate() {
-            place[number as usize] = at as u32;
+            position[number as usize] = at as u32;
         }
-        BlockPositions { zone, place }
+        BlockPositions { zone, position }
     }
 
     fn get(&self, head: u32) -> Option<(usize, usize)> {
         let zone = self.zone[head as usize] as usize;
-        let place = *self.place.get(zone)?;
-        (place != NOWHERE).then_some((zone, place as usize))
+        let position = *self.position.get(zone)?;
+        (position != NOWHERE).then_some((zone, position as usize))
     }
 }
 
@@ -432,7 +435,7 @@ fn alone(moves: Vec<[Move; 2]>) -> Vec<Vec<Move>> {
 }
 
 /// Computes a block's sort key, given the sorted forward zones.
-fn place(forward: &[&Zone], zone: &Zone, point: u32) -> SortKey {
+fn sort_key(forward: &[&Zone], zone: &Zone, point: u32) -> SortKey {
     if zone.head == INITIAL {
         // The initial value comes first even if it is never read.
         return (0, Side::Before, 0);

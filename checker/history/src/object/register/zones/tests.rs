@@ -62,13 +62,13 @@ w5@1-2 n5@3-4 w6@5- => left
 fn each_rule_decides_as_it_should() {
     for line in DECIDED.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (text, wanted) = line.split_once("=> ").expect("calls and an answer");
-        let told = match decide(&calls(text)) {
+        let decided = match decide(&calls(text)) {
             Ok(true) => "order".to_owned(),
             Ok(false) => "left".to_owned(),
             Err(_) if wanted == "none" => "none".to_owned(),
             Err(core) => core.iter().map(u32::to_string).collect::<Vec<_>>().join(" "),
         };
-        assert_eq!(told, wanted, "{line}");
+        assert_eq!(decided, wanted, "{line}");
     }
 }
 
@@ -116,24 +116,24 @@ fn random_calls(seed: u64) -> Vec<Call> {
             continue;
         }
         let chosen = random.below(open.len() as u64) as usize;
-        let (place, has_effect) = open[chosen];
+        let (index, has_effect) = open[chosen];
         let is_lost = random.below(16) == 0;
         if has_effect {
-            let writes = calls[place].leaves().is_some();
-            calls[place].returned = if is_lost && writes { NEVER } else { position };
+            let writes = calls[index].leaves().is_some();
+            calls[index].returned = if is_lost && writes { NEVER } else { position };
             open.swap_remove(chosen);
             continue;
         }
         if is_lost {
             // A write with an unknown outcome that never took effect.
             written += 1;
-            calls[place] = write(written, calls[place].invoked, NEVER);
+            calls[index] = write(written, calls[index].invoked, NEVER);
             open.swap_remove(chosen);
             continue;
         }
         open[chosen].1 = true;
-        let Call { invoked, .. } = calls[place];
-        calls[place] = match random.below(10) {
+        let Call { invoked, .. } = calls[index];
+        calls[index] = match random.below(10) {
             0..3 => {
                 written += 1;
                 state = written;
@@ -157,7 +157,7 @@ fn random_calls(seed: u64) -> Vec<Call> {
 }
 
 #[test]
-fn with_rejected_cas_that_tell_nothing_they_agree_with_the_searches() {
+fn with_rejected_cas_without_a_value_they_agree_with_the_searches() {
     let (mut settled, mut refuted, mut left, mut moved) = (0, 0, 0, 0);
     for seed in 0..20_000 {
         let calls = random_calls(seed);
@@ -192,7 +192,7 @@ fn rounds(calls: &[Call]) -> usize {
 /// Realistic histories must be decided without a search, so that the cost stays near-linear on one
 /// busy key.
 #[test]
-fn one_hot_key_of_rejected_cas_that_tell_nothing_is_settled() {
+fn one_hot_key_of_rejected_cas_without_a_value_is_decided() {
     let mut moved = 0;
     for seed in 1..=12 {
         let (clients, info_percent) = ([5, 10, 20][seed as usize % 3], [0, 2][seed as usize % 2]);

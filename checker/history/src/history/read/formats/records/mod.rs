@@ -18,7 +18,7 @@ use std::io;
 use serde_json::Value as Json;
 
 use super::detect::{LineCounter, length};
-use crate::error::without_place;
+use crate::error::without_location;
 use crate::event::{EventType, ObservedValue};
 use crate::history::read::entry::{Entry, KeyLayout};
 use crate::history::read::line::{Chunk, CompactEvent, LineError};
@@ -79,7 +79,7 @@ struct Interval {
     /// `None` if the operation never returned.
     returned: Option<u64>,
     /// The line and column of the record.
-    place: (u32, u32),
+    location: (u32, u32),
 }
 
 /// The events of a file of records, and how they were interpreted.
@@ -144,7 +144,7 @@ impl RecordError {
 /// Why a text is not a record.
 #[derive(Debug, thiserror::Error)]
 enum MalformedRecord {
-    #[error("invalid JSON in this record: {}", without_place(.0))]
+    #[error("invalid JSON in this record: {}", without_location(.0))]
     Json(serde_json::Error),
     #[error("expected a record with the fields call, return, input and output")]
     MissingFields,
@@ -159,12 +159,12 @@ enum MalformedRecord {
 fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordError> {
     let reserve = |bytes| memory.reserve(bytes).map(drop).map_err(RecordError::Memory);
     let records = || {
-        let mut places = LineCounter::new(text);
+        let mut counter = LineCounter::new(text);
         objects(text).map(move |(at, object)| {
-            let place = places.locate(at);
+            let location = counter.locate(at);
             // Translating a record copies parts of its tree.
             reserve(PARSED_FACTOR * object.len() + 2 * footprint::tree_bytes(object, b"\0", b','))?;
-            split(object, place).map_err(|error| RecordError::invalid(place, error))
+            split(object, location).map_err(|error| RecordError::invalid(location, error))
         })
     };
     // The meaning of a record can depend on the others, so the text is parsed twice. That takes
@@ -181,17 +181,19 @@ fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordE
     let (table, mut operations) = (table.map_err(RecordError::Memory)?, Vec::with_capacity(count));
     for record in records() {
         let (interval, record) = record?;
-        let (place, unused) = (interval.place, &mut parsed.chunk.unused);
+        let (location, unused) = (interval.location, &mut parsed.chunk.unused);
         if is_etcd && let Some(request) = etcd::ignored(&record.input) {
-            unused.add(Unused::Request, request, place.0);
+            unused.add(Unused::Request, request, location.0);
             continue;
         }
         let mut translated = match is_etcd {
-            true => etcd::translate(&record).map_err(|it| RecordError::invalid(place, it))?,
-            false => conventions.translate(record).map_err(|it| RecordError::invalid(place, it))?,
+            true => etcd::translate(&record).map_err(|it| RecordError::invalid(location, it))?,
+            false => {
+                conventions.translate(record).map_err(|it| RecordError::invalid(location, it))?
+            }
         };
         for name in std::mem::take(&mut translated.unused) {
-            unused.add(Unused::Field, &name, place.0);
+            unused.add(Unused::Field, &name, location.0);
         }
         operations.push((interval, translated));
     }
@@ -205,7 +207,7 @@ fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordE
 /// The memory for the two events of a record, and for putting them in order.
 const EVENTS_BYTES: usize = 2 * size_of::<CompactEvent>() + 128;
 
-fn split(object: &[u8], place: (u32, u32)) -> Result<(Interval, Record), MalformedRecord> {
+fn split(object: &[u8], location: (u32, u32)) -> Result<(Interval, Record), MalformedRecord> {
     let json = serde_json::from_slice(object).map_err(MalformedRecord::Json)?;
     let mut rest = Object::new(json);
     let (Some(call), Some(input)) = (rest.take(&["call"]), rest.take(&["input"])) else {
@@ -225,7 +227,7 @@ fn split(object: &[u8], place: (u32, u32)) -> Result<(Interval, Record), Malform
     }
     let client = rest.take(&["clientid", "client", "process"]).unwrap_or_default();
     let output = rest.take(&["output"]).unwrap_or_default();
-    let interval = Interval { client, call, returned, place };
+    let interval = Interval { client, call, returned, location };
     Ok((interval, Record { input, output, rest }))
 }
 
@@ -234,7 +236,7 @@ fn add_events(
     chunk: &mut Chunk,
     mut operations: Vec<(Interval, Translated)>,
 ) -> Result<(), RecordError> {
-    operations.sort_unstable_by_key(|(interval, _)| (interval.call, interval.place));
+    operations.sort_unstable_by_key(|(interval, _)| (interval.call, interval.location));
     let mut events = Vec::with_capacity(2 * operations.len());
     for (index, (interval, operation)) in operations.iter_mut().enumerate() {
         interval.returned = interval.returned.filter(|_| operation.outcome != EventType::Info);
@@ -263,11 +265,11 @@ fn add_events(
                 (entry.kind == EventType::Fail && entry.error.is_none()).then_some(true);
         }
         if entry.is_transaction() {
-            return Err(RecordError::invalid(interval.place, MalformedRecord::Transaction));
+            return Err(RecordError::invalid(interval.location, MalformedRecord::Transaction));
         }
         chunk.positions += 1;
-        chunk.place = Some(interval.place);
-        chunk.entry(entry).map_err(|error| RecordError::invalid(interval.place, error))?;
+        chunk.location = Some(interval.location);
+        chunk.entry(entry).map_err(|error| RecordError::invalid(interval.location, error))?;
     }
     Ok(())
 }
