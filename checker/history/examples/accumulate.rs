@@ -1,7 +1,7 @@
 //! Writes the history of one counter or one grow-only set to standard output, for benchmarks:
 //!
 //! ```text
-//! cargo run --release -p whitewater-checker --example accumulate -- \
+//! cargo run --release -p whitewater-history --example accumulate -- \
 //!     model=counter,operations=1000000,amounts=0..4,info=1,plant=stale-read > counter.jsonl
 //! ```
 

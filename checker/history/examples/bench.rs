@@ -4,10 +4,10 @@
 //! `queue_history` example.
 //!
 //! ```text
-//! cargo run --profile dist -p whitewater-checker --example bench            # all rows; takes minutes
-//! cargo run --profile dist -p whitewater-checker --example bench -- quick   # up to 100,000 ops
-//! cargo run --profile dist -p whitewater-checker --example bench -- one-hot # rows with this name
-//! cargo run --profile dist -p whitewater-checker --example bench -- memory  # bytes per operation
+//! cargo run --profile dist -p whitewater-history --example bench            # all rows; takes minutes
+//! cargo run --profile dist -p whitewater-history --example bench -- quick   # up to 100,000 ops
+//! cargo run --profile dist -p whitewater-history --example bench -- one-hot # rows with this name
+//! cargo run --profile dist -p whitewater-history --example bench -- memory  # bytes per operation
 //! ```
 
 use std::collections::HashSet;

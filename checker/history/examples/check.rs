@@ -1,7 +1,7 @@
 //! Checks a history file, and prints its findings and notes:
 //!
 //! ```text
-//! cargo run --release -p whitewater-checker --example check -- history.edn
+//! cargo run --release -p whitewater-history --example check -- history.edn
 //! ```
 
 use std::io::Write;

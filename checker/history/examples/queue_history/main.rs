@@ -1,7 +1,7 @@
 //! Writes the history of a simulated queue to standard output, for benchmarks.
 //!
 //! ```text
-//! cargo run --release -p whitewater-checker --example queue_history -- operations=1000000 timeouts=1 fault=lost
+//! cargo run --release -p whitewater-history --example queue_history -- operations=1000000 timeouts=1 fault=lost
 //! ```
 //!
 //! | setting | default | meaning |

@@ -54,6 +54,8 @@ impl Ending {
         let is_recording = facts.iter().any(|fact| matches!(fact, Fact::Recording { .. }));
         let has_ended = match is_recording {
             true => facts.contains(&Fact::End {}),
+            // An old history has no `End` fact, and the runner can be killed during the last phase.
+            // Only the record, which is written after it, shows that the run ended.
             false => began_ns(history, "end").is_some() && record.is_some(),
         };
         if !is_recording {
@@ -173,6 +175,7 @@ impl Ending {
     /// If `--fail-fast` ended the run on a violation, withdraws the service-level and run-level
     /// checks that are undecided, because the run never reached their phases.
     pub(crate) fn excuse(&self, checks: &mut [Assessment]) {
+        // If the full check does not confirm the violation, the early end excuses nothing.
         if self.certain.is_none() || !checks.iter().any(|it| it.state == CheckState::Broken) {
             return;
         }
@@ -195,7 +198,9 @@ impl Ending {
             let is_outside = !check.findings.is_empty() && OUTSIDE.contains(&check.name.as_str());
             let is_kept = match check.state {
                 CheckState::NotExercised | CheckState::Error => true,
+                // Crashes and outages count against a cluster only once it has served clients.
                 CheckState::Broken => self.has_served || !is_outside,
+                // The run did too little for the absence of a violation to mean anything.
                 CheckState::Holds | CheckState::Undecided => false,
             };
             if !is_kept {

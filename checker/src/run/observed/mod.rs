@@ -112,6 +112,7 @@ impl Observed {
         let (per_key, reads) = (per_key.as_deref(), self.final_reads());
         let readers = match reads {
             FinalReads::Current => final_reads::readers(per_key),
+            // These reads do not show that a node has caught up, so only the polls can.
             _ => final_state::nodes_if_equal(self.status.as_deref().unwrap_or_default()),
         };
         let catching_up = self.catching_up();
@@ -136,6 +137,8 @@ impl Observed {
     /// What the final reads of this run can show.
     fn final_reads(&self) -> FinalReads {
         let has = |kind| self.history().is_some_and(|history| history.has(kind));
+        // A read-only transaction must see every acknowledged write only if both the isolation
+        // level and the target guarantee it. Otherwise a missing write is not proof of its loss.
         let is_current = self.consistency.implies(Level::StrongSnapshotIsolation)
             && self.target.as_ref().is_none_or(|it| it.promises.reads == Reads::Linearizable);
         if has(OperationKind::Custom) {

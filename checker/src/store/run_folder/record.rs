@@ -351,7 +351,7 @@ pub struct Figures {
     /// The fraction of the time under load in which the cluster was available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub availability: Option<f64>,
-    /// The [state coverage](crate::store::statistics::Situations::met) of the run. It shows which states a
+    /// The [state coverage](crate::store::statistics::StateCoverage::met) of the run. It shows which states a
     /// later run reaches for the first time.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub situations: BTreeSet<String>,
