@@ -147,8 +147,8 @@ impl History {
             for moment in events.chunk_by(|one, other| one.time_ns == other.time_ns) {
                 let mut ranked: Vec<_> = ranks(moment, ties).into_iter().zip(moment).collect();
                 ranked.sort_by_key(|(rank, _)| *rank);
-                for ((_, event), position) in ranked.iter().zip(moment) {
-                    position_of[event.position as usize] = position.position;
+                for ((_, event), slot) in ranked.iter().zip(moment) {
+                    position_of[event.position as usize] = slot.position;
                 }
                 let between = ranked.iter().filter(|(rank, _)| *rank == Rank::Between);
                 let mut processes = between.map(|(_, event)| event.process);
@@ -180,8 +180,8 @@ impl History {
             return false;
         }
         let mut position_of: Vec<u32> = (0..=self.events as u32).collect();
-        for (event, position) in by_time.iter().zip(events) {
-            position_of[event.position as usize] = position.position;
+        for (event, slot) in by_time.iter().zip(events) {
+            position_of[event.position as usize] = slot.position;
         }
         let (placed, from) = self.placed(&position_of, true);
         let mut moved = vec![0; from.len()];

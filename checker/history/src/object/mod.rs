@@ -1,6 +1,6 @@
 //! The built-in models, one module each.
 //!
-//! A model's module contains its sequential specification (a [`Model`](crate::linear::model)), its direct
+//! A model's module contains its sequential specification (a [`Model`]), its direct
 //! algorithms, the dependencies between its operations (`close`), its explanations (`explain`), and
 //! a spec that describes it to the rest of the checker. This module lists the specs, and model
 //! detection and `--model` use that list. Direct algorithms are optional, because any key that they
