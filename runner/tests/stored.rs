@@ -252,18 +252,18 @@ fn a_run_that_has_lost_a_part_is_no_pass_and_keeps_its_violation() {
             let stored = left(name);
             let gone = stored.run().join(part);
             if gone.is_dir() { fs::remove_dir_all(gone) } else { fs::remove_file(gone) }.unwrap();
-            let (exit, said, _) = stored.call(&format!("check {ID} --write"));
-            let is_found = said.contains("\nVIOLATION  ");
-            assert_eq!(exit, if is_found { 1 } else { 3 }, "{name} without {part}: {said}");
-            assert!(!is_found || verdict == "violation", "{name} without {part}: {said}");
-            let told = [
+            let (exit, printed, _) = stored.call(&format!("check {ID} --write"));
+            let is_found = printed.contains("\nVIOLATION  ");
+            assert_eq!(exit, if is_found { 1 } else { 3 }, "{name} without {part}: {printed}");
+            assert!(!is_found || verdict == "violation", "{name} without {part}: {printed}");
+            let expected = [
                 format!("{part} is missing"),
                 "the traces are missing".into(),
                 "the trace of n1 ends".into(),
             ];
             assert!(
-                is_found || told.iter().any(|told| said.contains(told)),
-                "{name} without {part}: {said}"
+                is_found || expected.iter().any(|expected| printed.contains(expected)),
+                "{name} without {part}: {printed}"
             );
             assert_eq!(stored.json("ls --json")["verdict"], after, "{name} without {part}");
         }
@@ -335,16 +335,16 @@ fn compressing_a_run_does_not_change_its_result() {
     last["term"] = 0.into();
     last["seq"] = (last["seq"].as_u64().unwrap() + 1).into();
     fs::write(&trace, format!("{text}{last}\n")).unwrap();
-    let judged = || {
-        let mut told = stored.json(&format!("check {ID} --json"));
+    let checked = || {
+        let mut result = stored.json(&format!("check {ID} --json"));
         for measured in ["parse_ms", "check_ms", "slowest"] {
-            told[measured] = Value::Null;
+            result[measured] = Value::Null;
         }
         // The summary contains a duration.
-        told["checks"][0]["summary"] = Value::Null;
-        told
+        result["checks"][0]["summary"] = Value::Null;
+        result
     };
-    let before = judged();
+    let before = checked();
     assert_eq!(before["verdict"], "violation");
     let place = format!("trace/n1.jsonl:{}: ", text.lines().count() + 1);
     assert!(before["checks"].to_string().contains(&place), "{place}: {before}");
@@ -353,7 +353,7 @@ fn compressing_a_run_does_not_change_its_result() {
         assert_eq!(stored.run().join(name).exists(), is_kept, "{name}");
     }
     assert!(!trace.exists(), "traces are compressed too");
-    assert_eq!(judged(), before);
+    assert_eq!(checked(), before);
     // The compressed history can also be checked directly.
     let file = stored.run().join("history.jsonl.gz");
     assert_eq!(stored.json(&format!("check {} --json", file.display()))["verdict"], "pass");
@@ -373,7 +373,7 @@ fn a_changed_verdict_is_reported_with_both_builds_and_budgets() {
     });
     let passed = serde_json::to_string_pretty(&passed).unwrap();
     fs::write(&path, &passed).unwrap();
-    let (exit, said, _) = stored.call(&format!("check {ID} --budget 7s"));
+    let (exit, printed, _) = stored.call(&format!("check {ID} --budget 7s"));
     assert_eq!(exit, 3);
     let words = [
         "pass, by whitewater 0.0.9 (abc), budget 5.0 s and 1024 MiB",
@@ -381,7 +381,7 @@ fn a_changed_verdict_is_reported_with_both_builds_and_budgets() {
         "budget 7.0 s and 2048 MiB",
         "--write",
     ];
-    assert!(words.iter().all(|word| said.contains(word)), "{said}");
+    assert!(words.iter().all(|word| printed.contains(word)), "{printed}");
     assert_eq!(fs::read_to_string(&path).unwrap(), passed, "only --write rewrites");
     stored.call(&format!("check {ID} --write"));
     assert_eq!(stored.json(&format!("check {ID} --json"))["recorded"], Value::Null);
@@ -392,12 +392,12 @@ fn a_newer_version_is_refused_with_both_named() {
     let stored = version_1();
     fs::write(stored.run().join("run.json"), r#"{"schema_version":3,"verdict":[]}"#).unwrap();
     let refused = |stored: &Stored, file: &str| {
-        let said = format!("{file}: schema_version 3 is newer than 2");
+        let printed = format!("{file}: schema_version 3 is newer than 2");
         // A newer recording would be checked by the wrong rules.
         for command in ["show", "report", "check"] {
             let (exit, _, stderr) = stored.call(&format!("{command} {ID}"));
             assert_eq!(exit, 2, "{command}: {stderr}");
-            assert!(stderr.contains(&said), "{command}: {stderr}");
+            assert!(stderr.contains(&printed), "{command}: {stderr}");
         }
     };
     refused(&stored, "run.json");
@@ -494,9 +494,9 @@ fn an_exported_run_is_portable_and_anonymized() {
     let stored = version_1();
     let run = stored.run();
     let record = fs::read_to_string(run.join("run.json")).unwrap();
-    let told = "whitewater run --server /home/jane-doe-7/acme-works/raft --nodes 3";
+    let expected = "whitewater run --server /home/jane-doe-7/acme-works/raft --nodes 3";
     let record = record.replace("\"host\": \"host\"", "\"host\": \"build-box-7\"");
-    fs::write(run.join("run.json"), record.replace("whitewater run --nodes 3", told)).unwrap();
+    fs::write(run.join("run.json"), record.replace("whitewater run --nodes 3", expected)).unwrap();
     fs::create_dir_all(run.join("logs")).unwrap();
     fs::write(run.join("logs/n1.log"), "3020.5 warn build-box-7 reads /srv/acme-works/x.toml\n")
         .unwrap();
@@ -505,9 +505,9 @@ fn an_exported_run_is_portable_and_anonymized() {
     let elsewhere = tempfile::tempdir().unwrap();
     let file = elsewhere.path().join("run.tgz");
     let export = format!("export {ID} {}", file.display());
-    let (exit, said, errors) = stored.call(&export);
+    let (exit, printed, errors) = stored.call(&export);
     assert_eq!(exit, 0, "{errors}");
-    assert!(said.contains("run.tgz") && said.contains("check"), "{said}");
+    assert!(printed.contains("run.tgz") && printed.contains("check"), "{printed}");
     let (exit, _, errors) = stored.call(&export);
     assert!(exit == 2 && errors.contains("already exists"), "{errors}");
     let mut text = Vec::new();
@@ -569,12 +569,12 @@ fn prune_removes_old_runs_and_explains_the_ones_it_keeps() {
         names
     };
     let all = there();
-    let (exit, said, _) = stored.call("prune --keep 1 --dry-run");
-    assert_eq!((exit, there()), (0, all), "{said}");
-    assert!(said.contains("2 of 5 runs would be removed"), "{said}");
-    let (_, said, _) = stored.call("prune --keep 1");
-    for told in ["2 of 5 runs removed", "the first run with vote-once/two-votes", "never checked"] {
-        assert!(said.contains(told), "{told}: {said}");
+    let (exit, printed, _) = stored.call("prune --keep 1 --dry-run");
+    assert_eq!((exit, there()), (0, all), "{printed}");
+    assert!(printed.contains("2 of 5 runs would be removed"), "{printed}");
+    let (_, printed, _) = stored.call("prune --keep 1");
+    for expected in ["2 of 5 runs removed", "the first run with vote-once/two-votes", "never checked"] {
+        assert!(printed.contains(expected), "{expected}: {printed}");
     }
     assert_eq!(there(), ["0002", "0004", "1516", "copy"]);
     let (exit, _, errors) = stored.call("prune --keep soon");

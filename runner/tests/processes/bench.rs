@@ -7,7 +7,7 @@ use std::process::Child;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::harness::{Bench, Outcome, alone, finish, processes, signal, until};
+use crate::harness::{Bench, Outcome, large_cluster, finish, processes, signal, until};
 
 fn line_of(bench: &Bench, arguments: &str) -> String {
     let folder = bench.path("runs");
@@ -28,7 +28,7 @@ fn is_skipped(errors: &str) -> bool {
 /// Runs a benchmark, asserts its exit code and that it cleaned up, and returns its outcome and JSON
 /// lines. Returns `None` if it cannot run on this machine.
 fn measure(arguments: &str, exit: i32) -> Option<(Outcome, Vec<Value>)> {
-    let (_turn, bench) = (alone(), Bench::on_disk());
+    let (_slots, bench) = (large_cluster(), Bench::on_disk());
     let outcome = bench.call(&line_of(&bench, arguments));
     if is_skipped(&outcome.stderr) {
         return None;
@@ -137,7 +137,7 @@ fn interrupted_benchmark(bench: &Bench) -> Option<Child> {
 
 #[test]
 fn an_interrupted_benchmark_leaves_no_process_and_no_data() {
-    let (_turn, bench) = (alone(), Bench::on_disk());
+    let (_slots, bench) = (large_cluster(), Bench::on_disk());
     for (how, code) in [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)] {
         let Some(child) = interrupted_benchmark(&bench) else { return };
         signal(&child, how);

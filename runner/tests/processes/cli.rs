@@ -4,7 +4,7 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use crate::harness::{Bench, WHITEWATER, finish, servers, turn};
+use crate::harness::{Bench, WHITEWATER, finish, servers, small_cluster};
 
 /// Runs a command, and asserts its exit code and its output on stderr.
 fn refused(bench: &Bench, arguments: &str, exit: i32, fragments: &[&str]) {
@@ -81,7 +81,7 @@ fn a_server_that_cannot_be_run_is_refused_before_anything_starts() {
 
 #[test]
 fn a_server_that_exits_at_once_is_reported_with_its_last_output() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let server = bench.script("echo cannot find my heart\nexit 9");
     let outcome =
         bench.call(&format!("run --json --time 8s --server {}", server.display())).expect(4);
@@ -106,7 +106,7 @@ fn a_folder_that_cannot_be_written_is_an_error_of_the_environment() {
 
 #[test]
 fn a_full_disk_ends_the_run_and_leaves_nothing() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     // A file size limit makes writes fail as on a full disk, for both the runner and its servers.
     let script = format!(
         "trap '' XFSZ; ulimit -f 128; exec {WHITEWATER} run --nodes 3 --time 20s --seed 1 --json"

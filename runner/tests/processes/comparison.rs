@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::harness::{Bench, WHITEWATER, finish, signal, turn, until};
+use crate::harness::{Bench, WHITEWATER, finish, signal, small_cluster, until};
 
 #[test]
 fn an_interrupted_comparison_reports_its_finished_runs() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let line = format!(
         "compare --a {WHITEWATER} --b {WHITEWATER} --runs 9 --time 1s --nodes 3 --faults none --seed 1"
     );

@@ -186,11 +186,11 @@ fn every_error_is_one_sentence_that_says_what_where_and_what_to_do() {
             wrong.push(format!("exit {} of `{call}`: {}", outcome.exit, outcome.stderr));
             continue;
         }
-        let told = sentence(&outcome);
-        let missing = names.iter().filter(|name| !told.contains(**name));
-        wrong.extend(missing.map(|name| format!("`{name}` is not in\n{told}\nof `{call}`")));
-        let foreign = FOREIGN.iter().filter(|word| told.contains(**word));
-        wrong.extend(foreign.map(|word| format!("`{word}` is in\n{told}\nof `{call}`")));
+        let message = sentence(&outcome);
+        let missing = names.iter().filter(|name| !message.contains(**name));
+        wrong.extend(missing.map(|name| format!("`{name}` is not in\n{message}\nof `{call}`")));
+        let foreign = FOREIGN.iter().filter(|word| message.contains(**word));
+        wrong.extend(foreign.map(|word| format!("`{word}` is in\n{message}\nof `{call}`")));
     }
     drop(squatter);
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::harness::{Bench, turn};
+use crate::harness::{Bench, small_cluster};
 
 const SERVER: &str = include_str!("../../crates/targets/builtin/minimal.py");
 const CLIENT: &str = "[client.http]\nread = { get = '/keys/{key}', value = '/value' }\n\
@@ -26,7 +26,7 @@ fn unwrapped(text: &str) -> String {
 
 #[test]
 fn a_double_vote_is_found_once_the_ids_are_mapped() {
-    let (bench, _turn) = (Bench::new(), turn());
+    let (bench, _slots) = (Bench::new(), small_cluster());
     let script = r#"printf '{"event":"vote","term":3,"peer":"s%d"}\n' 0 1 >> "$TRACE""#;
     let sections = "env = { TRACE = '{trace}' }\n[events.trace]\nnode_id = 's{id-1}'";
     let run = bench.call(&format!("run --target {} {RUN}", target(&bench, script, sections)));
@@ -39,7 +39,7 @@ fn a_double_vote_is_found_once_the_ids_are_mapped() {
 
 #[test]
 fn every_output_names_what_was_not_used() {
-    let (bench, _turn) = (Bench::new(), turn());
+    let (bench, _slots) = (Bench::new(), small_cluster());
     let script = r#"echo '{"event":"vote","term":3,"peer":"east"}' >> "$TRACE""#;
     let sections = "env = { TRACE = '{trace}' }\n[events]\nleader = 'never logged'\n\
                     purge = 'purged (?<index>\\d+)'\n[status.http]\nget = '/keys/x'\nterm = '/term'";

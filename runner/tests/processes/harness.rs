@@ -1,7 +1,7 @@
 //! Runs the real binary in a temporary folder, with a deadline on every wait.
 //!
-//! Two cores can run one cluster of five servers and ten clients, or two smaller clusters. File
-//! locks enforce this limit across all test processes.
+//! These tests mostly wait, so `runner/build.rs` runs more of them at once than there are cores.
+//! [`small_cluster`] and [`large_cluster`] limit the load, across all test processes.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -83,7 +83,7 @@ impl Bench {
 
     /// Repeats `whitewater run` while it is undecided.
     pub(crate) fn run_decided(&self, arguments: &str) -> Outcome {
-        let _turn = if arguments.contains("--nodes") { turn() } else { alone() };
+        let _slots = if arguments.contains("--nodes") { small_cluster() } else { large_cluster() };
         until_decided(|attempt| self.call(&prolonged(&format!("run --json {arguments}"), attempt)))
     }
 
@@ -245,25 +245,35 @@ pub(crate) fn state(pid: u32) -> Option<char> {
     stat.rsplit_once(')')?.1.trim_start().chars().next()
 }
 
-/// Locks that permit running a cluster, released on drop.
-pub(crate) type Turn = Vec<File>;
+/// A share of the machine, released on drop.
+pub(crate) type Slots = Vec<File>;
 
-/// Waits for a slot for a small cluster. Two can run at a time.
-pub(crate) fn turn() -> Turn {
-    let shared = lock("all");
-    shared.lock_shared().unwrap();
-    let places = ["first", "second"].map(lock);
-    let free = within(Duration::from_secs(3_600), "a free cluster slot", || {
-        places.iter().position(|place| place.try_lock().is_ok())
-    });
-    vec![shared, places.into_iter().nth(free).unwrap()]
+/// A small cluster leaves its core idle for most of the time.
+const SLOTS_PER_CORE: usize = 2;
+
+/// Waits until the machine has room for a cluster of up to three nodes at a low rate.
+pub(crate) fn small_cluster() -> Slots {
+    take_slots(1)
 }
 
-/// Waits for exclusive use of the machine.
-pub(crate) fn alone() -> Turn {
-    let all = lock("all");
-    all.lock().unwrap();
-    vec![all]
+/// Waits until the machine has room for five nodes, or for clients without a rate limit.
+pub(crate) fn large_cluster() -> Slots {
+    take_slots(3)
+}
+
+fn take_slots(wanted: usize) -> Slots {
+    let all = SLOTS_PER_CORE * thread::available_parallelism().map_or(1, usize::from);
+    // Only one test at a time collects slots, so two cannot each hold a part of what they need.
+    let queue = lock("queue");
+    queue.lock().unwrap();
+    let mut taken = Vec::new();
+    within(Duration::from_secs(3_600), "room for a cluster", || {
+        let missing = wanted.min(all) - taken.len();
+        let slots = (0..all).map(|number| lock(&format!("slot-{number}")));
+        taken.extend(slots.filter(|slot| slot.try_lock().is_ok()).take(missing));
+        (taken.len() == wanted.min(all)).then_some(())
+    });
+    taken
 }
 
 fn lock(name: &str) -> File {

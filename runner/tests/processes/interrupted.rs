@@ -4,8 +4,8 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use crate::habits::{FILES, has_python};
-use crate::harness::{Bench, finish, processes, turn, until};
+use crate::misbehaviour::{FILES, has_python};
+use crate::harness::{Bench, finish, processes, small_cluster, until};
 
 /// A server that never responds, so `whitewater try` is still waiting when the signal arrives.
 const SILENT: &str = r#"
@@ -44,7 +44,7 @@ fn an_interrupted_try_leaves_no_folder_and_no_server() {
 /// A target whose shim starts a child process.
 const WITH_A_SHIM: &str = r#"
 ports = ["http"]
-command = "python3 {here}/habits.py none {id} {dir} {all.http}"
+command = "python3 {here}/misbehaving.py none {id} {dir} {all.http}"
 
 [client.shim]
 command = "sh shim.sh"
@@ -55,14 +55,14 @@ fn children_of_a_shim_end_when_the_runner_is_killed() {
     if !has_python() {
         return;
     }
-    let _turn = turn();
+    let _slots = small_cluster();
     let bench = Bench::new();
     for (name, text) in FILES {
         fs::write(bench.path(name), text).unwrap();
     }
     // The child ignores stdin. One that reads it would exit with the runner anyway.
     let mark = "sleep 61235";
-    let script = format!("{mark} &\nexec python3 habits_shim.py chats\n");
+    let script = format!("{mark} &\nexec python3 misbehaving_shim.py chats\n");
     fs::write(bench.path("shim.sh"), script).unwrap();
     fs::write(bench.path("t.toml"), WITH_A_SHIM).unwrap();
     let line = "run --target t.toml --nodes 1 --time 60s --faults none --clients 2 --rate 40";

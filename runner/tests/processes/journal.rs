@@ -22,8 +22,8 @@ fn clean_journals_replay_identically_and_a_missed_objective_exits_with_5() {
     const RUN: &str = "--nodes 3 --time 6s --seed 11 --rate 300 --faults kill,partition --tier proxy \
                        --journal --slo p99<1us --slo p99<9s";
     let bench = Bench::new();
-    let told = bench.run_decided(RUN).expect(5).json();
-    assert!(told["faults_effective"]["partition"].as_u64().unwrap() >= 1, "{told}");
+    let result = bench.run_decided(RUN).expect(5).json();
+    assert!(result["faults_effective"]["partition"].as_u64().unwrap() >= 1, "{result}");
     assert_eq!(
         (tier(&bench).as_str(), dials(&bench)),
         ("proxy", None),
@@ -43,7 +43,7 @@ fn clean_journals_replay_identically_and_a_missed_objective_exits_with_5() {
     let entries = |journal: &Value| journal["entries"].as_u64().unwrap();
     assert!(journals.iter().map(entries).sum::<u64>() > 500, "{}", replayed.stdout);
     files_that_cannot_be_replayed_are_refused(&bench);
-    a_missed_objective_leaves_the_verdict(&bench, &told);
+    a_missed_objective_leaves_the_verdict(&bench, &result);
 }
 
 fn files_that_cannot_be_replayed_are_refused(bench: &Bench) {
@@ -51,7 +51,7 @@ fn files_that_cannot_be_replayed_are_refused(bench: &Bench) {
     let mut damaged = whole.clone();
     damaged[40] ^= 1;
     let newer = [b"WWJOURNL\x63\0\0\0".as_slice(), &whole[12..]].concat();
-    for (name, bytes, exit, says) in [
+    for (name, bytes, exit, expected) in [
         ("text", b"no journal\n".to_vec(), 2, "is not a journal"),
         ("newer", newer, 2, "schema version 99"),
         ("damaged", damaged, 4, "is damaged at byte 12"),
@@ -60,7 +60,7 @@ fn files_that_cannot_be_replayed_are_refused(bench: &Bench) {
         let path = bench.path(name);
         fs::write(&path, bytes).unwrap();
         let outcome = bench.call(&format!("replay-journal {}", path.display())).expect(exit);
-        assert!(outcome.stderr.contains(says), "{}\n{}", outcome.line, outcome.stderr);
+        assert!(outcome.stderr.contains(expected), "{}\n{}", outcome.line, outcome.stderr);
     }
     let torn = bench.path("torn");
     fs::write(&torn, &whole[..whole.len() - 5]).unwrap();

@@ -7,7 +7,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::harness::{Bench, Outcome, finish, turn};
+use crate::harness::{Bench, Outcome, finish, small_cluster};
 
 /// One `COMMAND EVENT path` per line. EVENT is `-` for output without an event.
 const GOLDEN: &str = include_str!("../json_fields.txt");
@@ -77,7 +77,7 @@ fn printed(command: &str, outcome: &Outcome) -> BTreeSet<String> {
 
 /// Runs each command briefly and collects all the fields they print.
 fn all_printed() -> BTreeSet<String> {
-    let (turn, bench) = (turn(), Bench::new());
+    let (slots, bench) = (small_cluster(), Bench::new());
     let file = bench.path("lost.jsonl");
     fs::write(&file, LOST).unwrap();
     let printed = |line: &str| {
@@ -86,7 +86,7 @@ fn all_printed() -> BTreeSet<String> {
     };
     let real = ["run --quiet --nodes 3 --time 3s --faults kill --rate 200 --seed 1", "doctor"];
     let real = real.map(printed);
-    drop(turn);
+    drop(slots);
     let judged = format!("check {}", file.display());
     let others = [
         "ls",
@@ -176,9 +176,9 @@ fn exit_codes_are_stable() {
         (format!("check {path}/lost.jsonl --expect violation"), 0),
         (format!("check {path}/kept.jsonl --expect violation"), 3),
     ] {
-        let told = bench.call(&line).expect(exit).stdout;
-        let has_verdict = ["PASS", "VIOLATION", "UNDECIDED"].iter().any(|word| told.contains(word));
-        assert_eq!(has_verdict, exit != 2, "{line}: {told}");
+        let printed = bench.call(&line).expect(exit).stdout;
+        let has_verdict = ["PASS", "VIOLATION", "UNDECIDED"].iter().any(|word| printed.contains(word));
+        assert_eq!(has_verdict, exit != 2, "{line}: {printed}");
     }
 }
 

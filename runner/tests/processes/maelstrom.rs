@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::habits::has_python;
-use crate::harness::{Bench, Outcome, turn};
+use crate::misbehaviour::has_python;
+use crate::harness::{Bench, Outcome, small_cluster};
 
 /// Writes a target file for the test node into a new folder. Returns `None` if Python is not
 /// installed.
@@ -91,7 +91,7 @@ fn a_node_with_transactions_is_checked_at_its_level_or_the_one_on_the_command_li
 #[test]
 fn try_reports_the_traffic_and_stray_output() {
     let Some((bench, file)) = described("--rude") else { return };
-    let _turn = turn();
+    let _slots = small_cluster();
     let output = bench.call(&format!("try {file}")).expect(0).stdout;
     for line in [
         "a read through n3: the value that was written",
@@ -108,7 +108,7 @@ fn try_reports_the_traffic_and_stray_output() {
 #[test]
 fn unsupported_options_are_rejected_and_a_silent_node_is_reported() {
     let Some((bench, file)) = described("") else { return };
-    let _turn = turn();
+    let _slots = small_cluster();
     let refused = bench.call(&format!("run --target {file} --faults kill --time 8s")).expect(2);
     assert!(refused.stderr.contains("a kill loses data by design"), "{}", refused.stderr);
     let refused = bench.call(&format!("run --target {file} --tier proxy --time 8s")).expect(2);

@@ -1,6 +1,6 @@
 //! Mutants running as real processes must be detected and correctly explained.
 
-use crate::harness::{Bench, note_retry, turn};
+use crate::harness::{Bench, note_retry, small_cluster};
 use serde_json::Value;
 
 /// Seeds to try before the bug counts as missed. The first usually finds it.
@@ -50,7 +50,7 @@ fn leader_local_read_is_a_stale_read() {
 #[test]
 fn a_targeted_run_finds_a_stale_vote_and_the_page_links_to_its_report() {
     let bench = Bench::new();
-    let _turn = turn();
+    let _slots = small_cluster();
     // Each call resumes the series and adds one run.
     let measured = |runs| {
         let line = format!("power --aimed --mutants stale-vote-counted --json --runs {runs}");

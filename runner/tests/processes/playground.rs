@@ -4,7 +4,7 @@ use std::process::Child;
 
 use nix::sys::signal::Signal;
 
-use crate::harness::{Bench, Outcome, finish, servers, signal, turn, until};
+use crate::harness::{Bench, Outcome, finish, servers, signal, small_cluster, until};
 
 /// Far from the default, to avoid a cluster that the developer has running.
 const BASE_PORT: u16 = 27_101;
@@ -38,7 +38,7 @@ impl<'a> Playground<'a> {
 
 #[test]
 fn a_person_starts_a_cluster_talks_to_it_and_leaves_nothing() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let playground = Playground::start(&bench);
     playground.kv("put greeting hello").expect(0);
     assert_eq!(playground.kv("get greeting").expect(0).stdout, "hello\n");
@@ -61,9 +61,9 @@ fn a_person_starts_a_cluster_talks_to_it_and_leaves_nothing() {
     signal(&playground.cluster, Signal::SIGINT);
     let is_empty = || playground.is_empty().then_some(());
     until("all servers to end", is_empty);
-    let said = finish(playground.cluster, "cluster").expect(0);
+    let ended = finish(playground.cluster, "cluster").expect(0);
     for words in ["n3", "put greeting hello", "leads with the votes", "MUTANT no-dedupe"] {
-        assert!(said.stdout.contains(words), "{words} is not in {}", said.stdout);
+        assert!(ended.stdout.contains(words), "{words} is not in {}", ended.stdout);
     }
     // A killed cluster leaves no servers behind either.
     let mut playground = Playground::start(&bench);

@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::harness::{Bench, WHITEWATER, finish, lines, signal, state, turn, until};
+use crate::harness::{Bench, WHITEWATER, finish, lines, signal, state, small_cluster, until};
 
 #[test]
 fn a_clean_server_passes_under_every_fault_family() {
@@ -53,14 +53,14 @@ fn a_clean_server_passes_under_every_fault_family() {
 
 pub(crate) fn tier(bench: &Bench) -> String {
     let record = bench.record();
-    let told = record["environment"]["fault_tier"].as_str().unwrap();
-    let name = told.split(':').next().unwrap().to_owned();
+    let described = record["environment"]["fault_tier"].as_str().unwrap();
+    let name = described.split(':').next().unwrap().to_owned();
     assert_eq!(
-        told.contains("pairs of nodes connected through the proxies"),
+        described.contains("pairs of nodes connected through the proxies"),
         name == "redirect",
-        "{told}"
+        "{described}"
     );
-    assert!(bench.read("report.html").contains(&told[..40]), "{told}");
+    assert!(bench.read("report.html").contains(&described[..40]), "{described}");
     name
 }
 
@@ -123,8 +123,8 @@ pub(crate) fn all_states_are_equal_at_the_end(bench: &Bench) {
 
 /// Checks that every output reports the missed objective. The latest run must have had the
 /// objectives `p99<1us` and `p99<9s`.
-pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, told: &Value) {
-    assert_eq!(told["verdict"], "pass");
+pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, result: &Value) {
+    assert_eq!(result["verdict"], "pass");
     let record = bench.record();
     assert_eq!(record["verdict"], "pass");
     let missed = &record["objectives_missed"];
@@ -132,7 +132,7 @@ pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, told: &Value)
     let seen = missed[0]["seen"].as_str().unwrap();
     assert!(seen.ends_with("ms") || seen.ends_with("us") || seen.ends_with('s'), "{seen}");
     assert_eq!(record["objectives_met"][0]["objective"], "p99<9s");
-    assert_eq!(told["objectives"]["objectives_missed"], *missed);
+    assert_eq!(result["objectives"]["objectives_missed"], *missed);
     // Checking the folder again gives the same result, and the reports show it.
     let again = bench.call("check latest --json").expect(5).json();
     assert_eq!(again["objectives"]["objectives_missed"], *missed);
@@ -172,7 +172,7 @@ fn nothing_survives_a_kill_9_of_the_runner_and_the_run_can_be_checked() {
     // Servers started by a script, especially in a new session, are not the runner's children.
     let starts = ["", "setsid"].map(|start| {
         thread::spawn(move || {
-            let (_turn, bench) = (turn(), Bench::new());
+            let (_slots, bench) = (small_cluster(), Bench::new());
             let script = bench.script(&format!("{start} {WHITEWATER} \"$@\"\ntrue"));
             let (mut child, pids) =
                 with_a_paused_server(&bench, &format!("--server {}", script.display()));
@@ -195,7 +195,7 @@ fn nothing_survives_a_kill_9_of_the_runner_and_the_run_can_be_checked() {
 fn a_signal_ends_the_run_cleanly() {
     let signals = [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)].map(|(how, code)| {
         thread::spawn(move || {
-            let (_turn, bench) = (turn(), Bench::new());
+            let (_slots, bench) = (small_cluster(), Bench::new());
             let (child, _) = with_a_paused_server(&bench, "");
             // `timeout` signals both the process and its group. That must count as one request.
             (0..2).for_each(|_| signal(&child, how));
@@ -211,7 +211,7 @@ fn a_signal_ends_the_run_cleanly() {
 
 #[test]
 fn a_run_with_an_externally_stopped_majority_never_passes() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let line = "run --time 8s --seed 23 --nodes 3 --faults kill --rate 200 --json";
     let child = bench.command(line).spawn().unwrap();
     let pids = until("the fault phase", || {
@@ -244,7 +244,7 @@ impl Drop for Loops {
 /// The loop removes both markers by which the runner finds the processes of a node.
 #[test]
 fn a_server_that_a_loop_keeps_alive_answers_while_it_is_down() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let loops = Loops(bench.path("loops"));
     let script = bench.script(&format!(
         "(setsid prlimit --locks=unlimited: env -i PATH=\"$PATH\" \

@@ -5,7 +5,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::harness::{Bench, turn};
+use crate::harness::{Bench, small_cluster};
 
 const TARGET: &str = include_str!("../../crates/targets/builtin/postgres.toml");
 const SCRIPT: &str = include_str!("../../crates/targets/builtin/postgres.sh");
@@ -45,7 +45,7 @@ fn invalid_sql_ends_a_run_with_its_location() {
     if !has_postgres() {
         return;
     }
-    let (bench, _turn) = (Bench::new(), turn());
+    let (bench, _slots) = (Bench::new(), small_cluster());
     fs::write(bench.path("postgres.sh"), SCRIPT).unwrap();
     fs::write(bench.path("bad.toml"), TARGET.replace("UPDATE kv SET v =", "UPDATE kv SET w ="))
         .unwrap();

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Bench, finish, turn, until_decided};
+use crate::harness::{Bench, finish, small_cluster, until_decided};
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores/store.toml");
 /// The time from one fault to the next, which includes a restart.
@@ -76,7 +76,7 @@ fn plan(faults: &[Fault], slowdown: usize) -> Value {
 /// Injects the faults in order, checks the exit code, and returns the fault records. An undecided
 /// run is repeated more slowly.
 fn run(environment: &[(&str, &str)], faults: &[Fault], exit: i32) -> String {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let outcome = until_decided(|attempt| {
         let plan = plan(faults, attempt as usize).to_string();
         std::fs::write(bench.path("plan.json"), plan).unwrap();

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::harness::{Bench, WHITEWATER, lines, turn};
+use crate::harness::{Bench, WHITEWATER, lines, small_cluster};
 
 /// Uses two copies of the script, so that `swap` can restart a node with the second one.
 #[test]
@@ -29,7 +29,7 @@ fn servers_behind_a_wrapper_are_killed_paused_cut_off_and_swapped_like_any_other
 
 #[test]
 fn a_daemonizing_server_is_reported_and_killed() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let script = bench.script(&format!("setsid {WHITEWATER} \"$@\" &"));
     let line = "run --nodes 3 --time 8s --seed 3 --faults kill --rate 100 --json --server";
     let outcome = bench.call(&format!("{line} {}", script.display())).expect(4);

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
-mod circles;
+mod cycles;
 mod literals;
 
 use std::collections::BTreeSet;
@@ -134,6 +134,25 @@ fn the_engine_does_not_print_exit_or_handle_signals() {
 }
 
 #[test]
+fn the_engine_does_not_ask_for_a_targets_name() {
+    assert_no_source("use a field of `Capabilities` instead of the name", |path, text| {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let is_engine = path.starts_with("runner/src/engine/") && !path.ends_with("tests.rs");
+        is_engine && ["== BUNDLED", "!= BUNDLED", "BLACK_BOX"].iter().any(|it| code.contains(it))
+    });
+}
+
+#[test]
+fn former_names_are_in_the_compat_modules() {
+    // A method of a trait cannot be defined anywhere else.
+    let traits = ["runner/crates/targets/src/lib.rs"];
+    let definition = regex::Regex::new(r"#\[deprecated.*\n\s*(#.*\n\s*)*(pub )?(fn|type|const) ").unwrap();
+    assert_no_source("a deprecated item outside `compat`", |path, text| {
+        !path.contains("/compat") && !traits.contains(&path) && definition.is_match(text)
+    });
+}
+
+#[test]
 fn unsafe_code_is_in_one_file() {
     let home = "runner/crates/redirect/src/kernel.rs";
     let crates = CRATES.map(|sources| root().join(sources).with_file_name("Cargo.toml"));
@@ -184,7 +203,7 @@ fn the_checker_takes_only_event_types_from_the_protocol() {
 }
 
 /// The sources of each crate.
-const CRATES: [&str; 13] = [
+const CRATES: [&str; 14] = [
     "server/raft/src",
     "server/src",
     "checker/src",
@@ -194,6 +213,7 @@ const CRATES: [&str; 13] = [
     "runner/src",
     "runner/crates/redirect/src",
     "runner/crates/disk/src",
+    "runner/crates/features/src",
     "runner/crates/processes/src",
     "runner/crates/client/src",
     "runner/crates/targets/src",
@@ -209,12 +229,12 @@ fn there_are_no_import_cycles() {
             let name = path.to_str()?.strip_prefix(folder)?.strip_prefix('/')?;
             Some((name, text.as_str()))
         });
-        let circles = circles::Crate::new(own).circles();
-        found.extend(circles.into_iter().map(|circle| (folder, circle)));
+        let cycles = cycles::Crate::new(own).cycles();
+        found.extend(cycles.into_iter().map(|cycle| (folder, cycle)));
     }
     assert_none(
         "import cycles (move the shared items to their own file)",
-        found.iter().map(|(folder, circle)| format!("{folder}: {circle:?}")).collect(),
+        found.iter().map(|(folder, cycle)| format!("{folder}: {cycle:?}")).collect(),
     );
 }
 

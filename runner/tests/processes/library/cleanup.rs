@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use whitewater::{ChaosTest, Client, ClientError, Error, KeyValue, Node, Server};
 
 use super::fenced_lock::lock_test;
-use crate::harness::{Bench, processes, signal, turn, until};
+use crate::harness::{Bench, processes, signal, small_cluster, until};
 
 /// The lock server, with a child that has left its process group. Both have `mark` in their command
 /// lines.
@@ -50,7 +50,7 @@ impl KeyValue for Panicking {
 
 #[test]
 fn a_panic_in_a_client_fails_the_test_and_stops_the_servers() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let error = long_test(&bench.path("")).key_value::<Panicking>().run().unwrap_err();
     assert!(
         matches!(&error, Error::Panicked(it) if it.contains("implement `KeyValue::cas`")),
@@ -61,7 +61,7 @@ fn a_panic_in_a_client_fails_the_test_and_stops_the_servers() {
 
 #[tokio::test]
 async fn dropping_the_future_stops_the_servers_and_leaves_no_pass() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let (lines, mut progress) = tokio::sync::mpsc::unbounded_channel();
     let test =
         long_test(&bench.path("")).on_progress(move |line| drop(lines.send(line.to_owned())));
@@ -85,7 +85,7 @@ fn killing_the_harness_kills_the_servers() {
     if let Some(folder) = std::env::var_os(FOLDER) {
         return long_test(Path::new(&folder)).run().unwrap().assert_passed();
     }
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let mut harness = Command::new("/proc/self/exe");
     harness.args(["--exact", "library::cleanup::killing_the_harness_kills_the_servers"]);
     harness.env(FOLDER, bench.path("")).env("WHITEWATER_SEED", "77").stdout(Stdio::null());

@@ -12,11 +12,11 @@ mod settings;
 
 use whitewater::{ChaosTest, Outcome, Verdict};
 
-use crate::harness::{ATTEMPTS, Bench, note_retry, turn};
+use crate::harness::{ATTEMPTS, Bench, note_retry, small_cluster};
 
 /// Repeats a run while it is undecided. A busy machine can make one too weak to pass.
 fn decided(bench: &Bench, test: impl Fn() -> ChaosTest) -> Outcome {
-    let _turn = turn();
+    let _slots = small_cluster();
     for _ in 0..ATTEMPTS {
         let outcome = test().runs_dir(bench.path("runs")).run().unwrap();
         match outcome.verdict() {

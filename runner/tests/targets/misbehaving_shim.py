@@ -1,6 +1,6 @@
 """A shim for minimal.py with one selectable misbehaviour.
 
-    habits_shim.py HABIT
+    misbehaving_shim.py HABIT
 """
 
 import json

@@ -5,8 +5,8 @@ use std::fs;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use crate::habits::has_python;
-use crate::harness::{Bench, Outcome, finish, turn};
+use crate::misbehaviour::has_python;
+use crate::harness::{Bench, Outcome, finish, small_cluster};
 
 const FILES: [(&str, &str); 2] = [
     ("needy.py", include_str!("../targets/needy.py")),
@@ -62,7 +62,7 @@ fn after_start_is_suggested_when_needed_and_run_when_set() {
     if !has_python() {
         return;
     }
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let once = format!("setup = {UNSEAL}\njoin_after = {UNSEAL}\n");
     let always = format!("after_start = {UNSEAL}\n");
     let lost = r#"["sh", "-c", "mkdir {dir}/first || { echo the key is lost; exit 3; }"]"#;
@@ -111,7 +111,7 @@ fn setup_steps_run_in_order_and_after_start_runs_after_every_start() {
     if !has_python() {
         return;
     }
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let keys = ["setup", "join_after", "setup_last", "after_start"];
     let keys = keys.map(|key| format!("{key} = {}\n", NOTE.replace("STEP", key))).concat();
     tried(&bench, "steps", "plain", &keys, "try t.toml").expect(0);
@@ -138,7 +138,7 @@ fn the_first_suggestion_for_a_slow_server_is_a_longer_restart_time() {
     if !has_python() {
         return;
     }
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let line = "try t.toml --nodes 1";
     let Outcome { exit, stdout, .. } = tried(&bench, "slow", "slow", "", line);
     let at = |text: &str| stdout.find(text).unwrap_or_else(|| panic!("`{text}`: {stdout}"));
@@ -150,7 +150,7 @@ fn the_first_suggestion_for_a_slow_server_is_a_longer_restart_time() {
 #[test]
 fn unreadable_connections_are_not_blamed_on_the_target_file() {
     if has_python() {
-        let (_turn, bench) = (turn(), Bench::new());
+        let (_slots, bench) = (small_cluster(), Bench::new());
         let mut command = prepared(&bench, "shy", "shy", "", "try t.toml");
         if nix::unistd::geteuid().is_root() {
             command = without_ptrace(&command);
@@ -166,7 +166,7 @@ fn unreadable_connections_are_not_blamed_on_the_target_file() {
 /// A Unix socket in a data folder is reachable only through the same mount as the node's.
 #[test]
 fn a_status_command_sees_the_emulated_disk_under_power_faults() {
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     let families = bench.call("faults --json").expect(0).stdout;
     let power = families.lines().find(|line| line.contains(r#""family":"power""#)).unwrap();
     if !has_python() || !power.contains(r#""lacking":null"#) {
@@ -183,7 +183,7 @@ fn a_status_command_sees_the_emulated_disk_under_power_faults() {
 #[test]
 fn the_tutorial_server_passes_try() {
     if has_python() {
-        let (_turn, bench) = (turn(), Bench::new());
+        let (_slots, bench) = (small_cluster(), Bench::new());
         let output = bench.call("try minimal").expect(0).stdout;
         assert!(
             output.contains("n1 alone stores all data") && !output.contains("WRONG"),

@@ -11,14 +11,14 @@ use std::sync::Mutex;
 use std::thread;
 
 use crate::harness::{
-    ATTEMPTS, Bench, Outcome, finish, note_retry, processes, prolonged, text, turn,
+    ATTEMPTS, Bench, Outcome, finish, note_retry, processes, prolonged, text, small_cluster,
 };
 
 /// The number of cases that run in parallel. They mostly wait.
 const AT_A_TIME: usize = 4;
 pub(crate) const FILES: [(&str, &str); 3] = [
-    ("habits.py", include_str!("../targets/habits.py")),
-    ("habits_shim.py", include_str!("../targets/habits_shim.py")),
+    ("misbehaving.py", include_str!("../targets/misbehaving.py")),
+    ("misbehaving_shim.py", include_str!("../targets/misbehaving_shim.py")),
     ("minimal.py", include_str!("../../crates/targets/builtin/minimal.py")),
 ];
 const HTTP: &str = r#"
@@ -54,15 +54,15 @@ struct Case {
     restart: u32,
 }
 
-fn case(name: &'static str, exit: i32, told: &'static [&'static str]) -> Case {
-    let command = format!("python3 {{here}}/habits.py {name} {{id}} {{dir}} {{all.http}}");
-    Case { name, command, client: HTTP.into(), line: TRY.into(), exit, expected: told, restart: 5 }
+fn case(name: &'static str, exit: i32, expected: &'static [&'static str]) -> Case {
+    let command = format!("python3 {{here}}/misbehaving.py {name} {{id}} {{dir}} {{all.http}}");
+    Case { name, command, client: HTTP.into(), line: TRY.into(), exit, expected, restart: 5 }
 }
 
-fn shim(name: &'static str, exit: i32, told: &'static [&'static str]) -> Case {
-    let client = format!("\n[client.shim]\ncommand = \"python3 habits_shim.py {name}\"\n");
-    let command = "python3 {here}/habits.py none {id} {dir} {all.http}".into();
-    Case { command, client, ..case(name, exit, told) }
+fn shim(name: &'static str, exit: i32, expected: &'static [&'static str]) -> Case {
+    let client = format!("\n[client.shim]\ncommand = \"python3 misbehaving_shim.py {name}\"\n");
+    let command = "python3 {here}/misbehaving.py none {id} {dir} {all.http}".into();
+    Case { command, client, ..case(name, exit, expected) }
 }
 
 /// Turns a case into a run. If a violation is expected, the run stops at the first stale read.
@@ -73,9 +73,9 @@ fn running(case: Case) -> Case {
 
 /// Failures before the first request.
 fn starts() -> Vec<Case> {
-    let started = |name, command: &str, exit, told| Case {
+    let started = |name, command: &str, exit, expected| Case {
         command: command.into(),
-        ..case(name, exit, told)
+        ..case(name, exit, expected)
     };
     vec![
         started(
@@ -212,10 +212,10 @@ fn answers() -> Vec<Case> {
 
 /// Nodes that communicate over an undeclared port, which partitions cannot block.
 fn talkers() -> Vec<Case> {
-    let told: &[&str] = &["on port 7999: partitions would not block", "add that port"];
+    let expected: &[&str] = &["on port 7999: partitions would not block", "add that port"];
     let cut: &[&str] = &["on port 7999", "which is not in `ports`, so partitions did not block"];
     vec![
-        Case { line: TRY_OF_TWO.into(), ..case("talks-aside", 2, told) },
+        Case { line: TRY_OF_TWO.into(), ..case("talks-aside", 2, expected) },
         Case { line: CUT.into(), ..case("talks-aside", 3, cut) },
         Case { line: CUT.into(), ..case("none", 0, &["PASS"]) },
     ]
@@ -284,11 +284,11 @@ fn shims() -> Vec<Case> {
 /// Servers that acknowledge a cas without applying it, which loses the operations built on cas.
 /// Also broken queues and locks.
 fn workloads() -> Vec<Case> {
-    let of = |name, habit, workload, exit, told| {
+    let of = |name, behaviour, workload, exit, expected| {
         let first = if exit == 1 { " --fail-fast" } else { "" };
         let line = format!("{RUN} --time 2s --rate 200 --workload {workload}{first}");
         let client = HTTP.trim_end().to_owned() + OTHERS;
-        Case { name, line, client, ..case(habit, exit, told) }
+        Case { name, line, client, ..case(behaviour, exit, expected) }
     };
     vec![
         of("set-right", "none", "set", 0, &["PASS", BY_CAS][..]),
@@ -313,7 +313,7 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
     if !has_python() {
         return;
     }
-    let (_turn, bench) = (turn(), Bench::new());
+    let (_slots, bench) = (small_cluster(), Bench::new());
     // Start the slow cases first.
     let mut cases: Vec<Case> =
         [answers(), talkers(), shims(), starts(), workloads()].into_iter().flatten().collect();
@@ -405,11 +405,11 @@ fn run_case(bench: &Bench, case: &Case, attempt: u32) -> Result<(), Failure> {
 }
 
 fn unmet_expectations(case: &Case, restart: &str, outcome: &Outcome) -> Vec<String> {
-    let told = format!("{}\n{}", outcome.stdout, outcome.stderr);
+    let printed = format!("{}\n{}", outcome.stdout, outcome.stderr);
     // Output for people is wrapped, so also compare with normalized whitespace.
-    let words: Vec<&str> = told.split_whitespace().collect();
+    let words: Vec<&str> = printed.split_whitespace().collect();
     let words = words.join(" ");
-    let is_missing = |text: &String| !told.contains(text) && !words.contains(text);
+    let is_missing = |text: &String| !printed.contains(text) && !words.contains(text);
     let expected = case.expected.iter().map(|text| text.replace("{restart}", restart));
     let missing =
         expected.filter(is_missing).map(|text| format!("`{text}` is missing from the output"));

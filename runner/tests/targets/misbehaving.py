@@ -1,6 +1,6 @@
 """minimal.py with one selectable misbehaviour. minimal.py must be in the same folder.
 
-    habits.py HABIT NUMBER FOLDER HOST:PORT,HOST:PORT,...
+    misbehaving.py HABIT NUMBER FOLDER HOST:PORT,HOST:PORT,...
 """
 
 import json

@@ -49,7 +49,7 @@ fn recorded(run: &Path) -> Vec<Value> {
     let mut records = lines(&run.join("faults.jsonl"));
     records.retain(|record| record["id"].as_u64().unwrap() <= 9);
     records.sort_by_key(|record| record["id"].as_u64());
-    let told = |record: &Value| {
+    let outline = |record: &Value| {
         let is_timed = ["started_at_ns", "effective_at_ns", "healed_at_ns"]
             .map(|field| record[field].is_u64());
         json!([
@@ -65,11 +65,11 @@ fn recorded(run: &Path) -> Vec<Value> {
             is_timed,
         ])
     };
-    records.iter().map(told).collect()
+    records.iter().map(outline).collect()
 }
 
 /// Returns the ids of the planned faults that the history shows as started and as healed.
-fn told(run: &Path) -> [BTreeSet<u64>; 2] {
+fn reported(run: &Path) -> [BTreeSet<u64>; 2] {
     let history = lines(&run.join("history.jsonl"));
     ["start", "heal"].map(|f| {
         let events =
@@ -123,8 +123,8 @@ fn a_plan_injects_the_same_faults_on_real_processes_and_in_the_simulator() {
     assert_eq!(recorded(&real), recorded(&simulated));
     assert_eq!(recorded(&real).len(), 9);
     let all: BTreeSet<u64> = (1..=9).collect();
-    assert_eq!(told(&real), [all.clone(), all]);
-    assert_eq!(told(&simulated), told(&real));
+    assert_eq!(reported(&real), [all.clone(), all]);
+    assert_eq!(reported(&simulated), reported(&real));
     for run in [&real, &simulated] {
         assert!(overlaps(run), "{}", run.display());
         let records = lines(&run.join("faults.jsonl"));

@@ -49,7 +49,7 @@ impl Crate {
     }
 
     /// Returns the cycles, as sets of files that all reach each other.
-    pub(crate) fn circles(&self) -> BTreeSet<BTreeSet<String>> {
+    pub(crate) fn cycles(&self) -> BTreeSet<BTreeSet<String>> {
         let arrows: BTreeMap<&str, BTreeSet<&str>> = self
             .files
             .iter()
@@ -57,11 +57,11 @@ impl Crate {
             .collect();
         let reached: BTreeMap<&str, BTreeSet<&str>> =
             arrows.keys().map(|from| (*from, reached(&arrows, from))).collect();
-        let circle = |from: &&str| -> BTreeSet<String> {
+        let cycle = |from: &&str| -> BTreeSet<String> {
             let back = reached[from].iter().filter(|to| reached[*to].contains(from));
             back.map(|name| (*name).to_owned()).collect()
         };
-        arrows.keys().map(circle).filter(|circle| !circle.is_empty()).collect()
+        arrows.keys().map(cycle).filter(|cycle| !cycle.is_empty()).collect()
     }
 
     /// Returns the files that `file` depends on.
@@ -212,10 +212,10 @@ fn a_cycle_through_a_reexport_is_found() {
             ("a/deep.rs", third),
             ("b.rs", "use crate::{\n    a::{Two as Zwei, self},\n};\nfn f(_: a::One) {}\n"),
         ];
-        Crate::new(sources.into_iter()).circles()
+        Crate::new(sources.into_iter()).cycles()
     };
     assert!(house("pub struct Two;\n// crate::b::f\n").is_empty());
     assert!(house("pub struct Two;\n#[cfg(test)]\nmod tests {\n use crate::b::f;\n}\n").is_empty());
-    let circle: BTreeSet<String> = ["a/deep.rs", "b.rs"].map(str::to_owned).into();
-    assert_eq!(house("pub struct Two;\nfn g() { crate::b::f(super::One) }\n"), [circle].into());
+    let cycle: BTreeSet<String> = ["a/deep.rs", "b.rs"].map(str::to_owned).into();
+    assert_eq!(house("pub struct Two;\nfn g() { crate::b::f(super::One) }\n"), [cycle].into());
 }

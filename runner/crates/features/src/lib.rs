@@ -1,0 +1,8 @@
+//! Lets `cargo run` and `cargo test --workspace` share one build. This crate has no code.
+//!
+//! The dependencies of the tests enable extra features in a few crates that nearly everything uses,
+//! and Cargo would then compile the whole workspace a second time. This crate's manifest enables the
+//! same features for every command in the workspace's root. No crate depends on it, so
+//! `cargo install` and users of the libraries do not get them.
+//!
+//! `.ci/run` fails if the two builds differ again. `cargo tree --edges features` shows the cause.
