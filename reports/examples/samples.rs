@@ -9,7 +9,7 @@ mod sample;
 
 use std::path::PathBuf;
 
-use whitewater_checker::run_folder::{REPORT, RUN_LINES};
+use whitewater_checker::store::run_folder::{REPORT, RUN_LINES};
 
 #[derive(thiserror::Error)]
 #[error("usage: samples FOLDER [OPERATIONS]")]

@@ -9,10 +9,10 @@ use std::path::Path;
 
 use anstyle::Style;
 use whitewater_checker::Verdict;
-use whitewater_checker::comparison::broken;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::REPORT;
-use whitewater_checker::run_folder::comparison::{
+use whitewater_checker::store::comparison::broken;
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::REPORT;
+use whitewater_checker::store::run_folder::comparison::{
     self, ComparedBuild, ComparedMeasure, ComparedRun, ComparisonOutcome, ComparisonRecord,
     Conclusion, Measure, MeasureResult, Side,
 };

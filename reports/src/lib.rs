@@ -15,13 +15,13 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use whitewater_checker::analysis::Analysis;
-use whitewater_checker::history::History;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     EXPLANATION, FIGURES, JUNIT, REPORT, RunRecord, SUMMARY, WITNESS, write_json, write_whole,
 };
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::store::statistics::Statistics;
 use whitewater_checker::{CheckError, objectives_of_run};
+use whitewater_history::analysis::Analysis;
+use whitewater_history::history::History;
 
 #[cfg(feature = "campaigns")]
 mod campaign;

@@ -6,16 +6,17 @@ use std::path::{Path, PathBuf};
 
 use memchr::memmem;
 use serde_json::Value;
-use whitewater_checker::analysis::{Analysis, Finding, OperationId, WitnessOperation};
-use whitewater_checker::custom::{self, Test};
-use whitewater_checker::event::{Event, EventType, Process};
-use whitewater_checker::ranking;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::{
+use whitewater_checker::run::custom::Test;
+use whitewater_checker::run::ranking;
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::{
     Figures, HISTORY, PlanOutline, RUN, RunRecord, SCHEMA_VERSION, Settings, Shrunk, replays,
 };
-use whitewater_checker::statistics::{Recording, Statistics};
+use whitewater_checker::store::statistics::{Recording, Statistics};
 use whitewater_checker::{CheckError, Options, Verdict, check_run, objectives_of_run};
+use whitewater_history::analysis::{Analysis, Finding, OperationId, WitnessOperation};
+use whitewater_history::custom;
+use whitewater_history::event::{Event, EventType, Process};
 
 use crate::{ReportError, failed};
 

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::internal::evidence_check;
-use whitewater_checker::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
-use whitewater_checker::statistics::Statistics;
-use whitewater_checker::txn::Level;
-use whitewater_checker::{custom, ranking};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::run::{custom, ranking};
+use whitewater_checker::store::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
+use whitewater_checker::store::statistics::Statistics;
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
+use whitewater_history::txn::Level;
 
 use crate::explanation::causes::{Causes, known_in_words};
 use crate::explanation::correlation::{self, Correlation};
@@ -26,7 +26,7 @@ pub(crate) struct Story<'a> {
     /// The client-visible violation, if the leading finding is server-side.
     pub(crate) client_impact: Option<ClientImpact<'a>>,
     pub(crate) causes: Causes<'a>,
-    /// The remaining findings with their checks, in the order of [`whitewater_checker::ranking`].
+    /// The remaining findings with their checks, in the order of [`whitewater_checker::run::ranking`].
     pub(crate) others: Vec<(&'a CheckResult, &'a Finding)>,
     pub(crate) correlation: Correlation,
     /// Groups failures with the same cause. It contains no values, times or node numbers.

@@ -573,7 +573,9 @@ fn prune_removes_old_runs_and_explains_the_ones_it_keeps() {
     assert_eq!((exit, there()), (0, all), "{printed}");
     assert!(printed.contains("2 of 5 runs would be removed"), "{printed}");
     let (_, printed, _) = stored.call("prune --keep 1");
-    for expected in ["2 of 5 runs removed", "the first run with vote-once/two-votes", "never checked"] {
+    for expected in
+        ["2 of 5 runs removed", "the first run with vote-once/two-votes", "never checked"]
+    {
         assert!(printed.contains(expected), "{expected}: {printed}");
     }
     assert_eq!(there(), ["0002", "0004", "1516", "copy"]);

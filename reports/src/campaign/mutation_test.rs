@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::{POWER_PAGE, PowerRun, REPORT};
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::{POWER_PAGE, PowerRun, REPORT};
 
 use crate::ReportError;
 use crate::format::html::{

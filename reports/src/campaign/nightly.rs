@@ -10,10 +10,10 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::night::{
+use whitewater_checker::store::run_folder::night::{
     CampaignRun, CampaignRunResult, Investigation, KnownFailure, ShardRecord,
 };
-use whitewater_checker::run_folder::{REPORT, Shrunk, replays};
+use whitewater_checker::store::run_folder::{REPORT, Shrunk, replays};
 
 use crate::format::palette::verdict_style;
 use crate::format::words::{counted, duration, group_by_key};

@@ -4,12 +4,12 @@
 use std::ptr;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::{Analysis, Finding};
-use whitewater_checker::fault::FaultRecord;
 use whitewater_checker::internal::{power_loss_in, unused_known_entries};
-use whitewater_checker::ranking::{self, Found};
-use whitewater_checker::run_folder::RunRecord;
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::recording::fault::FaultRecord;
+use whitewater_checker::run::ranking::{self, Found};
+use whitewater_checker::store::run_folder::RunRecord;
+use whitewater_checker::store::statistics::Statistics;
+use whitewater_history::analysis::{Analysis, Finding};
 
 use crate::format::words::{Clock, counted, group_by_key};
 
@@ -100,7 +100,7 @@ fn data_lost(finding: &Finding, statistics: &Statistics, clock: Clock) -> Option
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::statistics::FaultStatistics;
+    use whitewater_checker::store::statistics::FaultStatistics;
 
     use super::*;
 

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use whitewater_checker::analysis::{Finding, WitnessOperation};
 use whitewater_checker::internal::names_fault;
-use whitewater_checker::statistics::{InForce, NodeRoles, Reign, Span, State, Statistics, reigns};
+use whitewater_checker::store::statistics::{
+    InForce, NodeRoles, Reign, Span, State, Statistics, reigns,
+};
+use whitewater_history::analysis::{Finding, WitnessOperation};
 use whitewater_raft::event::Role;
 
 use crate::format::words::{Clock, duration, listed};
@@ -281,9 +283,9 @@ pub(crate) fn term_after(before: &str, term: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::analysis::Witness;
-    use whitewater_checker::fault::FaultRecord;
-    use whitewater_checker::statistics::FaultStatistics;
+    use whitewater_checker::recording::fault::FaultRecord;
+    use whitewater_checker::store::statistics::FaultStatistics;
+    use whitewater_history::analysis::Witness;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! The text of an isolation anomaly that all outputs share: its dependencies and the levels that it
 //! violates.
 
-use whitewater_checker::analysis::{Analysis, Finding};
-use whitewater_checker::txn::{Cycle, CycleTransaction, Edge, Level, Levels};
+use whitewater_history::analysis::{Analysis, Finding};
+use whitewater_history::txn::{Cycle, CycleTransaction, Edge, Level, Levels};
 
 use crate::format::words::listed;
 

@@ -1,7 +1,7 @@
 //! A small HTML builder. It escapes all text, because names, values and log lines come from the
 //! system under test.
 
-use whitewater_checker::run_folder::INDEX;
+use whitewater_checker::store::run_folder::INDEX;
 
 /// Markup that is safe to insert into a page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

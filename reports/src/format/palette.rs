@@ -2,8 +2,8 @@
 //! `templates/colours.css`.
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::CheckState;
-use whitewater_checker::fault::Scope;
+use whitewater_checker::recording::fault::Scope;
+use whitewater_history::analysis::CheckState;
 
 /// The colour class and symbol for a fault scope. A new fault family needs no change here.
 pub fn fault_look(scope: Scope) -> (&'static str, &'static str) {

@@ -52,7 +52,7 @@ pub(crate) fn duration(ns: u64) -> String {
 }
 
 /// Formats `103610` as `103,610`.
-pub(crate) use whitewater_checker::grouped as thousands;
+pub(crate) use whitewater_checker::internal::grouped as thousands;
 
 /// A count with its noun: `1 fault`, `2 faults`.
 pub fn counted(number: u64, noun: &str) -> String {

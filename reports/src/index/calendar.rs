@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::night::{
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::night::{
     Campaign, CampaignRun, CampaignRunResult, KnownFailure,
 };
 

@@ -9,12 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use whitewater_checker::CheckError;
-use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     Figures, LINKS, Part, PlanOutline, REPORT, RUN, RUN_LINES, RunLine, RunRecord, SHRUNK_PLAN,
     is_run,
 };
+use whitewater_checker::{CheckError, Verdict};
 
 use crate::ReportError;
 use crate::load::{settings_of, time_of_name};
@@ -262,7 +261,7 @@ fn encoded(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::run_folder::{Shrunk, write_json};
+    use whitewater_checker::store::run_folder::{Shrunk, write_json};
 
     use super::*;
 

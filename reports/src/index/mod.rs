@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::night::Campaign;
-use whitewater_checker::run_folder::{INDEX, Part, RunLine};
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::night::Campaign;
+use whitewater_checker::store::run_folder::{INDEX, Part, RunLine};
 
 use crate::ReportError;
 use crate::format::html::{

@@ -1,11 +1,11 @@
 //! Tests of the index page on synthetic campaigns and runs.
 
 use whitewater_checker::Verdict;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::night::{
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::night::{
     CampaignRun, CampaignRunResult, KnownFailure, Shard, ShardRecord,
 };
-use whitewater_checker::run_folder::{Figures, RunLine};
+use whitewater_checker::store::run_folder::{Figures, RunLine};
 
 use super::*;
 

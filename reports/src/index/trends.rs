@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::Figures;
-use whitewater_checker::statistics::NAMED_SITUATIONS;
+use whitewater_checker::store::run_folder::Figures;
+use whitewater_checker::store::statistics::NAMED_SITUATIONS;
 
 use super::calendar::Column;
 use super::entries::Entry;
@@ -184,7 +184,7 @@ fn untested(entries: &[Entry], newest: &BTreeSet<&str>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::run_folder::RunLine;
+    use whitewater_checker::store::run_folder::RunLine;
 
     use super::super::calendar::CalendarRun;
     use super::*;

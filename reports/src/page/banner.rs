@@ -1,8 +1,8 @@
 //! The first screen of report.html: the verdict, its explanation and the key facts.
 
-use whitewater_checker::analysis::{CheckResult, CheckState, Finding};
 use whitewater_checker::internal::split_at_gap;
-use whitewater_checker::ranking::known_findings;
+use whitewater_checker::run::ranking::known_findings;
+use whitewater_history::analysis::{CheckResult, CheckState, Finding};
 
 use super::faults::swatch;
 use super::findings;

@@ -1,7 +1,7 @@
 //! The "Faults" section: each planned fault and its observed effect.
 
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
-use whitewater_checker::statistics::FaultStatistics;
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::store::statistics::FaultStatistics;
 
 use crate::format::html::{Html, num, section, some, table, tag, td, text};
 use crate::format::palette::fault_look;

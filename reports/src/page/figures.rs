@@ -1,6 +1,6 @@
 //! The key figures: availability, outages, failover time and latency.
 
-use whitewater_checker::statistics::AVAILABILITY_GAP_NS;
+use whitewater_checker::store::statistics::AVAILABILITY_GAP_NS;
 
 use crate::format::html::{Html, each, tag};
 use crate::format::words::{Clock, duration, listed, thousands};

@@ -1,8 +1,8 @@
 //! The sections of report.html that list findings: the evidence for the leading one, its
 //! consequences, the known findings, and all others.
 
-use whitewater_checker::analysis::{CheckResult, Finding};
-use whitewater_checker::ranking;
+use whitewater_checker::run::ranking;
+use whitewater_history::analysis::{CheckResult, Finding};
 
 use crate::explanation::isolation;
 use crate::format::html::{Html, code, each, section, some, tag, text};

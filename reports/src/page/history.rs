@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use whitewater_checker::analysis::{Analysis, CheckState, Finding, Witness, WitnessOperation};
-use whitewater_checker::history::{History, NEVER, NEVER_NS, Operation, OperationKind, Outcome};
-use whitewater_checker::linear::operation_words;
-use whitewater_checker::run_folder::RunRecord;
-use whitewater_checker::statistics::{self, Recording, Statistics};
+use whitewater_checker::store::run_folder::RunRecord;
+use whitewater_checker::store::statistics::{self, Recording, Statistics};
+use whitewater_history::analysis::{Analysis, CheckState, Finding, Witness, WitnessOperation};
+use whitewater_history::history::{History, NEVER, NEVER_NS, Operation, OperationKind, Outcome};
+use whitewater_history::linear::operation_words;
 
 use crate::explanation::correlation::Correlation;
 use crate::format::html::{Html, code, num, section, some, table, tag, td, tr};

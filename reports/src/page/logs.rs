@@ -16,10 +16,10 @@ use std::path::Path;
 use jiff::Timestamp;
 use jiff::civil::Time;
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::Finding;
-use whitewater_checker::event::{Event, EventType, Process};
-use whitewater_checker::run_folder::{LOGS, RunRecord, log};
-use whitewater_checker::statistics::Recording;
+use whitewater_checker::store::run_folder::{LOGS, RunRecord, log};
+use whitewater_checker::store::statistics::Recording;
+use whitewater_history::analysis::Finding;
+use whitewater_history::event::{Event, EventType, Process};
 use whitewater_raft::event::Event as Traced;
 
 use crate::format::html::{Html, each, num, section as section_of, table, tag, td};

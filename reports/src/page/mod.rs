@@ -17,7 +17,7 @@ mod whole_run;
 mod witness;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::run_folder::{INDEX, LATEST};
+use whitewater_checker::store::run_folder::{INDEX, LATEST};
 
 use crate::format::html::{Html, Page, code, link, text};
 use crate::format::palette::verdict_style;

@@ -1,7 +1,7 @@
 //! The sections "Reproduce" and "Environment".
 
 use std::path::Path;
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     FAULTS, HISTORY, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
 };
 

@@ -1,8 +1,8 @@
 //! The sections "What was tested", "What was not tested" and "Checks".
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::CheckResult;
-use whitewater_checker::statistics::{NAMED_SITUATIONS, Operation, Outcome, StateCoverage};
+use whitewater_checker::store::statistics::{NAMED_SITUATIONS, Operation, Outcome, StateCoverage};
+use whitewater_history::analysis::CheckResult;
 
 use crate::format::html::{Html, each, facts, heading, table, tag, td, text, tr};
 use crate::format::palette::state_style;

@@ -1,8 +1,8 @@
 //! The sections of report.html on transactions: the dependency cycle of an anomaly, and the result
 //! at each isolation level.
 
-use whitewater_checker::analysis::{Analysis, CheckState, Finding};
-use whitewater_checker::txn::{Cycle, CycleTransaction, Edge, Level, Levels};
+use whitewater_history::analysis::{Analysis, CheckState, Finding};
+use whitewater_history::txn::{Cycle, CycleTransaction, Edge, Level, Levels};
 
 use crate::explanation::isolation::{self, origin, violates};
 use crate::format::html::{Html, each, heading, section, some, table, tag, td, text, tr};

@@ -10,9 +10,9 @@ use flate2::Compression;
 use flate2::write::DeflateEncoder;
 use serde_json::{Value, json};
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::Finding;
-use whitewater_checker::event::{EventType, Process};
-use whitewater_checker::statistics::{NodeRoles, Operation, Outcome, percentile};
+use whitewater_checker::store::statistics::{NodeRoles, Operation, Outcome, percentile};
+use whitewater_history::analysis::Finding;
+use whitewater_history::event::{EventType, Process};
 
 use crate::explanation::correlation::blocked_operation;
 use crate::format::html::{Html, each, section as section_of, tag, text};
@@ -326,7 +326,7 @@ fn deflated(bytes: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::statistics::Recording;
+    use whitewater_checker::store::statistics::Recording;
 
     use super::*;
 

@@ -2,8 +2,8 @@
 //! clients.
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::{Finding, Witness, WitnessOperation};
-use whitewater_checker::run_folder::WITNESS;
+use whitewater_checker::store::run_folder::WITNESS;
+use whitewater_history::analysis::{Finding, Witness, WitnessOperation};
 
 use crate::format::html::{
     Html, code, each, heading, num, section, some, table, tag, td, text, tr,

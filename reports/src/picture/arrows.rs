@@ -1,6 +1,6 @@
 //! Draws the dependencies between transactions as numbered arrows between their bars.
 
-use whitewater_checker::txn::{Edge, EdgeKind};
+use whitewater_history::txn::{Edge, EdgeKind};
 
 use crate::format::svg::Svg;
 

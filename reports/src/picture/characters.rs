@@ -1,8 +1,8 @@
 //! Draws the timeline of a finding as text, for the terminal, the step summary and explain.txt.
 
-use whitewater_checker::analysis::{Finding, WitnessOperation};
-use whitewater_checker::fault::Scope;
-use whitewater_checker::statistics::{InForce, NodeRoles, Span, Statistics};
+use whitewater_checker::recording::fault::Scope;
+use whitewater_checker::store::statistics::{InForce, NodeRoles, Span, Statistics};
+use whitewater_history::analysis::{Finding, WitnessOperation};
 
 use super::ruler::Ruler;
 use super::{Claim, Client, Lane, Picture, in_order, kind, operations, with_claims};

@@ -4,8 +4,8 @@
 //! A finding with a witness shows its operations. A finding without one, such as two leaders or a
 //! panic, shows the roles of all nodes around that time.
 
-use whitewater_checker::analysis::{Finding, WitnessOperation};
-use whitewater_checker::statistics::{InForce, NodeRoles, Operation, Outcome, Span, State};
+use whitewater_checker::store::statistics::{InForce, NodeRoles, Operation, Outcome, Span, State};
+use whitewater_history::analysis::{Finding, WitnessOperation};
 
 use super::arrows::{self, Outline};
 use super::ruler::Ruler;
@@ -361,7 +361,7 @@ pub(super) fn words(span: &Span, claim: Claim) -> String {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_checker::analysis::Witness;
+    use whitewater_history::analysis::Witness;
 
     use super::*;
 

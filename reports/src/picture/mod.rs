@@ -8,8 +8,8 @@ pub(crate) mod characters;
 pub(crate) mod drawing;
 pub(crate) mod ruler;
 
-use whitewater_checker::analysis::{Finding, WitnessOperation};
-use whitewater_checker::statistics::{InForce, NodeRoles, Span, State, Statistics};
+use whitewater_checker::store::statistics::{InForce, NodeRoles, Span, State, Statistics};
+use whitewater_history::analysis::{Finding, WitnessOperation};
 use whitewater_raft::event::Role;
 
 use crate::explanation::correlation::leads;

@@ -5,7 +5,7 @@
 //! times of the witness get distinct columns if there are enough, and an invocation is always to
 //! the right of every earlier completion.
 
-use whitewater_checker::analysis::WitnessOperation;
+use whitewater_history::analysis::WitnessOperation;
 
 use crate::format::words::Clock;
 

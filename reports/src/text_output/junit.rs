@@ -14,9 +14,9 @@
 use std::fmt::Write as _;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
-use whitewater_checker::ranking;
-use whitewater_checker::run_folder::REPORT;
+use whitewater_checker::run::ranking;
+use whitewater_checker::store::run_folder::REPORT;
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 
 use crate::explanation::isolation::evidence;
 use crate::format::html::escape;

@@ -9,8 +9,8 @@ use crate::picture::characters;
 use crate::story::{
     Story, as_executed, busy_machine, evidence_warnings, families_untested_in_words, lasted, sorted,
 };
-use whitewater_checker::analysis::Finding;
-use whitewater_checker::run_folder::REPORT;
+use whitewater_checker::store::run_folder::REPORT;
+use whitewater_history::analysis::Finding;
 
 /// GitHub allows 1 MiB per step, but a summary should stay short.
 const BYTES_MAX: usize = 64 * 1024;

@@ -7,10 +7,10 @@ use std::fmt::Write as _;
 
 use anstyle::{AnsiColor, Style};
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::{Finding, Witness};
 use whitewater_checker::internal::{evidence_check, is_record_line};
-use whitewater_checker::run_folder::RunRecord;
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::store::run_folder::RunRecord;
+use whitewater_checker::store::statistics::Statistics;
+use whitewater_history::analysis::{Finding, Witness};
 
 use crate::TerminalStyle;
 use crate::explanation::causes::known_in_words;

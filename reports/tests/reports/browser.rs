@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::store::statistics::Statistics;
 
 use crate::sample::Shape;
 use crate::{OPERATIONS, Reported};

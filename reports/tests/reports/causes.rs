@@ -1,8 +1,8 @@
 //! Consequences, known findings, skipped fault families and a busy machine appear in every output.
 
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding};
-use whitewater_checker::ranking::{self, KnownFinding};
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::run::ranking::{self, KnownFinding};
+use whitewater_checker::store::statistics::Statistics;
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_reports::{TerminalStyle, terminal, write_with};
 
 use crate::Reported;

@@ -1,9 +1,9 @@
 //! Tests of the comparison page and its terminal output.
 
 use whitewater_checker::Verdict;
-use whitewater_checker::comparison::evaluate;
-use whitewater_checker::run_folder::Environment;
-use whitewater_checker::run_folder::comparison::{
+use whitewater_checker::store::comparison::evaluate;
+use whitewater_checker::store::run_folder::Environment;
+use whitewater_checker::store::run_folder::comparison::{
     ComparedBuild, ComparedRun, ComparisonRecord, Measure, Measured, Side, page,
 };
 use whitewater_reports::{TerminalStyle, comparison_line, comparison_text, write_comparison};

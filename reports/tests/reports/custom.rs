@@ -2,9 +2,10 @@
 
 use serde_json::json;
 use whitewater_checker::Options;
-use whitewater_checker::custom::{EventValue, F, Model, Test, check_model, read_calls};
-use whitewater_checker::event::{Event, EventType, Process};
-use whitewater_checker::run_folder::{HISTORY, JUNIT, REPORT, WITNESS};
+use whitewater_checker::run::custom::{Test, read_calls};
+use whitewater_checker::store::run_folder::{HISTORY, JUNIT, REPORT, WITNESS};
+use whitewater_history::custom::{EventValue, F, Model, check_model};
+use whitewater_history::event::{Event, EventType, Process};
 
 use crate::page::assert_balanced;
 use crate::read;

@@ -1,6 +1,7 @@
 //! Tests that the report of a standalone history shows only facts from that history.
 
-use whitewater_checker::{Options, check_source, history};
+use whitewater_checker::Options;
+use whitewater_history::{check_source, history};
 use whitewater_reports::{Outputs, write_checked, write_history};
 
 use crate::page::assert_balanced;

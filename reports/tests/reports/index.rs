@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use whitewater_checker::run_folder::{Figures, RUN_LINES, RunLine};
+use whitewater_checker::store::run_folder::{Figures, RUN_LINES, RunLine};
 
 use crate::page::assert_balanced;
 use crate::read;

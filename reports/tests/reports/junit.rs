@@ -6,7 +6,7 @@
 //! The rules cover elements, their order, required attributes and value types. To validate against
 //! a schema itself, run `xmllint --schema JUnit.xsd junit.xml`.
 
-use whitewater_checker::objectives::{MeasuredObjective, NotMeasured, Outcomes};
+use whitewater_checker::store::objectives::{MeasuredObjective, NotMeasured, Outcomes};
 
 use crate::sample::{SHAPES, Shape};
 use crate::{OPERATIONS, Reported};

@@ -21,7 +21,7 @@ mod transactions;
 use std::path::{Path, PathBuf};
 
 use sample::Shape;
-use whitewater_checker::run_folder::RunRecord;
+use whitewater_checker::store::run_folder::RunRecord;
 
 /// The number of operations in most test runs: enough to draw, but quick to generate.
 const OPERATIONS: usize = 3_000;

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::rate::Rate;
-use whitewater_checker::run_folder::REPLAYS;
-use whitewater_checker::run_folder::night::{
+use whitewater_checker::store::rate::Rate;
+use whitewater_checker::store::run_folder::REPLAYS;
+use whitewater_checker::store::run_folder::night::{
     CampaignRun, CampaignRunResult, KnownFailure, Shard, ShardRecord,
 };
 use whitewater_reports::Night;

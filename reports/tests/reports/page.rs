@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::CheckResult;
-use whitewater_checker::event::Event;
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::store::statistics::Statistics;
+use whitewater_history::analysis::CheckResult;
+use whitewater_history::event::Event;
 
 use crate::sample::{SHAPES, Shape, findings, story};
 use crate::{OPERATIONS, Reported};

@@ -2,9 +2,9 @@
 //! server-side finding.
 
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding, OperationId};
-use whitewater_checker::run_folder::RunRecord;
-use whitewater_checker::statistics::Statistics;
+use whitewater_checker::store::run_folder::RunRecord;
+use whitewater_checker::store::statistics::Statistics;
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding, OperationId};
 use whitewater_reports::{TerminalStyle, terminal, write_with};
 
 use crate::sample::{Shape, findings};

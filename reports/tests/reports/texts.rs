@@ -4,8 +4,8 @@
 //! Update the snapshots with `INSTA_UPDATE=always cargo test -p whitewater-reports`, and review the
 //! diff.
 
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
-use whitewater_checker::statistics::{FaultStatistics, Statistics};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::store::statistics::{FaultStatistics, Statistics};
 use whitewater_reports::{TerminalStyle, terminal};
 
 use crate::sample::{SHAPES, Shape};

@@ -3,8 +3,12 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
-use whitewater_checker::run_folder::{EXPLANATION, HISTORY, JUNIT, PLAN, REPORT, SUMMARY, WITNESS};
-use whitewater_checker::{Options, check_history, check_source, history, ranking};
+use whitewater_checker::Options;
+use whitewater_checker::run::ranking;
+use whitewater_checker::store::run_folder::{
+    EXPLANATION, HISTORY, JUNIT, PLAN, REPORT, SUMMARY, WITNESS,
+};
+use whitewater_history::{check_history, check_source, history};
 use whitewater_reports::{Outputs, isolation_lines, write_history};
 
 use crate::page::{assert_balanced, markup};
@@ -109,7 +113,7 @@ fn the_plan_sets_the_level_and_the_table_shows_every_level() {
         let cell = html.split("<td").find(|it| it.contains(&format!(" title=\"{level}\"")));
         cell.unwrap().split("</td>").next().unwrap().to_owned()
     };
-    for level in whitewater_checker::txn::Level::ALL {
+    for level in whitewater_history::txn::Level::ALL {
         let is_violated =
             level.name().ends_with("serializable") || level.name() == "repeatable-read";
         let cell = cell(level.name());

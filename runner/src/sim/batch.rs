@@ -280,5 +280,5 @@ pub(crate) fn workload_of(name: &str, clients: u32, rate: u32) -> Result<Workloa
         plan,
         &by_name(BUNDLED, &ServerBuild::default()).map_err(SetupError::Usage)?.profile().offers,
     )
-    .map_err(SetupError::Usage)
+    .map_err(|error| SetupError::Usage(error.to_string()))
 }

@@ -7,7 +7,7 @@ use std::process::Child;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::harness::{Bench, Outcome, large_cluster, finish, processes, signal, until};
+use crate::harness::{Bench, Outcome, finish, large_cluster, processes, signal, until};
 
 fn line_of(bench: &Bench, arguments: &str) -> String {
     let folder = bench.path("runs");

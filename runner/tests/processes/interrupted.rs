@@ -4,8 +4,8 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use crate::misbehaviour::{FILES, has_python};
 use crate::harness::{Bench, finish, processes, small_cluster, until};
+use crate::misbehaviour::{FILES, has_python};
 
 /// A server that never responds, so `whitewater try` is still waiting when the signal arrives.
 const SILENT: &str = r#"

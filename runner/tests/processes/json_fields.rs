@@ -177,7 +177,8 @@ fn exit_codes_are_stable() {
         (format!("check {path}/kept.jsonl --expect violation"), 3),
     ] {
         let printed = bench.call(&line).expect(exit).stdout;
-        let has_verdict = ["PASS", "VIOLATION", "UNDECIDED"].iter().any(|word| printed.contains(word));
+        let has_verdict =
+            ["PASS", "VIOLATION", "UNDECIDED"].iter().any(|word| printed.contains(word));
         assert_eq!(has_verdict, exit != 2, "{line}: {printed}");
     }
 }

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::misbehaviour::has_python;
 use crate::harness::{Bench, Outcome, small_cluster};
+use crate::misbehaviour::has_python;
 
 /// Writes a target file for the test node into a new folder. Returns `None` if Python is not
 /// installed.

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use crate::harness::{
-    ATTEMPTS, Bench, Outcome, finish, note_retry, processes, prolonged, text, small_cluster,
+    ATTEMPTS, Bench, Outcome, finish, note_retry, processes, prolonged, small_cluster, text,
 };
 
 /// The number of cases that run in parallel. They mostly wait.

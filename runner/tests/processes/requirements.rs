@@ -5,8 +5,8 @@ use std::fs;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use crate::misbehaviour::has_python;
 use crate::harness::{Bench, Outcome, finish, small_cluster};
+use crate::misbehaviour::has_python;
 
 const FILES: [(&str, &str); 2] = [
     ("needy.py", include_str!("../targets/needy.py")),

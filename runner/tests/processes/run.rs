@@ -9,7 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::harness::{Bench, WHITEWATER, finish, lines, signal, state, small_cluster, until};
+use crate::harness::{Bench, WHITEWATER, finish, lines, signal, small_cluster, state, until};
 
 #[test]
 fn a_clean_server_passes_under_every_fault_family() {

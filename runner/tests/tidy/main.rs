@@ -146,7 +146,8 @@ fn the_engine_does_not_ask_for_a_targets_name() {
 fn former_names_are_in_the_compat_modules() {
     // A method of a trait cannot be defined anywhere else.
     let traits = ["runner/crates/targets/src/lib.rs"];
-    let definition = regex::Regex::new(r"#\[deprecated.*\n\s*(#.*\n\s*)*(pub )?(fn|type|const) ").unwrap();
+    let definition =
+        regex::Regex::new(r"#\[deprecated.*\n\s*(#.*\n\s*)*(pub )?(fn|type|const) ").unwrap();
     assert_no_source("a deprecated item outside `compat`", |path, text| {
         !path.contains("/compat") && !traits.contains(&path) && definition.is_match(text)
     });

@@ -3,8 +3,8 @@
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use whitewater_checker::Verdict;
-use whitewater_checker::analysis::{Analysis, CheckResult, CheckState, Finding, Witness};
-use whitewater_checker::event::{Event, EventType, Process};
+use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding, Witness};
+use whitewater_history::event::{Event, EventType, Process};
 
 use super::{Shape, at, event};
 

@@ -12,10 +12,10 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::{Value, json};
 use whitewater_checker::Verdict;
-use whitewater_checker::event::{Event, EventType, Process};
-use whitewater_checker::run_folder::{
+use whitewater_checker::store::run_folder::{
     Environment, Figures, FinalStatus, Part, RunLine, RunRecord, SCHEMA_VERSION, Settings,
 };
+use whitewater_history::event::{Event, EventType, Process};
 
 pub(crate) const BASE_NS: u64 = 5_000_000_000_000;
 

@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use whitewater_checker::fault::{FaultRecord, FaultStatus};
-use whitewater_checker::observation::{ProcessChange, ProcessEvent, StatusPoll};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_raft::event::{Event, Record, Role};
 use whitewater_raft::{Chain, Position};
 

@@ -35,9 +35,8 @@ pub(crate) enum PlanError {
     OutOfRange { field: &'static str, value: u64, least: u64, most: u64 },
     #[error("server_settings.{field} is {value}, but must be at least {least}")]
     ServerSettingTooSmall { field: &'static str, value: u64, least: u64 },
-    /// The message of `WorkloadPlan::validate`.
-    #[error("{0}")]
-    Workload(String),
+    #[error(transparent)]
+    Workload(#[from] crate::engine::workload::WorkloadError),
     #[error(transparent)]
     WorkloadTooSmall(Box<WorkloadTooSmall>),
     #[error("faults[{index}].fault `{slug}` is unknown; `whitewater faults` lists the valid names")]

@@ -109,7 +109,7 @@ pub(crate) fn generate_plan(
         operation_deadline_ms: options.operation_deadline.as_millis() as u64,
         // Traces already show every entry on every node.
         reads_at_every_node: !profile.traces,
-        scrutiny: workload::Probing {
+        probing: workload::Probing {
             impatient: !capabilities.restarts_client_on_timeout,
             ..workload::Probing::from_seed(seed, options.clients)
         },

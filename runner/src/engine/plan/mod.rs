@@ -455,7 +455,7 @@ impl Plan {
             ("nodes", u64::from(self.nodes), 1, NODES_MAX),
             ("workload.clients", u64::from(self.workload.clients), 1, CLIENTS_MAX),
             ("workload.keys", u64::from(self.workload.keys), 1, KEYS_MAX),
-            ("workload.scrutiny.watchers", self.workload.scrutiny.watchers.into(), 0, CLIENTS_MAX),
+            ("workload.scrutiny.watchers", self.workload.probing.watchers.into(), 0, CLIENTS_MAX),
         ];
         for (field, value, least, most) in limits {
             if !(least..=most).contains(&value) {

@@ -371,7 +371,7 @@ impl RunContext {
         let clients = plan.workload.clients;
         // With stdin/stdout nodes, every caller needs its own client name and only regular clients
         // have one, so there are no watchers.
-        let watchers = if self.router.is_some() { 0 } else { plan.workload.scrutiny.watchers };
+        let watchers = if self.router.is_some() { 0 } else { plan.workload.probing.watchers };
         let workers = (0..clients + watchers).map(|number| Worker {
             client: Client::new(ClientSetup::from_plan(plan, number)),
             connections: match number < clients {

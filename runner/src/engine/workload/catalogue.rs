@@ -265,7 +265,7 @@ static TRANSACTIONS: WorkloadSpec = WorkloadSpec {
 };
 
 /// The name of the workload that a test defines, and of its operations in the history.
-pub(crate) const CUSTOM: &str = whitewater_checker::custom::F;
+pub(crate) const CUSTOM: &str = whitewater_history::custom::F;
 
 /// A test's own operations, which its [`super::CustomWorkload`] generates. The command line cannot
 /// run this workload.

@@ -23,7 +23,7 @@ use catalogue::number;
 pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Reply, Step};
 pub(crate) use custom::{CustomOperation, CustomWorkload};
 pub(crate) use driver::{ClientPool, Worker};
-pub(crate) use plan::{WorkloadPlan, adapt_to_target, adaptation_note, kinds};
+pub(crate) use plan::{WorkloadError, WorkloadPlan, adapt_to_target, adaptation_note, kinds};
 pub(crate) use probing::Probing;
 pub(crate) use shared::{SharedWorkload, Task, Work};
 pub(crate) use tally::{Counts, Tally};

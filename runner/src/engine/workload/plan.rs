@@ -62,8 +62,8 @@ pub(crate) struct WorkloadPlan {
     #[serde(default, skip_serializing_if = "is_false")]
     pub(crate) reads_at_every_node: bool,
     /// Extra client behaviours that expose wrong responses.
-    #[serde(default, skip_serializing_if = "Probing::is_none")]
-    pub(crate) scrutiny: Probing,
+    #[serde(rename = "scrutiny", default, skip_serializing_if = "Probing::is_none")]
+    pub(crate) probing: Probing,
     /// The isolation level that transactions are checked against. Other workloads have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) consistency: Option<Level>,
@@ -84,7 +84,7 @@ impl WorkloadPlan {
             without: Vec::new(),
             by_cas: Vec::new(),
             reads_at_every_node: false,
-            scrutiny: Probing::default(),
+            probing: Probing::default(),
             consistency: specs.iter().any(|spec| spec.is_transactional()).then(Level::default),
         }
     }
@@ -93,13 +93,8 @@ impl WorkloadPlan {
         self.name == catalogue::TXN
     }
 
-    /// Like [`Self::check`], with the error as its message.
-    pub(crate) fn validate(&self) -> Result<(), String> {
-        self.check().map_err(|error| error.to_string())
-    }
-
     /// Rejects unknown workloads and invalid combinations.
-    pub(crate) fn check(&self) -> Result<(), WorkloadError> {
+    pub(crate) fn validate(&self) -> Result<(), WorkloadError> {
         let name = self.name.clone();
         let specs = catalogue::specs(&self.name);
         let workloads = self.name.split(',').count();
@@ -144,19 +139,11 @@ pub(crate) fn kinds(workload: &WorkloadPlan) -> Vec<(&'static str, u32)> {
     shares.into_iter().map(|(function, percents)| (function, mean(percents))).collect()
 }
 
-/// Like [`adapt`], with the error as its message.
-pub(crate) fn adapt_to_target(
-    workload: WorkloadPlan,
-    supported: &SupportedOperations,
-) -> Result<WorkloadPlan, String> {
-    adapt(workload, supported).map_err(|error| error.to_string())
-}
-
 /// Adapts a workload to a target. Unsupported operations are emulated with CAS or left out.
 ///
 /// # Errors
 /// Fails if the workload needs an operation that the target cannot provide.
-pub(crate) fn adapt(
+pub(crate) fn adapt_to_target(
     workload: WorkloadPlan,
     supported: &SupportedOperations,
 ) -> Result<WorkloadPlan, WorkloadError> {

@@ -71,8 +71,8 @@ fn several_workloads_share_a_run_and_each_shows_a_bug_on_its_own_keys() {
     let checked = |mutant, workloads| {
         let batch = Batch { is_calm: true, ..batch(mutant, workloads, 10_000) };
         let mut plan = batch.plan(1).unwrap();
-        plan.workload.scrutiny.repeats_once_in = 2;
-        plan.workload.scrutiny.sessionless = 1;
+        plan.workload.probing.repeats_once_in = 2;
+        plan.workload.probing.sessionless = 1;
         check(&plan, &simulate(&plan, mutant))
     };
     assert_eq!(checked(None, "register,append").verdict, Verdict::Pass);

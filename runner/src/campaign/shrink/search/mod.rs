@@ -473,7 +473,7 @@ fn keeping(plan: &Plan, kept: &[usize], packs: bool) -> Plan {
 /// its number, so all clients up to the highest one are kept.
 pub(crate) fn from_witness(plan: &Plan, witness: &Witness) -> Plan {
     let clients = u64::from(plan.workload.clients.max(1));
-    let processes = clients + u64::from(plan.workload.scrutiny.watchers);
+    let processes = clients + u64::from(plan.workload.probing.watchers);
     let last = witness.operations.iter().map(|operation| operation.process % processes).max();
     let mut smaller = plan.clone();
     // Watchers are numbered after the clients.

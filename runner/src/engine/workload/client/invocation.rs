@@ -1,6 +1,6 @@
 //! An operation between its invocation and its completion, and what the client knows about it.
 
-use whitewater_checker::event::{Event, EventType, Process};
+use whitewater_history::event::{Event, EventType, Process};
 use whitewater_target::{Change, Request, Transaction};
 
 use super::progress::OperationProgress;

@@ -30,7 +30,7 @@ mod start;
 
 use std::mem;
 
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 
 use super::{Operation, Routing, SharedWorkload};
 use crate::engine::record::HistoryWriter;

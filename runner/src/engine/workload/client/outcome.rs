@@ -4,7 +4,7 @@
 //! `info` claims nothing, and only weakens the check.
 
 use serde_json::Value;
-use whitewater_checker::event::{Event, EventType, ObservedValue};
+use whitewater_history::event::{Event, EventType, ObservedValue};
 use whitewater_target::{Answer, Answered, ClientError, Committed, Next};
 
 use super::invocation::Invocation;

@@ -1,6 +1,6 @@
 //! Keeps a client at the plan's rate: decides when its next operation is due.
 
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 
 use super::{Client, ClientSetup, Step, StepContext};
 use crate::engine::workload::Work;

@@ -1,6 +1,6 @@
 //! Opens a client's session, which lets the server apply a resent write only once.
 
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_target::{Answer, Answered, ClientError, Next, Request};
 
 use super::{ATTEMPT_MIN_NS, Call, Client, ClientState, NO_SESSION, Reply, Step, StepContext};

@@ -1,6 +1,6 @@
 //! The settings of one client, derived from the plan.
 
-use whitewater_checker::MILLISECOND;
+use whitewater_checker::internal::MILLISECOND;
 
 use crate::engine::plan::Plan;
 use crate::engine::workload::Probing;
@@ -57,7 +57,7 @@ impl ClientSetup {
             deadline_ns: workload.operation_deadline_ms * MILLISECOND,
             pause_ns,
             is_grouped: workload.is_transactional(),
-            probing: workload.scrutiny,
+            probing: workload.probing,
             idle: None,
         }
     }

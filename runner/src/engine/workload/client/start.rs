@@ -1,6 +1,6 @@
 //! Chooses a client's next operation, and invokes it.
 
-use whitewater_checker::event::EventType;
+use whitewater_history::event::EventType;
 
 use super::invocation::{Invocation, Origin};
 use super::progress::OperationProgress;

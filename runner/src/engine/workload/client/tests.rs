@@ -9,7 +9,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use bytes::Bytes;
-use whitewater_checker::event::{Event, Process};
+use whitewater_history::event::{Event, Process};
 use whitewater_target::{
     Answer, Answered, Change, ClientError, Committed, ListValue, Next, Request, Transaction,
     TransactionStep,
@@ -171,8 +171,7 @@ fn definite_error(next: Next, reason: &str) -> Input {
 impl Script {
     fn new() -> Self {
         let probing = Probing { reads_back_once_in: 1, ..Probing::default() };
-        let plan =
-            WorkloadPlan { keys: 2, rate: 0, scrutiny: probing, ..WorkloadPlan::for_tests() };
+        let plan = WorkloadPlan { keys: 2, rate: 0, probing, ..WorkloadPlan::for_tests() };
         let shared = SharedWorkload::new(&plan, 3);
         Self { client: client(0, 3), shared, now_ns: 0, step: Step::Idle }
     }

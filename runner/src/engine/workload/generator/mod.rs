@@ -64,7 +64,7 @@ impl Generator {
             has_cas: !plan.without.iter().any(|kind| kind == "cas"),
             by_cas: plan.by_cas.clone(),
             read_at: if plan.reads_at_every_node { (1..=nodes).collect() } else { Vec::new() },
-            probing: plan.scrutiny,
+            probing: plan.probing,
             acknowledged: Acknowledged::default(),
             changes: 0,
             audits: 0,
