@@ -98,7 +98,7 @@ fn dependencies_point_down() {
             &["whitewater_server", "whitewater_checker", "whitewater_reports", "tokio"][..],
         ),
         ("server/src/", &["whitewater_checker", "whitewater_reports"]),
-        ("checker/history/", &["whitewater_checker", "whitewater_raft", "nix", "tokio"]),
+        ("checker/history/", &["whitewater_checker", "whitewater_raft", "tokio"]),
         ("checker/src/", &["whitewater_server", "whitewater_reports", "tokio"]),
         ("reports/src/", &["whitewater_server", "tokio"]),
         ("runner/src/engine/", &[&OPTIONAL[..], &["crate::api"]].concat()),
