@@ -104,8 +104,8 @@ fn of_a_run_without_faults_what_faults_exercise_is_idle() {
     let none = checked(&[("history.jsonl", &history), ("faults.jsonl", "")]);
     assert_eq!(holding(&none), ["linearizability", "run"]);
     let fault = r#"{"id":1,"kind":"kill","name":"kill -9","target":"leader","nodes":["n1"],"detail":"","planned_at_ns":0,"started_at_ns":0,"effective_at_ns":0,"healed_at_ns":0,"status":"installed","effects":["gone"],"effective":true,"leader_hit":true}"#;
-    let struck = checked(&[("history.jsonl", &history), ("faults.jsonl", fault)]);
-    assert_eq!(holding(&struck), ["linearizability", "recovery", "healing", "run"]);
+    let faulted = checked(&[("history.jsonl", &history), ("faults.jsonl", fault)]);
+    assert_eq!(holding(&faulted), ["linearizability", "recovery", "healing", "run"]);
 }
 
 /// The replacement would have been recorded only after it finished.

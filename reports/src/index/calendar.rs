@@ -89,7 +89,9 @@ pub(super) fn state_of_known(known: &KnownFailures<'_>, signature: Option<&str>)
 /// first.
 pub(super) fn read(runs_dir: &Path, entries: &[Entry]) -> Vec<Campaign> {
     let (mut seen, mut begun) = (BTreeSet::new(), Vec::new());
-    begun.extend(entries.iter().filter_map(|it| Some(it.night()?.0)).filter(|it| seen.insert(*it)));
+    begun.extend(
+        entries.iter().filter_map(|it| Some(it.campaign()?.0)).filter(|it| seen.insert(*it)),
+    );
     let older = &begun[..begun.len().saturating_sub(CAMPAIGNS_MAX)];
     let names =
         Campaign::names(runs_dir).into_iter().filter(|name| !older.contains(&name.as_str()));
@@ -105,31 +107,31 @@ pub(super) fn columns_of_campaigns<'a>(
     let mut columns: BTreeMap<&str, Column<'a>> = BTreeMap::new();
     let by_id: BTreeMap<&str, &Entry> =
         entries.iter().map(|entry| (entry.line.id.as_str(), entry)).collect();
-    let newest = campaigns.iter().max_by_key(|night| night.started_at());
+    let newest = campaigns.iter().max_by_key(|campaign| campaign.started_at());
     let day = newest.and_then(Campaign::started_at).and_then(|at| at.get(..10)).unwrap_or_default();
     let mut known = KnownFailures::new();
     for failure in newest.into_iter().flat_map(Campaign::known) {
         known.entry(&failure.signature).or_insert((failure, *failure.expires < *day));
     }
     let mut listed = BTreeSet::new();
-    for night in campaigns {
-        let runs: Vec<CalendarRun<'a>> = planned(night, &by_id, &known);
+    for campaign in campaigns {
+        let runs: Vec<CalendarRun<'a>> = planned(campaign, &by_id, &known);
         listed.extend(runs.iter().filter_map(|run| Some(run.entry?.line.id.as_str())));
         let column = Column {
-            name: night.name.clone(),
-            profile: night.records().next().map(|record| record.profile.as_str()),
-            began: night.started_at().map(readable).unwrap_or_default(),
-            gaps: night.gaps(),
-            shards: night.shards.len(),
+            name: campaign.name.clone(),
+            profile: campaign.records().next().map(|record| record.profile.as_str()),
+            began: campaign.started_at().map(readable).unwrap_or_default(),
+            gaps: campaign.gaps(),
+            shards: campaign.shards.len(),
             runs,
         };
-        columns.insert(&night.name, column);
+        columns.insert(&campaign.name, column);
     }
     for entry in entries.iter().filter(|entry| !listed.contains(entry.line.id.as_str())) {
-        let Some((night, is_control)) = entry.night() else { continue };
+        let Some((campaign, is_control)) = entry.campaign() else { continue };
         // A resumed campaign repeats the run that was interrupted. Ignore the interrupted attempt
         // unless it found a violation.
-        let mut runs = campaigns.iter().filter(|it| it.name == night).flat_map(Campaign::runs);
+        let mut runs = campaigns.iter().filter(|it| it.name == campaign).flat_map(Campaign::runs);
         let is_same = |run: &CampaignRun| {
             run.scenario == entry.line.scenario && Some(run.seed) == entry.line.seed
         };
@@ -138,8 +140,8 @@ pub(super) fn columns_of_campaigns<'a>(
         {
             continue;
         }
-        let column = columns.entry(night).or_insert_with(|| {
-            let (name, began) = (night.to_owned(), entry.began.clone());
+        let column = columns.entry(campaign).or_insert_with(|| {
+            let (name, began) = (campaign.to_owned(), entry.began.clone());
             Column { name, began, ..Column::default() }
         });
         let mark = allowed(Mark::of_run(entry, is_control), entry.signature(), &known);
@@ -153,12 +155,12 @@ pub(super) fn columns_of_campaigns<'a>(
 }
 
 fn planned<'a>(
-    night: &'a Campaign,
+    campaign: &'a Campaign,
     by_id: &BTreeMap<&str, &'a Entry>,
     known: &KnownFailures<'_>,
 ) -> Vec<CalendarRun<'a>> {
     let mut runs = Vec::new();
-    for record in night.records() {
+    for record in campaign.records() {
         let waiting = if record.ended_at.is_some() { Mark::NotMade } else { Mark::Open };
         runs.extend(record.runs.iter().map(|run| {
             let end = run.ended.as_ref();

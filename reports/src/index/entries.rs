@@ -48,7 +48,7 @@ impl Entry {
     }
 
     /// The campaign that the run belongs to, and whether it was a control there.
-    pub(super) fn night(&self) -> Option<(&str, bool)> {
+    pub(super) fn campaign(&self) -> Option<(&str, bool)> {
         match &self.line.part {
             Some(Part::Night { night, control, .. }) => Some((night, *control)),
             _ => None,

@@ -1,7 +1,7 @@
 //! Renders runs/index.html, an overview of all runs in a runs directory.
 //!
 //! The page starts with the changes in the newest nightly campaign. It continues with a grid of
-//! scenarios by night, failures grouped by signature, trends, and the runs themselves. Manual runs
+//! scenarios by campaign, failures grouped by signature, trends, and the runs themselves. Manual runs
 //! have their own section. Replays, shrink steps and comparison runs derive from other runs, so
 //! they are only counted. A control is expected to find a violation, so one that passes is reported
 //! as a problem.
@@ -176,14 +176,14 @@ fn top(news: &News, size: &str) -> Html {
     verdict(news.class, (&news.badge, size), &first.headline, more, Html::default())
 }
 
-fn size_of_campaign(night: &Column<'_>) -> String {
-    let made: Vec<&Entry> = night.runs.iter().filter_map(|run| run.entry).collect();
-    let scenarios = names(std::slice::from_ref(night), false).len() as u64;
-    let ended = night.runs.iter().filter(|run| run.mark.is_decided()).count();
-    let runs = counted(night.runs.len() as u64, "run");
-    let runs = if ended == night.runs.len() { runs } else { format!("{ended} of {runs}") };
-    let size = format!("campaign {} · {} · {runs}", night.name, counted(scenarios, "scenario"));
-    let shards = (night.shards > 1).then(|| format!("{} shards", night.shards));
+fn size_of_campaign(campaign: &Column<'_>) -> String {
+    let made: Vec<&Entry> = campaign.runs.iter().filter_map(|run| run.entry).collect();
+    let scenarios = names(std::slice::from_ref(campaign), false).len() as u64;
+    let ended = campaign.runs.iter().filter(|run| run.mark.is_decided()).count();
+    let runs = counted(campaign.runs.len() as u64, "run");
+    let runs = if ended == campaign.runs.len() { runs } else { format!("{ended} of {runs}") };
+    let size = format!("campaign {} · {} · {runs}", campaign.name, counted(scenarios, "scenario"));
+    let shards = (campaign.shards > 1).then(|| format!("{} shards", campaign.shards));
     dotted([Some(size), Some(amount(&made)), shards])
 }
 
@@ -308,7 +308,7 @@ fn over_time(columns: &[Column<'_>], unit: &'static str, known: &KnownFailures<'
 }
 
 fn grid_of_campaigns(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html {
-    let ends = [columns.first(), columns.last()].map(|it| it.map_or("", |night| &night.name));
+    let ends = [columns.first(), columns.last()].map(|it| it.map_or("", |campaign| &campaign.name));
     let note = format!(
         "{} → {} · each cell shows its worst run and links to that report",
         ends[0], ends[1]
@@ -317,8 +317,8 @@ fn grid_of_campaigns(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html 
     section("nights", &title, note, over_time(columns, "campaign", known))
 }
 
-fn runs_of_campaign(night: &Column<'_>) -> Html {
-    let mut runs: Vec<_> = night.runs.iter().filter_map(|run| Some((run, run.entry?))).collect();
+fn runs_of_campaign(campaign: &Column<'_>) -> Html {
+    let mut runs: Vec<_> = campaign.runs.iter().filter_map(|run| Some((run, run.entry?))).collect();
     // Sort by severity, then newest first.
     runs.sort_by(|(one, first), (other, second)| {
         (other.mark, &second.began, &second.line.id).cmp(&(one.mark, &first.began, &first.line.id))
@@ -380,7 +380,7 @@ fn signatures(entries: &[Entry], known: &KnownFailures<'_>, newest: &BTreeSet<&s
     let mut groups: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
     for entry in entries {
         // A control's violation is expected, so it is not listed.
-        let is_control = entry.night().is_some_and(|(_, is_control)| is_control);
+        let is_control = entry.campaign().is_some_and(|(_, is_control)| is_control);
         let failed = entry.line.verdict() == Verdict::Violation && !is_control;
         if let Some(name) = entry.signature().filter(|_| failed) {
             groups.entry(name).or_default().push(entry);
@@ -418,7 +418,7 @@ fn last<'a>(own: &[&'a Entry]) -> &'a str {
 /// Whether a run counts towards failure rates. Replays and similar runs exist because of a failure,
 /// so they would bias the rate.
 fn is_counted(entry: &Entry) -> bool {
-    entry.is_by_hand() || entry.night().is_some_and(|(_, is_control)| !is_control)
+    entry.is_by_hand() || entry.campaign().is_some_and(|(_, is_control)| !is_control)
 }
 
 fn scenario(entry: &Entry) -> (&str, bool) {

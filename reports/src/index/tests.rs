@@ -51,7 +51,7 @@ fn shard(index: u32, of: u32, entries: &[Entry]) -> ShardRecord {
     };
     let run = |entry: &Entry| CampaignRun {
         scenario: entry.line.scenario.clone(),
-        expect: entry.night().unwrap().1.then(|| "violation".to_owned()),
+        expect: entry.campaign().unwrap().1.then(|| "violation".to_owned()),
         ended: Some(CampaignRunResult {
             run: Some(entry.line.id.clone()),
             verdict: entry.line.verdict(),
