@@ -1,5 +1,4 @@
-//! Records the git commit in the binary, so that reports can show it, and sets the number of
-//! threads for this package's tests.
+//! Records the git commit in the binary, so that reports can show it.
 
 use std::path::Path;
 use std::process::Command;
@@ -33,10 +32,6 @@ fn main() {
         println!("cargo::rerun-if-changed={source}");
     }
     println!("cargo::rustc-env=WHITEWATER_COMMIT={}", commit().unwrap_or_default());
-    // Most of these tests wait for real processes, so one thread per core would leave the cores
-    // idle. Cargo passes the variable to this package's tests; `--test-threads` overrides it.
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    println!("cargo::rustc-env=RUST_TEST_THREADS={}", 3 * cores);
 }
 
 /// The abbreviated commit, with `-dirty` if there are uncommitted changes.

@@ -1,7 +1,8 @@
 //! Runs the real binary in a temporary folder, with a deadline on every wait.
 //!
-//! These tests mostly wait, so `runner/build.rs` runs more of them at once than there are cores.
-//! [`small_cluster`] and [`large_cluster`] limit the load, across all test processes.
+//! A small cluster needs one core, and a large one two. More clusters than that saturate the cores,
+//! so runs become undecided and the tests end no sooner. File locks enforce this limit across all
+//! test processes.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -245,11 +246,8 @@ pub(crate) fn state(pid: u32) -> Option<char> {
     stat.rsplit_once(')')?.1.trim_start().chars().next()
 }
 
-/// A share of the machine, released on drop.
+/// One lock for each core that a test may use, released on drop.
 pub(crate) type Slots = Vec<File>;
-
-/// A small cluster leaves its core idle for most of the time.
-const SLOTS_PER_CORE: usize = 2;
 
 /// Waits until the machine has room for a cluster of up to three nodes at a low rate.
 pub(crate) fn small_cluster() -> Slots {
@@ -258,11 +256,11 @@ pub(crate) fn small_cluster() -> Slots {
 
 /// Waits until the machine has room for five nodes, or for clients without a rate limit.
 pub(crate) fn large_cluster() -> Slots {
-    take_slots(3)
+    take_slots(2)
 }
 
 fn take_slots(wanted: usize) -> Slots {
-    let all = SLOTS_PER_CORE * thread::available_parallelism().map_or(1, usize::from);
+    let all = thread::available_parallelism().map_or(1, usize::from);
     // Only one test at a time collects slots, so two cannot each hold a part of what they need.
     let queue = lock("queue");
     queue.lock().unwrap();
