@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use memchr::memmem;
 use serde_json::Value;
+use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::run::custom::Test;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
@@ -33,6 +34,7 @@ pub(crate) struct Run {
     pub(crate) shrunk: Option<Shrunk>,
     /// The Rust test that made the run, if one did.
     pub(crate) test: Option<Test>,
+    pub(crate) coverage: Option<Result<FaultCoverage, CheckError>>,
     /// Whether this is a history without timestamps, whose times only count events.
     pub(crate) is_untimed: bool,
 }
@@ -49,7 +51,18 @@ impl Run {
         }
         let (folder, replays, shrunk) = (folder.to_owned(), replays(folder), Shrunk::read(folder));
         let test = Test::read(&folder).ok().flatten();
-        Ok(Run { folder, record, recording, statistics, replays, shrunk, test, is_untimed: false })
+        let coverage = FaultCoverage::read(&folder.join(FaultCoverage::FILE)).transpose();
+        Ok(Run {
+            folder,
+            record,
+            recording,
+            statistics,
+            replays,
+            shrunk,
+            test,
+            coverage,
+            is_untimed: false,
+        })
     }
 
     /// Whether this is a standalone history, with no data on nodes, faults or seed.

@@ -23,6 +23,8 @@ const NEED_MORE: [&str; 4] = ["undisturbed-leader", "outside", "agreement", "dur
 /// This check cannot be decided on a prefix if the plan replaces nodes with empty ones, whose terms
 /// restart.
 const OF_LASTING_NODES: &str = "terms";
+/// On a prefix, this check only reports state hashes that differ at the same applied index.
+const OF_STATES: &str = "final-state";
 
 /// Follows the findings of a running test from one look to the next.
 #[derive(Clone, Debug, Default)]
@@ -58,7 +60,7 @@ impl Certainty {
         let are_replaced = self.are_replaced;
         let of_beginning = |name: &str| {
             let needs_more = NEED_MORE.contains(&name) || are_replaced && name == OF_LASTING_NODES;
-            check_level(name) <= CheckLevel::Clients && !needs_more
+            (check_level(name) <= CheckLevel::Clients || name == OF_STATES) && !needs_more
         };
         let checks = analysis.checks.iter();
         let broken = checks.filter(|it| it.state == CheckState::Broken && of_beginning(&it.name));
@@ -121,6 +123,14 @@ mod tests {
     }
 
     #[test]
+    fn differing_state_hashes_are_certain_on_the_second_look() {
+        let (mut certainty, differ) =
+            (Certainty::default(), broken(&[(OF_STATES, "states-diverge", 7)]));
+        assert_eq!(certainty.look(&differ), Look::Perhaps);
+        assert_eq!(certainty.look(&differ), Look::Certain("final-state/states-diverge".into()));
+    }
+
+    #[test]
     fn the_finding_that_will_lead_the_report_decides() {
         let both = broken(&[("linearizability", "stale-read", 7), ("read-index", "behind", 8)]);
         let mut certainty = Certainty::default();
@@ -130,7 +140,7 @@ mod tests {
 
     #[test]
     fn checks_that_need_the_whole_run_never_stop_it_early() {
-        let late = ["liveness", "recovery", "final-state", "strength", "canary", "run"];
+        let late = ["liveness", "recovery", "strength", "canary", "run"];
         for name in late.into_iter().chain(NEED_MORE).chain([OF_LASTING_NODES]) {
             let mut certainty = Certainty::new(true);
             for _ in 0..3 {

@@ -347,3 +347,45 @@ fn a_check_without_its_events_names_them() {
     assert_eq!(result("vote-for-candidate").summary, missing);
     assert_eq!(result("read-index").summary, "it needs the bundled server's trace");
 }
+
+#[test]
+fn a_boot_has_the_membership_of_its_snapshot() {
+    let change = "1 config index=5 voters=[1,2]; 1 apply index=5; 1 restart; 1 boot last_index=9";
+    let script = format!("{change} snapshot_index=7 voters=[1,2<|,3>]");
+    detects("members-agree/members-rolled-back", &[Complete], &script);
+    is_clean(BOTH, &format!("{change} snapshot_index=4 voters=[1,2,3]"));
+    is_clean(
+        BOTH,
+        &format!("{change} snapshot_index=7 voters=[1,2,3]; 2 config index=8 voters=[1,2,3]"),
+    );
+}
+
+#[test]
+fn the_voters_in_a_status_survive_a_restart() {
+    let is_rolled_back = |index: &str, step_ms: u64, rest: &str| {
+        let script = format!(
+            "1 status role=leader voters=[1,2] I=5; 2 status voters=[1,2] I=5; 2 restart; \
+             2 status voters=[1,2,3] I=6; 2 status voters=[1,2,3] I=8; {rest}"
+        );
+        let mut polls = records(&script.replace('I', index));
+        for poll in &mut polls {
+            poll.after_ns = poll.line * step_ms * 1_000_000;
+            poll.time_ns = poll.after_ns + 1;
+        }
+        signatures(&check_events(&declared(&[]), &polls, &[]))
+            == ["members-agree/members-rolled-back"]
+    };
+    let (same, changed) =
+        ("1 status role=leader voters=[1,2] I=9", "1 status role=leader voters=[1,2,3] I=10");
+    assert!(is_rolled_back("applied", 400, same));
+    assert!(!is_rolled_back("applied", 100, same), "the fields may be read at different times");
+    assert!(!is_rolled_back("applied", 400, changed), "the node was the first to show a change");
+    assert!(!is_rolled_back("applied", 400, &same.replace('9', "7")), "the leader may be deposed");
+    assert!(is_rolled_back("commit", 1_100, &format!("{same}; {changed}")));
+    assert!(!is_rolled_back("commit", 1_100, same), "the node may be replaying its log");
+    assert!(!is_rolled_back(
+        "commit",
+        1_100,
+        &format!("{same}; 2 status voters=[1,2] I=9; {changed}")
+    ));
+}

@@ -5,6 +5,7 @@
 //! returns nothing if it does not apply. [`sections`] puts them in order.
 
 mod banner;
+mod coverage;
 mod faults;
 mod figures;
 mod findings;
@@ -88,6 +89,7 @@ fn sections(
         Some(tested::tested(run, story)),
         Some(figures::figures(run)),
         later,
+        coverage::coverage(run),
         faults::faults(run, story),
         logs::section(run, story.finding),
         Some(reproduce::reproduce(run, story, has_folder)),

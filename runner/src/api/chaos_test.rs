@@ -21,7 +21,6 @@ use crate::engine::machine::tier::Tier;
 use crate::engine::phases::CancelReason;
 use crate::engine::plan::for_target::PlanOptions;
 use crate::engine::run::Cancellation;
-use crate::engine::workload::catalogue;
 
 /// One run: it starts a cluster, runs clients, injects faults and checks what happened.
 ///
@@ -56,7 +55,8 @@ impl ChaosTest {
         let plan = PlanOptions {
             nodes: 3,
             time: Duration::from_secs(30),
-            workload: catalogue::DEFAULT.to_owned(),
+            workload: None,
+            covered: Default::default(),
             faults: Vec::new(),
             clients: 10,
             keys: 10,
@@ -237,7 +237,8 @@ impl ChaosTest {
         self
     }
 
-    /// Selects the workload of a [`KeyValue`] client or a target file. The default is `register`.
+    /// Selects the workload of a [`KeyValue`] client or a target file. The default is `register`,
+    /// together with `append` or `counter` if the target file has such a request.
     /// A client with compare-and-set can also run `append`, `set` and `counter`.
     pub fn workload(mut self, name: &str) -> Self {
         self.0.workload = Some(name.to_owned());

@@ -155,9 +155,8 @@ impl Settings {
         seed: u64,
         time: Option<Duration>,
     ) -> Result<Plan, Error> {
-        let default =
-            self.parts.workload.as_ref().map_or(self.plan.workload.as_str(), |it| it.name);
-        let workload = self.workload.clone().unwrap_or(default.to_owned());
+        let default = self.parts.workload.as_ref().map(|it| it.name.to_owned());
+        let workload = self.workload.clone().or(default);
         let options =
             PlanOptions { workload, time: time.unwrap_or(self.plan.time), ..self.plan.clone() };
         self.validate(&options, target).map_err(|error| Error::Config(error.to_string()))?;
@@ -203,7 +202,9 @@ impl Settings {
         let workloads = client
             .filter(|it| *it != catalogue::DEFAULT)
             .map_or_else(catalogue::names, |it| vec![it]);
-        if let Some(name) = options.workload.split(',').find(|it| !workloads.contains(it)) {
+        if let Some(name) =
+            options.workload.iter().flat_map(|it| it.split(',')).find(|it| !workloads.contains(it))
+        {
             return Err(InvalidSetting::Workload { name: name.to_owned(), workloads });
         }
         let mut faults = BTreeSet::new();

@@ -382,7 +382,7 @@ mod tests {
     /// Flags that take a path or free text. The parser accepts any value, which is validated when
     /// it is used.
     const FREE_TEXT: &str = "\
-        --a --a-server-arg --absent --b --b-server-arg --client-address --cluster-id --config \
+        --a --a-server-arg --absent --b --b-server-arg --client-address --cluster-id --config --covered \
         --data-dir --endpoints --enter --expect --export --initial --journal --junit --known --merge \
         --night --other-server --peer --plan --profile --report --runs-dir --server \
         --server-arg --target --tls-ca --tls-cert --tls-key --token --trace";

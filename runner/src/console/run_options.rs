@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::store::run_folder::RunLine;
 use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
 
@@ -16,7 +17,9 @@ use crate::console::plan_file::read_plan;
 use crate::console::progress::print_error;
 use crate::engine::error::reason;
 use crate::engine::nemesis::{Requirement, family};
-use crate::engine::plan::for_target::{check_fits, complete_plan, generate_plan, random_seed};
+use crate::engine::plan::for_target::{
+    PlanOptions, check_fits, complete_plan, generate_plan, random_seed,
+};
 use crate::engine::plan::{Plan, ServerSettings, snapshot_interval};
 use crate::engine::run::{RunConfig, relative_to_cwd};
 use crate::sim::search;
@@ -99,10 +102,20 @@ pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<d
     let program = arguments.server.as_deref().map(absolute_path);
     let build = ServerBuild { program, ..ServerBuild::default() };
     let target = load_target(&arguments.target, &build)?;
-    let options = arguments.plan_options();
+    let mut options = arguments.plan_options();
+    if let Some(path) = &arguments.covered {
+        let read =
+            FaultCoverage::read(path).map_err(|error| usage(format!("--covered: {error}")))?;
+        options.covered = read.ok_or_else(|| {
+            usage(format!(
+                "--covered {}: no such file; pass the coverage.json of a run",
+                path.display()
+            ))
+        })?;
+    }
     let plan = match &arguments.plan {
         Some(path) => read_plan(path)?,
-        None if arguments.search => search_plan(arguments, &*target)?,
+        None if arguments.search => search_plan(arguments, &options, &*target)?,
         None => generate_plan(&options, &*target, arguments.seed.unwrap_or_else(random_seed))?,
     };
     let plan = complete_plan(plan, &options, &*target)?;
@@ -114,10 +127,14 @@ pub(crate) fn load_target(name: &str, build: &ServerBuild) -> Result<Arc<dyn Tar
 }
 
 /// Picks the candidate plan most likely to reach states that no run in the runs folder has covered.
-fn search_plan(arguments: &RunArguments, target: &dyn Target) -> anyhow::Result<Plan> {
+fn search_plan(
+    arguments: &RunArguments,
+    options: &PlanOptions,
+    target: &dyn Target,
+) -> anyhow::Result<Plan> {
     let seed = arguments.seed.unwrap_or_else(random_seed);
     let seeds = search::candidates(seed);
-    let plans = seeds.map(|seed| generate_plan(&arguments.plan_options(), target, seed));
+    let plans = seeds.map(|seed| generate_plan(options, target, seed));
     let plans = plans.collect::<Result<Vec<_>, _>>()?;
     let earlier = RunLine::read_all(&arguments.store.runs_dir, &mut Vec::new())?;
     let seen = earlier.into_iter().flat_map(|run| run.figures.situations).collect();
@@ -167,6 +184,7 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
     } else {
         given.fill_defaults(&flags::RUN, &PLAN_FLAGS);
         given.set("seed", plan.seed);
+        given.set("workload", &plan.workload.name);
         // Omit --faults unless it was given, because the default also injects extra families.
         if !arguments.faults.is_empty() {
             let families = plan.families.join(",");
@@ -174,7 +192,7 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
         }
     }
     let is_repeated = |key: &str| {
-        let others = ["plan", "consistency", "slo", "known", "fail_fast", "expect"];
+        let others = ["plan", "covered", "consistency", "slo", "known", "fail_fast", "expect"];
         PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
     };
     format!("run {}", given.to_shell_line(&flags::RUN, is_repeated))
@@ -311,7 +329,7 @@ mod tests {
         assert!(
             plan.faults
                 .iter()
-                .all(|it| find(&it.fault).unwrap().1.victims.aim == Targeting::Random)
+                .all(|it| find(&it.fault).unwrap().1.victims.aim != Targeting::ByRole)
         );
         assert_eq!(check_fits(&plan, &Plain, Tier::Auto), Ok(()));
         let append = parse("whitewater run --workload append");

@@ -71,6 +71,16 @@ impl Network {
         Some(now_ns + late_ns + self.rng.between(CLIENT_DELAY_NS))
     }
 
+    /// Whether a message that is sent now has to wait for the end of a hold. If so, it is counted.
+    pub(super) fn holds(&mut self, now_ns: u64, way: DirectedLink) -> bool {
+        let is_held = self.rules.get(&way) == Some(&Rule::Hold);
+        if is_held {
+            let counters = self.counters.entry(way).or_default();
+            (counters.held, counters.last_ns) = (counters.held + 1, now_ns);
+        }
+        is_held
+    }
+
     fn delay_ns(&mut self) -> u64 {
         let is_late = self.rng.in_a_million(self.profile.late_in_a_million);
         self.rng.between(if is_late { self.profile.late_ns } else { self.profile.delay_ns })
@@ -84,7 +94,8 @@ impl Network {
         touched.last_ns = now_ns;
         match rule {
             Rule::Pass => Some(0),
-            Rule::Block => {
+            // A held message only gets here if the link's buffer is full.
+            Rule::Block | Rule::Hold => {
                 touched.blocked += 1;
                 None
             }

@@ -55,6 +55,7 @@ fn a_killed_campaign_resumes_and_reports_its_controls() {
     let names: Vec<&str> = runs.iter().filter_map(|run| run["scenario"].as_str()).collect();
     assert_eq!(names, ["canary", "clean", "mutant", "kills"]);
     assert!(runs.iter().all(|run| !run["ended"]["run"].is_null()), "{runs:?}");
+    assert!(outcome.stdout.contains("in all campaigns: "), "{}", outcome.stdout);
     let junit = fs::read_to_string(folder.join("shard-1-of-1.xml")).unwrap();
     assert!(junit.contains("kills") && bench.path("runs/index.html").is_file());
 }

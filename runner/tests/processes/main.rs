@@ -23,6 +23,7 @@ mod power;
 mod real_and_simulated;
 mod requirements;
 mod run;
+mod sequences;
 mod sim;
 mod sql;
 mod stores;

@@ -7,7 +7,7 @@ use serde_json::Value;
 const SEEDS: u64 = 6;
 /// Clients only see this bug when the leader is isolated, so these runs inject partitions.
 const RUN: &str = "--nodes 3 --time 6s --rate 400 --faults partition --mutant leader-local-read \
-                   --fail-fast=linearizability/stale-read";
+                   --workload register --fail-fast=linearizability/stale-read";
 
 /// Returns the run's stale-read finding, if any. The traces alone can also cause a violation.
 fn stale_read(seed: u64) -> Option<Value> {

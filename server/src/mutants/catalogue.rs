@@ -292,7 +292,7 @@ catalogue! {
         broken: "a snapshot omits the client sessions' last responses",
         rule: "thesis 6.3",
         expose: "frequent snapshots, and a restart between a request and its retry",
-        leads: &["state-machine-safety"],
+        leads: &["state-machine-safety", "exactly-once"],
         bug: bug!(Sessions {
             fn save(&self, table: &SessionTable) -> BTreeMap<SessionId, Session> {
                 let mut sessions = table.save();
@@ -623,11 +623,7 @@ catalogue! {
         rule: "Pillai et al., OSDI 2014",
         expose: "a power loss of a majority at once",
         leads: &["boot-equals-disk", "processes"],
-        bug: Bug::Disk(|mut disk| {
-            // Make every flush create a file, so that there is always an unsynced directory entry.
-            disk.options.segment_bytes = 1;
-            syncing(disk, skipped, synced)
-        }),
+        bug: Bug::Disk(|disk| syncing(disk, skipped, synced)),
         real: RunSettings::registers("power"),
     }
 }

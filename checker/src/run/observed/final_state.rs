@@ -57,6 +57,10 @@ pub(crate) fn final_state(
         last.insert(&poll.1.node, poll);
     }
     if last.is_empty() {
+        if let Some(difference) = differed_before(polls) {
+            let summary = "the status polls during the run were compared".to_owned();
+            return HEADING.result(CheckState::Broken, summary, vec![difference]);
+        }
         return HEADING.not_exercised(
             "the run did not reach its final status poll",
             "a run that is not interrupted before its quiesce phase",
@@ -70,7 +74,10 @@ pub(crate) fn final_state(
     let mut differences: Vec<Finding> =
         by_applied.values().flat_map(|polls| differs(polls)).collect();
     if differences.is_empty() {
-        differences.extend(differed_before(polls));
+        differences.extend(differed_before(polls).map(|mut finding| {
+            finding.explanation += " The difference was no longer visible at the end of the run.";
+            finding
+        }));
     }
     if let Some(bound) = bound {
         differences.extend(last.values().filter_map(|poll| stuck(polls, &poll.1, &bound)));
@@ -150,10 +157,7 @@ fn diverged(
         // A server may report a hash without an applied index.
         (true, 0) => format!("At the end, {states}"),
         (true, index) => format!("At the end, having applied index {index}, {states}"),
-        (false, index) => format!(
-            "Having applied index {index}, {states} The difference was no longer visible at the \
-             end of the run."
-        ),
+        (false, index) => format!("Having applied index {index}, {states}"),
     };
     let headline = match is_final {
         true => "Two nodes ended in different states.",
@@ -317,6 +321,13 @@ mod tests {
     fn check(polls: &[(u32, StatusPoll)]) -> Assessment {
         let nodes = ["n1", "n2", "n3"].map(str::to_owned).into();
         final_state(Some(polls), &nodes, &["n1", "n2"].map(str::to_owned).into(), None)
+    }
+
+    #[test]
+    fn states_are_compared_before_the_final_poll() {
+        let early = |node, hash| (1, StatusPoll { is_final: false, ..poll(node, 5, Some(hash)).1 });
+        assert_eq!(check(&[early("n1", "a"), early("n2", "b")]).state, CheckState::Broken);
+        assert_eq!(check(&[early("n1", "a"), early("n2", "a")]).state, CheckState::NotExercised);
     }
 
     type Change = fn(u64, &mut StatusPoll);

@@ -19,6 +19,7 @@
 //! newer ones ([`crate::CheckError::Newer`]).
 
 pub mod comparison;
+pub(crate) mod coverage;
 pub mod night;
 pub mod plan;
 mod record;

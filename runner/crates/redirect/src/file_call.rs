@@ -36,6 +36,25 @@ pub(crate) enum FileCall {
     Sync(Option<PathBuf>),
     /// A call that is reported and then executed normally.
     Effect(Option<PathBuf>, FileEffect),
+    /// The file with this name is renamed.
+    Rename(PathBuf),
+    Unlink(PathBuf),
+}
+
+impl FileCall {
+    /// The name of the call and its file, if it is a step in making data durable.
+    pub(crate) fn step(&self) -> Option<(&'static str, &Path)> {
+        match self {
+            FileCall::Sync(file) => Some(("sync", file.as_ref()?)),
+            FileCall::Effect(Some(file), FileEffect::SetLength(_)) => {
+                Some((if file.exists() { "truncate" } else { "create" }, file))
+            }
+            FileCall::Effect(Some(file), FileEffect::Allocate(_)) => Some(("allocate", file)),
+            FileCall::Effect(..) => None,
+            FileCall::Rename(file) => Some(("rename", file)),
+            FileCall::Unlink(file) => file.exists().then_some(("unlink", file)),
+        }
+    }
 }
 
 /// Returns `None` if the call has no effect on durability.
@@ -63,6 +82,10 @@ pub(crate) fn decode(syscall: FileSyscall, call: &Notification) -> Option<FileCa
         FileSyscall::Open => Some(by_path(None, first, open_effect(second)?)),
         FileSyscall::Openat => Some(by_path(Some(first), second, open_effect(third)?)),
         FileSyscall::OpenByHandleAt => Some(FileCall::Effect(None, open_effect(third)?)),
+        FileSyscall::Rename => caller.path(None, first).map(FileCall::Rename),
+        FileSyscall::Renameat => caller.path(Some(first), second).map(FileCall::Rename),
+        FileSyscall::Unlink => caller.path(None, first).map(FileCall::Unlink),
+        FileSyscall::Unlinkat => caller.path(Some(first), second).map(FileCall::Unlink),
         FileSyscall::Openat2 => {
             // `struct open_how` has three words: flags, mode and resolve.
             let (flags, resolve) = (caller.word(third)?, caller.word(third.wrapping_add(16))?);

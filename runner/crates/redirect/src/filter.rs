@@ -44,6 +44,11 @@ pub(crate) enum FileSyscall {
     Openat,
     Openat2,
     OpenByHandleAt,
+    Rename,
+    /// `renameat` or `renameat2`.
+    Renameat,
+    Unlink,
+    Unlinkat,
 }
 
 impl FileSyscall {
@@ -96,6 +101,11 @@ pub(crate) const X86_64: Architecture = Architecture {
         (304, FileSyscall::OpenByHandleAt),
         (85, FileSyscall::Creat),
         (2, FileSyscall::Open),
+        (82, FileSyscall::Rename),
+        (264, FileSyscall::Renameat),
+        (316, FileSyscall::Renameat),
+        (87, FileSyscall::Unlink),
+        (263, FileSyscall::Unlinkat),
     ],
     sends: [(44, 3), (46, 2), (307, 3)],
 };
@@ -120,6 +130,9 @@ pub(crate) const AARCH64: Architecture = Architecture {
         (56, FileSyscall::Openat),
         (437, FileSyscall::Openat2),
         (265, FileSyscall::OpenByHandleAt),
+        (38, FileSyscall::Renameat),
+        (276, FileSyscall::Renameat),
+        (35, FileSyscall::Unlinkat),
     ],
     sends: [(206, 3), (211, 2), (269, 3)],
 };
@@ -343,6 +356,13 @@ mod tests {
             (libc::SYS_creat, FileSyscall::Creat),
             #[cfg(target_arch = "x86_64")]
             (libc::SYS_open, FileSyscall::Open),
+            #[cfg(target_arch = "x86_64")]
+            (libc::SYS_rename, FileSyscall::Rename),
+            (libc::SYS_renameat, FileSyscall::Renameat),
+            (libc::SYS_renameat2, FileSyscall::Renameat),
+            #[cfg(target_arch = "x86_64")]
+            (libc::SYS_unlink, FileSyscall::Unlink),
+            (libc::SYS_unlinkat, FileSyscall::Unlinkat),
         ];
         assert_eq!(here.file_calls, file_calls.map(|(call, syscall)| (number(call), syscall)));
         assert_eq!((BPF_LD | BPF_W | BPF_ABS, BPF_RET | BPF_K), (0x20, 0x06));

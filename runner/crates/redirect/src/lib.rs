@@ -33,4 +33,4 @@ pub use filter::Calls;
 pub use handover::{hand_over, pair, receive_descriptor, send_descriptor};
 pub use kernel::{WaitEvent, resume_traced, wait_event};
 pub use kernel::{connections_dropped, kill_on_input, packets};
-pub use supervisor::{Answer, Answers, Dial, Dials, Syncs, supervise};
+pub use supervisor::{Answer, Answers, Dial, Dials, Halt, Syncs, supervise};

@@ -20,8 +20,10 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::sockopt::SockType as TypeOf;
 use nix::sys::socket::{SockType, SockaddrIn, SockaddrIn6, connect, getsockopt};
+use nix::unistd::Pid;
 
 use crate::address::{Destination, LENGTH_MAX};
 use crate::file_call::{self, FileCall, FileEffect};
@@ -74,6 +76,24 @@ pub trait Syncs: Send + Sync {
     fn observe(&self, thread: u32, file: Option<&Path>, effect: FileEffect) {
         let _ = (thread, file, effect);
     }
+
+    /// Reports a step in making data durable, before the other methods see it. `call` is `sync`,
+    /// `create`, `truncate`, `allocate`, `rename` or `unlink`.
+    #[doc(hidden)]
+    fn step(&self, thread: u32, call: &'static str, file: &Path) -> Option<Halt> {
+        let _ = (thread, call, file);
+        None
+    }
+}
+
+/// Halts a program at a call, so that it can be killed there. Otherwise it continues after this time.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Halt {
+    /// The call waits, while the other threads keep running.
+    Before(Duration),
+    /// The call is executed, and the process gets SIGSTOP, which takes effect when the call returns.
+    After(Duration),
 }
 
 /// The handlers for a program's system calls. Calls without a handler are not intercepted.
@@ -152,6 +172,8 @@ enum Response {
     Continue,
     /// The call fails with this error number, or succeeds if it is 0.
     Answer(i32),
+    /// The process of this thread gets a signal, after its call has been answered.
+    Signal(Pid, Signal),
 }
 
 impl Supervisor {
@@ -174,11 +196,7 @@ impl Supervisor {
             match Architecture::current()
                 .and_then(|machine| machine.file_syscall(notification.number))
             {
-                Some(syscall) => {
-                    let Answer { after, error } = self.answer_file_call(syscall, &notification);
-                    let then = error.map_or(Response::Continue, Response::Answer);
-                    self.delayed.push((Instant::now() + after, notification.id, then));
-                }
+                Some(syscall) => self.handle_file_call(syscall, &notification),
                 None => {
                     let response = self.handle_connect(&notification);
                     self.answer(notification.id, response);
@@ -187,15 +205,30 @@ impl Supervisor {
         }
     }
 
-    fn answer_file_call(&self, syscall: FileSyscall, call: &Notification) -> Answer {
-        match (&self.syncs, file_call::decode(syscall, call)) {
-            (Some(syncs), Some(FileCall::Sync(file))) => return syncs.answer(file.as_deref()),
-            (Some(syncs), Some(FileCall::Effect(file, effect))) => {
-                syncs.observe(call.thread, file.as_deref(), effect);
-            }
-            _ => {}
+    fn handle_file_call(&mut self, syscall: FileSyscall, call: &Notification) {
+        let Some((syncs, decoded)) = self.syncs.as_ref().zip(file_call::decode(syscall, call))
+        else {
+            return self.answer(call.id, Response::Continue);
+        };
+        let halt = decoded.step().and_then(|(name, file)| syncs.step(call.thread, name, file));
+        let mut answer = Answer::default();
+        match decoded {
+            FileCall::Sync(file) => answer = syncs.answer(file.as_deref()),
+            FileCall::Effect(file, effect) => syncs.observe(call.thread, file.as_deref(), effect),
+            FileCall::Rename(_) | FileCall::Unlink(_) => {}
         }
-        Answer::default()
+        let at = Instant::now() + answer.after;
+        let response = answer.error.map_or(Response::Continue, Response::Answer);
+        let thread = Pid::from_raw(call.thread.cast_signed());
+        match halt {
+            None => self.delayed.push((at, call.id, response)),
+            Some(Halt::Before(time)) => self.delayed.push((at + time, call.id, response)),
+            Some(Halt::After(time)) => self.delayed.extend([
+                (at, call.id, response),
+                (at, call.id, Response::Signal(thread, Signal::SIGSTOP)),
+                (at + time, call.id, Response::Signal(thread, Signal::SIGCONT)),
+            ]),
+        }
     }
 
     /// Errors are ignored because the caller may have been killed.
@@ -203,6 +236,7 @@ impl Supervisor {
         let _ = match response {
             Response::Continue => kernel::continue_call(&self.listener, id),
             Response::Answer(error) => kernel::answer(&self.listener, id, error),
+            Response::Signal(thread, signal) => kill(thread, signal).map_err(Into::into),
         };
     }
 

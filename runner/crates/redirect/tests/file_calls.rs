@@ -5,10 +5,11 @@
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
 use std::{fs, thread};
 
-use whitewater_redirect::{Answer, Answers, FileEffect, Syncs, hand_over, pair, supervise};
+use whitewater_redirect::{Answer, Answers, FileEffect, Halt, Syncs, hand_over, pair, supervise};
 
 const PROGRAM: &str = r#"
 import ctypes, mmap, os, struct
@@ -102,4 +103,49 @@ fn calls_that_affect_durability_are_reported_with_their_files() {
         "Sync any",
     ];
     assert_eq!(*log.0.lock().unwrap(), expected);
+}
+
+/// Halts a process at its first rename.
+struct HaltAtRename(fn(Duration) -> Halt, mpsc::Sender<u32>);
+
+impl Syncs for HaltAtRename {
+    fn answer(&self, _file: Option<&Path>) -> Answer {
+        Answer::default()
+    }
+
+    fn step(&self, thread: u32, call: &'static str, _path: &Path) -> Option<Halt> {
+        (call == "rename" && self.1.send(thread).is_ok()).then(|| self.0(Duration::from_secs(60)))
+    }
+}
+
+#[test]
+fn a_halted_process_stops_directly_before_or_after_its_call() {
+    for (halt, left) in [(Halt::Before as fn(_) -> _, "a"), (Halt::After, "to/a")] {
+        let folder =
+            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("halt-{}", std::process::id()));
+        fs::create_dir_all(folder.join("to")).unwrap();
+        ["a", "b"].iter().for_each(|name| fs::write(folder.join(name), "").unwrap());
+        let ((sender, halted), (ours, theirs)) = (mpsc::channel(), pair().unwrap());
+        let answers = Answers { dials: None, syncs: Some(Arc::new(HaltAtRename(halt, sender))) };
+        let calls = answers.calls();
+        supervise(ours, answers).unwrap();
+        let start = || {
+            hand_over(theirs.as_fd(), calls).unwrap();
+            Command::new("mv").args(["a", "b", "to"]).current_dir(&folder).spawn().unwrap()
+        };
+        let mut child = thread::scope(|scope| scope.spawn(start).join().unwrap());
+        let stat = format!("/proc/{}/stat", halted.recv_timeout(Duration::from_secs(60)).unwrap());
+        drop(halted);
+        let is_running = || {
+            let stat = fs::read_to_string(&stat).unwrap();
+            !stat.contains(") T") && !stat.contains(") Z")
+        };
+        while left != "a" && is_running() {
+            thread::yield_now();
+        }
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(folder.join(left).exists() && folder.join("b").exists(), "{left}");
+        fs::remove_dir_all(&folder).unwrap();
+    }
 }

@@ -138,7 +138,7 @@ impl Target for Bundled {
     }
 
     fn fault_policy(&self) -> FaultPolicy {
-        FaultPolicy::claiming(&["power", "clock", crate::faults::REPLACEMENT])
+        FaultPolicy::claiming(&[crate::faults::POWER_STRICT, "clock", crate::faults::REPLACEMENT])
     }
 
     fn operator(&self, addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {

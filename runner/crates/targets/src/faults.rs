@@ -14,6 +14,9 @@ pub struct FaultPolicy {
 /// The claim that a removed node may be wiped and then added again.
 pub(crate) const REPLACEMENT: &str = "replacement";
 
+/// The claim to survive a power loss with only the guarantees of POSIX. It includes `power`.
+pub(crate) const POWER_STRICT: &str = "power-strict";
+
 impl FaultPolicy {
     /// A policy that claims to survive these families and skips none.
     pub fn claiming(families: &[&str]) -> Self {
@@ -23,7 +26,7 @@ impl FaultPolicy {
 
     /// Whether the target claims to survive a family that is not injected by default.
     pub fn claims(&self, family: &str) -> bool {
-        self.claimed.contains(family)
+        self.claimed.contains(family) || family == "power" && self.claimed.contains(POWER_STRICT)
     }
 
     /// Whether a removed node may be wiped and then added again under its old name.

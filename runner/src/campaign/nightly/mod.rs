@@ -4,6 +4,7 @@
 //! be resumed.
 
 pub(crate) mod config;
+mod coverage;
 pub(crate) mod earlier;
 pub(crate) mod plan;
 pub(crate) mod shard;
@@ -25,13 +26,14 @@ use whitewater_checker::store::run_folder::night::{
 };
 use whitewater_checker::store::run_folder::plan::PlanOutline;
 use whitewater_checker::store::run_folder::{
-    INDEX, PLAN, Part, REPORT, RunRecord, SHRUNK_PLAN, Shrunk, replays, write_whole,
+    INDEX, NIGHTS, PLAN, Part, REPORT, RunRecord, SHRUNK_PLAN, Shrunk, replays, write_whole,
 };
 use whitewater_reports::Night;
 
 use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
 use crate::campaign::configuration::{Configuration, Profile, Scenario};
 use crate::campaign::nightly::config::ProfileArguments;
+use crate::campaign::nightly::coverage::CoverageByTarget;
 use crate::campaign::nightly::earlier::Checkout;
 use crate::campaign::nightly::plan::{
     CampaignPlan, CampaignStep, Examination, Failure, KnownFailurePolicy, campaign_exit, controls,
@@ -378,8 +380,17 @@ fn drive(
     let work = TaskProgress::start("run in progress", Verbosity { json: false, quiet });
     let runs_dir = store.root();
     let earlier = earlier::campaigns(runs_dir, &agenda.name);
-    let mut driver =
-        Driver { agenda, record, runs_dir, allowed, jobs, spent, earlier: &earlier, work: &work };
+    let mut driver = Driver {
+        agenda,
+        record,
+        runs_dir,
+        allowed,
+        jobs,
+        spent,
+        earlier: &earlier,
+        coverage: CoverageByTarget::read(runs_dir),
+        work: &work,
+    };
     child_run::block_on(driver.drive())
 }
 
@@ -392,6 +403,7 @@ struct Driver<'a> {
     /// The time used before the campaign was interrupted.
     spent: Duration,
     earlier: &'a [ShardRecord],
+    coverage: CoverageByTarget,
     work: &'a TaskProgress,
 }
 
@@ -526,6 +538,17 @@ impl Driver<'_> {
         copied.with_context(|| format!("copy {} to {}", plan.display(), path.display()))
     }
 
+    fn folder(&self) -> PathBuf {
+        self.runs_dir.join(NIGHTS).join(&self.record.night)
+    }
+
+    /// The target whose coverage a run uses and adds to. A control has none.
+    fn covered_target(&self, run: &CampaignRun) -> Option<String> {
+        let scenario = self.agenda.scenario(&run.scenario).filter(|_| run.expect.is_none())?;
+        let target = scenario.text("target").unwrap_or(whitewater_target::BUNDLED);
+        Some(relative_to_cwd(Path::new(target)).display().to_string())
+    }
+
     fn wanted(&self, run: &CampaignRun) -> RunRequest {
         let plan = run.again.as_ref().and_then(|id| stored_plan(self.runs_dir, id));
         let scenario = self.agenda.scenario(&run.scenario).cloned().unwrap_or_default();
@@ -535,6 +558,14 @@ impl Driver<'_> {
             None => format!("--seed={}", run.seed),
         });
         words.extend(self.agenda.is_searched(run).then(|| "--search".to_owned()));
+        if let Some(target) = self.covered_target(run).filter(|_| run.again.is_none()) {
+            match self.coverage.write_for(&target, (&run.scenario, run.seed), &self.folder()) {
+                Ok(file) => words.extend(file.map(|it| format!("--covered={}", it.display()))),
+                Err(error) => {
+                    print_error(&format!("warning: could not pass on the coverage: {error}"))
+                }
+            }
+        }
         let part = Part::Night {
             night: self.record.night.clone(),
             scenario: run.scenario.clone(),
@@ -581,6 +612,12 @@ impl Driver<'_> {
             examined: None,
         };
         self.record.runs[at].ended = Some(noted);
+        if let Some((target, run)) =
+            self.covered_target(&self.record.runs[at]).zip(ended.folder.as_ref())
+        {
+            let campaign = self.folder();
+            self.coverage.add_run(&target, run, &campaign).context("store the run's coverage")?;
+        }
         let plan = repeated_plan(self.runs_dir, &self.record.runs[at]);
         if let (Some(plan), Some(folder)) = (plan, &ended.folder) {
             self.share_plan(&plan, folder)?;
@@ -666,8 +703,9 @@ pub(crate) fn report_campaign(
     missing: &[String],
 ) -> anyhow::Result<()> {
     let report = Night { record, runs_dir, missing };
-    let summary = report.summary();
-    print(&report.terminal());
+    let coverage = CoverageByTarget::read(runs_dir).describe();
+    let summary = report.summary() + &coverage;
+    print(&(report.terminal() + &coverage));
     let files =
         [(record.summary_path(runs_dir), &summary), (record.junit_path(runs_dir), &report.junit())];
     for (path, text) in files {

@@ -15,6 +15,7 @@ use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
+use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::store::run_folder::{
     BACKGROUND_FAULTS, CONFORMANCE, EVENT_SOURCES, EVENTS, EXPLANATION, FAULTS, FIGURES, HISTORY,
     JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY,
@@ -86,6 +87,7 @@ pub(crate) fn is_listed(name: &str) -> bool {
         RUNNER_LOG,
         TEST,
         EVENT_SOURCES,
+        FaultCoverage::FILE,
     ];
     others.contains(&name) || streams.iter().any(|stream| stream == name) || node_of(name).is_some()
 }

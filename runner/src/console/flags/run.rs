@@ -45,8 +45,12 @@ pub(crate) struct RunArguments {
     /// not yet covered by the runs in --runs-dir
     #[arg(long, conflicts_with = "plan", help_heading = "Faults")]
     pub(crate) search: bool,
+    /// Prefer the fault sequences and durability steps that this coverage.json of an earlier run lacks
+    #[arg(long, conflicts_with = "plan", value_name = "FILE", help_heading = "Faults")]
+    pub(crate) covered: Option<PathBuf>,
     /// Client workload. Several workloads, separated by commas, divide the keys among them
-    #[arg(long, env = "WHITEWATER_WORKLOAD", value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = PossibleValuesParser::new(workload::catalogue::names()), help_heading = "Workload")]
+    /// [default: register, with append or counter if the target has such a request]
+    #[arg(long, env = "WHITEWATER_WORKLOAD", value_delimiter = ',', value_parser = PossibleValuesParser::new(workload::catalogue::names()), help_heading = "Workload")]
     pub(crate) workload: Vec<String>,
     /// Isolation level to check for with --workload txn, such as serializable or snapshot-isolation
     /// [default: the level that the target guarantees]
@@ -188,7 +192,8 @@ impl RunArguments {
         PlanOptions {
             nodes: self.nodes,
             time: self.time,
-            workload: self.workload.join(","),
+            workload: Some(self.workload.join(",")).filter(|names| !names.is_empty()),
+            covered: Default::default(),
             consistency: self.consistency.as_deref().and_then(|name| name.parse().ok()),
             faults: self.faults.clone(),
             clients: self.clients,

@@ -26,19 +26,33 @@ const FILES_MAX: usize = 1_024;
 /// the watch adds 10 to 20 ms.
 const AFTER_WRITE: Duration = Duration::from_millis(2);
 
-/// Picks one of the files below `folder` that were modified within `lately`. Successive values of
-/// `turn` give each file, and then `None`.
-pub(super) fn file(folder: &Path, turn: usize, lately: Duration) -> Option<PathBuf> {
-    let is_busy = |entry: &fs::DirEntry| {
+/// The turns of a file that is hardly ever synced, such as a state machine's. No crash at a
+/// durability step can land in its writes.
+const UNSYNCED_TURNS: usize = 4;
+/// Writes to such a file may be this many times further apart, because some followers only apply
+/// entries when a heartbeat arrives.
+const UNSYNCED_PATIENCE: u32 = 3;
+
+/// Picks one of the files below `folder` that were modified within `lately`, and how long to wait for
+/// its next write. Successive values of `turn` give each file, and then `None`.
+pub(super) fn file(
+    folder: &Path,
+    turn: usize,
+    lately: Duration,
+    is_unsynced: impl Fn(&Path) -> bool,
+) -> Option<(PathBuf, Duration)> {
+    let turns_of = |entry: fs::DirEntry| {
         let written = entry.metadata().ok().filter(|it| it.is_file())?.modified().ok()?;
-        Some(written.elapsed().unwrap_or_default() <= lately)
+        let (age, longer) = (written.elapsed().unwrap_or_default(), lately * UNSYNCED_PATIENCE);
+        match age <= longer && is_unsynced(&entry.path()) {
+            true => Some(vec![(entry.path(), longer); UNSYNCED_TURNS]),
+            false => (age <= lately).then(|| vec![(entry.path(), lately)]),
+        }
     };
     let entries = folders(folder).into_iter().flat_map(fs::read_dir).flatten().flatten();
-    let busy = entries.take(FILES_MAX).filter(|entry| is_busy(entry) == Some(true));
-    let mut files: Vec<PathBuf> = busy.map(|entry| entry.path()).collect();
-    files.sort();
-    let turns = files.len() + 1;
-    files.into_iter().nth(turn % turns)
+    let mut turns: Vec<_> = entries.take(FILES_MAX).filter_map(turns_of).flatten().collect();
+    turns.sort();
+    turns.get(turn % (turns.len() + 1)).cloned()
 }
 
 /// Waits until shortly after the node's next write, or until the timeout.
@@ -89,15 +103,18 @@ mod tests {
     fn every_busy_file_has_its_turn_and_then_none() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
-        assert_eq!(file(folder.path(), 0, LONG), None);
+        assert_eq!(file(folder.path(), 0, LONG, |_| false), None);
         fs::create_dir(path("wal")).unwrap();
         for name in ["wal/2", "state", "wal/1"] {
             fs::write(path(name), "x").unwrap();
         }
         let full = fs::File::options().write(true).open(path("wal/1")).unwrap();
         full.set_modified(SystemTime::now() - 2 * LONG).unwrap();
-        let turns = [0, 1, 2, 3].map(|turn| file(folder.path(), turn, LONG));
+        let turns = [0, 1, 2, 3].map(|turn| Some(file(folder.path(), turn, LONG, |_| false)?.0));
         assert_eq!(turns, [Some(path("state")), Some(path("wal/2")), None, Some(path("state"))]);
+        let turns =
+            (0..6).filter_map(|turn| file(folder.path(), turn, LONG, |it| it.ends_with("wal/1")));
+        assert_eq!(turns.filter(|it| it.0 == path("wal/1")).count(), UNSYNCED_TURNS);
     }
 
     /// The writer is a child of the started process, like a server behind a wrapper script.

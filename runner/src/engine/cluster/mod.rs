@@ -7,6 +7,7 @@ mod control_error;
 mod crash_point;
 mod disk;
 mod excuses;
+mod file_calls;
 mod file_watch;
 mod last_words;
 mod output;
@@ -35,6 +36,7 @@ use crash_point::Trap;
 use disk::NodeDisk;
 pub(crate) use disk::{DiskEffect, NoDiskEffect, mentions_errno};
 use excuses::Excuses;
+pub(crate) use file_calls::FileCalls;
 pub(crate) use file_watch::{FileChange, FileEvent};
 use output::NodeOutput;
 pub(crate) use output::{open_log, trace_link};
@@ -48,7 +50,7 @@ use crate::engine::nemesis::{DiskFault, ProcessState};
 use crate::engine::proxy::Router;
 use crate::engine::record::Recorder;
 use whitewater_processes::{Child, ClockChange, ClockReading, Spawner};
-use whitewater_redirect::{Answers, Dials, Syncs};
+use whitewater_redirect::{Answers, Dials};
 use whitewater_target::{NodeSetup, NodeStatus, Probe, Readiness, Target};
 
 /// Signals normally take effect within milliseconds, but a loaded machine may need longer.
@@ -84,6 +86,7 @@ pub(crate) struct Cluster {
     pub(crate) dials: BTreeMap<u32, Arc<dyn Dials>>,
     /// Whether the nodes' syncs are intercepted, which disk faults require.
     pub(crate) intercepts_syncs: bool,
+    pub(crate) file_calls: Arc<FileCalls>,
     /// Routes messages between nodes that communicate over standard input and output.
     pub(crate) router: Option<Arc<Router>>,
     /// The run folder, if the nodes may write traces of events and assertions into it.
@@ -184,6 +187,7 @@ impl Cluster {
             isolated: BTreeMap::new(),
             dials: BTreeMap::new(),
             intercepts_syncs: false,
+            file_calls: Arc::default(),
             router: None,
             power: None,
             target,
@@ -365,8 +369,9 @@ impl Cluster {
             }
             None => {
                 let dials = self.dials.get(&number).cloned();
-                let disk: Arc<dyn Syncs> = node.disk.clone();
-                let syncs = self.intercepts_syncs.then_some(disk);
+                let syncs = self
+                    .intercepts_syncs
+                    .then(|| self.file_calls.handler(number, node.disk.clone()));
                 (spawner.spawn_answered(&launch, Answers { dials, syncs }, on_exit)?, None)
             }
         };
@@ -516,6 +521,7 @@ impl Cluster {
     pub(crate) fn kill_at_once(&self, number: u32) -> Result<(), ControlError> {
         let child = self.running(number)?;
         child.expect_exit();
+        self.file_calls.note_crash(number);
         send(&child, Signal::SIGKILL)
     }
 
@@ -533,13 +539,16 @@ impl Cluster {
         let wrote = node.wrote.clone();
         let power = self.power.clone();
         let excuses = node.excuses.clone();
+        let is_unsynced = self.file_calls.unsynced_files(node.disk.clone());
         let kill = move || {
             let writes = POWER_LOSS_WRITES[turn % POWER_LOSS_WRITES.len()];
             let power_cut =
                 power.as_ref().and_then(|power| power.folder(number).cut_after_writes(writes));
             // In a power loss, the emulated disk chooses the crash point.
-            let file = (!loses_power).then(|| crash_point::file(&folder, turn, WRITES_WITHIN));
-            let trap = file.flatten().and_then(|file| Trap::set(&file, &child));
+            let file = (!loses_power)
+                .then(|| crash_point::file(&folder, turn, WRITES_WITHIN, is_unsynced));
+            let trap =
+                file.flatten().and_then(|(file, within)| Some((Trap::set(&file, &child)?, within)));
             match (power_cut, &trap) {
                 (Some(cut), _) => {
                     let file = cut.recv_timeout(WRITES_WITHIN).ok();
@@ -549,11 +558,11 @@ impl Cluster {
                     }
                     *locked(&wrote) = file;
                 }
-                (None, Some(trap)) => {
+                (None, Some((trap, within))) => {
                     // The process dies before we learn the file name. Holding the lock makes
                     // readers wait for it.
                     let mut wrote = locked(&wrote);
-                    *wrote = trap.wait(WRITES_WITHIN);
+                    *wrote = trap.wait(*within);
                 }
                 (None, None) => crash_point::wait_for_work(&folder, WRITES_WITHIN),
             }
@@ -566,7 +575,12 @@ impl Cluster {
     }
 
     /// Kills a node and simulates a power loss on its disk.
-    pub(crate) fn cut_power(&self, number: u32, left: LossKind) -> Result<(), ControlError> {
+    pub(crate) fn cut_power(
+        &self,
+        number: u32,
+        left: LossKind,
+        at_once: bool,
+    ) -> Result<(), ControlError> {
         let power = self.power.as_ref().ok_or(ControlError::NoEmulatedDisk)?;
         // The server may exit by itself when its sync fails.
         self.running(number)?.expect_exit();
@@ -574,7 +588,12 @@ impl Cluster {
             self.node(number).excuses.begin_provisionally();
         }
         power.folder(number).schedule_loss(left);
-        self.kill_at_crash_point(number, true)
+        if !at_once {
+            return self.kill_at_crash_point(number, true);
+        }
+        self.kill_at_once(number)?;
+        power.folder(number).killed();
+        Ok(())
     }
 
     /// Reports when nodes create, rename or remove files, until the receiver is dropped. Writes are
@@ -638,7 +657,9 @@ impl Cluster {
         let pauses = &self.node(number).pauses;
         let before = pauses.load(Ordering::SeqCst);
         let state = self.child(number)?.state();
-        let is_known = before == pauses.load(Ordering::SeqCst) && before.is_multiple_of(2);
+        let is_known = before == pauses.load(Ordering::SeqCst)
+            && before.is_multiple_of(2)
+            && !self.file_calls.may_have_stopped(number);
         is_known.then_some(state == Some('T'))
     }
 

@@ -40,6 +40,14 @@ impl Act {
         Act::Rule(ways, Rule::Block)
     }
 
+    /// The same act at an exact instant, at which a power loss has no write to tear or sync to fail.
+    pub(crate) fn sudden(self) -> Act {
+        match self {
+            Act::CutPower(node, _) => Act::CutPower(node, LossKind::Nothing),
+            act => act,
+        }
+    }
+
     pub(crate) fn links(&self) -> &[DirectedLink] {
         match self {
             Act::Rule(ways, _) => ways,
@@ -117,6 +125,8 @@ pub(crate) enum AdminOperation {
     Remove(u32),
     /// Adds the node again and promotes it to a voter.
     Add(u32),
+    /// `Remove`, and then `Add`.
+    RemoveAndAdd(u32),
     /// Removes the node, wipes its disk and starts it as a joining node; undone like `Remove`.
     Replace(u32),
     /// Asks a leader that cannot commit to remove a node. If the change commits after all, it is
@@ -130,6 +140,7 @@ impl AdminOperation {
         match self {
             AdminOperation::Remove(node)
             | AdminOperation::Add(node)
+            | AdminOperation::RemoveAndAdd(node)
             | AdminOperation::Replace(node)
             | AdminOperation::RemoveUncommitted { node, .. } => Some(node),
             AdminOperation::Transfer(_) | AdminOperation::FailTransfer(_) => None,

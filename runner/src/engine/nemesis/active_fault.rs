@@ -3,7 +3,7 @@
 
 use serde_json::json;
 use whitewater_checker::internal::MILLISECOND;
-use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
 
 use super::act::{Act, ActiveActs, DesiredState, ProcessState};
@@ -12,12 +12,18 @@ use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
 use super::trigger::{PlannedFault, UntilFailover};
 use crate::engine::plan::timing::Samples;
+use crate::engine::workload::Burst;
 
 /// How often link counters are polled until they show an effect.
 const EFFECT_POLL_NS: u64 = 5 * MILLISECOND;
 /// A link fault is announced after this long even if it has had no effect yet. Heartbeats are 50 ms
 /// apart, so it normally has one much sooner.
 const EFFECT_DEADLINE_NS: u64 = 800 * MILLISECOND;
+/// A stage waits for a restarted node for this long, plus twice its usual start-up time. Some servers
+/// only answer once they reach their peers, which a later stage may have to allow first.
+const RESTART_PATIENCE_MS: u64 = 1_000;
+/// The clients of a burst wait for this many elections after the fault's planned end.
+const BURST_ELECTIONS: u64 = 5;
 
 /// A fault that has been injected and is not over yet.
 #[derive(Debug)]
@@ -29,7 +35,7 @@ pub(super) struct ActiveFault {
     acts: Vec<Act>,
     executions: Vec<Execution>,
     watch: LinkWatch,
-    stage: Stage,
+    state: State,
     /// When to undo the fault, provided that injection has finished. Afterwards, when it was undone.
     pub(super) until_ns: u64,
     /// The failover that the fault is still waiting for.
@@ -40,11 +46,13 @@ pub(super) struct ActiveFault {
     pub(super) plan_end_ms: u64,
     /// Kill immediately, instead of at the node's next disk write.
     pub(super) at_once: bool,
+    /// The stage of its sequence that must begin before the fault ends.
+    pub(super) kept_until: Option<u32>,
     is_noted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum State {
     Installing,
     Active,
     Healing,
@@ -66,32 +74,58 @@ impl ActiveFault {
             nodes: resolved.nodes,
             record,
             watch: LinkWatch::start(&resolved.acts, backend),
-            acts: resolved.acts,
+            acts: resolved
+                .acts
+                .into_iter()
+                .map(|act| if planned.at_once { act.sudden() } else { act })
+                .collect(),
             executions: Vec::new(),
-            stage: Stage::Installing,
+            state: State::Installing,
             until_ns: backend.now_ns() + planned.duration_ms * MILLISECOND,
             awaited: planned.until_failover,
             failover_ns: None,
             plan_end_ms: planned.end_ms(),
-            at_once: false,
+            at_once: planned.at_once,
+            kept_until: planned.stage.as_ref().and_then(|stage| stage.until),
             is_noted: false,
         }
     }
 
     pub(super) fn is_over(&self) -> bool {
-        self.stage == Stage::Over
+        self.state == State::Over
+    }
+
+    pub(super) fn is_installing(&self) -> bool {
+        self.state == State::Installing
+    }
+
+    /// Whether the next stage of the sequence still has to wait for this fault.
+    pub(super) fn delays_next_stage(&self, backend: &dyn FaultBackend) -> bool {
+        let now_ns = backend.now_ns();
+        match self.state {
+            State::Installing => true,
+            State::Active => {
+                self.kept_until.is_none() || self.awaited.is_some() || now_ns < self.until_ns
+            }
+            State::Healing => {
+                let patience_ms = RESTART_PATIENCE_MS + 2 * backend.timing().boot_ms;
+                self.record.scope() == Scope::Members
+                    || now_ns < self.until_ns + patience_ms * MILLISECOND
+            }
+            State::Over => false,
+        }
     }
 
     /// Ends the fault as soon as it has been injected.
     pub(super) fn end_soon(&mut self) {
-        if matches!(self.stage, Stage::Installing | Stage::Active) {
-            (self.until_ns, self.awaited) = (0, None);
+        if matches!(self.state, State::Installing | State::Active) {
+            (self.until_ns, self.awaited, self.kept_until) = (0, None, None);
         }
     }
 
     /// Ends the fault at the next step, even if it is still being injected.
     pub(super) fn cut_short(&mut self) {
-        if self.stage == Stage::Installing {
+        if self.state == State::Installing {
             self.executions.iter_mut().for_each(Execution::give_up);
         }
         self.end_soon();
@@ -127,21 +161,21 @@ impl ActiveFault {
         let mut context =
             Context { backend, active: active_acts, fault: self.number, at_once: self.at_once };
         loop {
-            let stage = self.stage;
+            let state = self.state;
             self.watch.poll(context.backend);
-            let again_ns = match stage {
-                Stage::Installing => self.install(&mut context),
-                Stage::Active => self.hold(&mut context, notes),
-                Stage::Healing => {
+            let again_ns = match state {
+                State::Installing => self.install(&mut context, notes),
+                State::Active => self.hold(&mut context, notes),
+                State::Healing => {
                     let again_ns = step_all(&mut self.executions, &mut context);
                     if again_ns.is_none() {
                         self.close(context.backend, notes);
                     }
                     again_ns
                 }
-                Stage::Over => return None,
+                State::Over => return None,
             };
-            if stage == self.stage {
+            if state == self.state {
                 return again_ns;
             }
         }
@@ -149,7 +183,7 @@ impl ActiveFault {
 
     /// Executes all acts together, so that a majority dies at the same instant. Admin requests
     /// follow once the other acts are in effect.
-    fn install(&mut self, context: &mut Context<'_>) -> Option<u64> {
+    fn install(&mut self, context: &mut Context<'_>, notes: &mut Vec<FaultUpdate>) -> Option<u64> {
         // Admin requests are always last in the list.
         let others = self.acts.iter().filter(|act| !act.is_request()).count();
         for end in [others, self.acts.len()] {
@@ -162,7 +196,19 @@ impl ActiveFault {
             }
         }
         self.note_effects();
-        self.stage = Stage::Active;
+        let at_ns = context.backend.now_ns();
+        if self.planned.stage.is_some() && self.until_ns > 0 {
+            // The next stage relies on this one having lasted, however long the injection took.
+            self.until_ns = at_ns + self.planned.duration_ms * MILLISECOND;
+        }
+        if self.planned.burst {
+            let leader = context.backend.view().leader(at_ns).map(|(node, _)| node);
+            let node = leader.filter(|it| self.nodes.contains(it)).or(self.nodes.first().copied());
+            let until_ns = self.until_ns.max(at_ns)
+                + BURST_ELECTIONS * context.backend.timing().election_ms * MILLISECOND;
+            notes.extend(node.map(|node| FaultUpdate::Burst(Burst { node, at_ns, until_ns })));
+        }
+        self.state = State::Active;
         None
     }
 
@@ -203,14 +249,15 @@ impl ActiveFault {
             self.is_noted = true;
             notes.push(FaultUpdate::Injected(self.record.clone()));
         }
-        if self.is_awaiting_failover(context.backend) {
+        let is_kept = self.kept_until.is_some() && now_ns >= self.until_ns;
+        if self.is_awaiting_failover(context.backend) || is_kept {
             return Some(now_ns + EFFECT_POLL_NS);
         }
         if now_ns >= self.until_ns {
             self.until_ns = now_ns;
             self.verify_pauses(context);
             self.executions = self.acts.iter().map(|act| Execution::undo(act, context)).collect();
-            self.stage = Stage::Healing;
+            self.state = State::Healing;
             return None;
         }
         let look_ns = (!is_seen).then_some(now_ns + EFFECT_POLL_NS);
@@ -220,7 +267,11 @@ impl ActiveFault {
     /// Whether the fault must go on, because no unaffected node has acknowledged a new write yet.
     fn is_awaiting_failover(&mut self, backend: &dyn FaultBackend) -> bool {
         let (Some(awaited), now_ns) = (self.awaited, backend.now_ns()) else { return false };
-        let Some(since_ns) = self.record.effective_at_ns else { return now_ns < self.until_ns };
+        let Some(since_ns) = self.record.effective_at_ns else {
+            let started_ns = self.record.started_at_ns.unwrap_or(0);
+            self.awaited.take_if(|_| now_ns >= self.until_ns.max(started_ns + EFFECT_DEADLINE_NS));
+            return self.awaited.is_some();
+        };
         let waited_s = now_ns.saturating_sub(since_ns) as f64 / 1e9;
         let mut writes = backend.acknowledged_writes().into_iter();
         let effect = match writes.find(|(node, at)| *at >= since_ns && !self.nodes.contains(node)) {
@@ -292,7 +343,7 @@ impl ActiveFault {
         }
         self.record.healed_at_ns = is_healed.then(|| backend.now_ns());
         self.note_leaders(backend);
-        self.stage = Stage::Over;
+        self.state = State::Over;
         notes.push(FaultUpdate::Over(self.record.clone()));
     }
 
@@ -324,6 +375,8 @@ pub(crate) enum FaultUpdate {
     Injected(FaultRecord),
     /// The fault has ended or was skipped.
     Over(FaultRecord),
+    /// The fault is in effect, and asks the clients for a burst of writes.
+    Burst(Burst),
 }
 
 impl FaultUpdate {
@@ -331,7 +384,7 @@ impl FaultUpdate {
         let (f, record) = match self {
             FaultUpdate::Begins(record) => ("start", record),
             FaultUpdate::Over(record) if record.started_at_ns.is_some() => ("heal", record),
-            FaultUpdate::Over(_) | FaultUpdate::Injected(_) => return None,
+            FaultUpdate::Over(_) | FaultUpdate::Injected(_) | FaultUpdate::Burst(_) => return None,
         };
         let value = json!({
             "fault": record.id, "kind": record.kind, "scope": record.scope(), "name": record.name,

@@ -77,7 +77,7 @@ pub(crate) trait FaultBackend {
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), BackendError>;
 
     /// Kills a process and discards its unsynced writes.
-    fn cut_power(&mut self, _: u32, _: LossKind) -> Result<(), BackendError> {
+    fn cut_power(&mut self, _: u32, _: LossKind, _at_once: bool) -> Result<(), BackendError> {
         Err(BackendError::NoPowerLosses)
     }
 
@@ -226,7 +226,7 @@ impl LinkWatch {
 
     /// Describes the affected traffic so far. Returns `None` if there was none.
     pub(super) fn report(&self, backend: &dyn FaultBackend) -> Option<String> {
-        let mut sum = [0; 6];
+        let mut sum = [0; 7];
         let mut directions = 0;
         for (way, rule, before) in &self.ways {
             let done = affected(*rule, backend.link_counters(*way), *before);
@@ -241,6 +241,7 @@ impl LinkWatch {
             if unit == "messages" { "messages lost" } else { "connections reset" }.into(),
             format!("{unit} lost"),
             if unit == "packets" { "packets duplicated" } else { "messages duplicated" }.into(),
+            format!("{unit} held"),
         ];
         let facts = sum.iter().zip(label).filter(|(count, _)| **count > 0);
         let facts: Vec<String> = facts.map(|(count, label)| format!("{count} {label}")).collect();
@@ -252,14 +253,15 @@ impl LinkWatch {
 
 /// The traffic that this kind of rule affected between two readings. Several rules can be active on
 /// one link, so only the rule's own counters are used.
-fn affected(rule: Rule, now: TrafficCounters, before: TrafficCounters) -> [u64; 6] {
+fn affected(rule: Rule, now: TrafficCounters, before: TrafficCounters) -> [u64; 7] {
     let blocked =
         [now.blocked - before.blocked, now.connections_blocked - before.connections_blocked];
     match rule {
-        Rule::Pass => [0; 6],
-        Rule::Block => [blocked[0], blocked[1], 0, 0, 0, 0],
-        Rule::Slow { .. } => [0, 0, now.slowed - before.slowed, 0, 0, 0],
-        Rule::Reset => [0, 0, 0, now.reset - before.reset, 0, 0],
-        Rule::Unreliable { .. } => [0, 0, 0, 0, blocked[0], now.duplicated - before.duplicated],
+        Rule::Pass => [0; 7],
+        Rule::Block => [blocked[0], blocked[1], 0, 0, 0, 0, 0],
+        Rule::Slow { .. } => [0, 0, now.slowed - before.slowed, 0, 0, 0, 0],
+        Rule::Reset => [0, 0, 0, now.reset - before.reset, 0, 0, 0],
+        Rule::Unreliable { .. } => [0, 0, 0, 0, blocked[0], now.duplicated - before.duplicated, 0],
+        Rule::Hold => [0, 0, 0, 0, 0, 0, now.held - before.held],
     }
 }

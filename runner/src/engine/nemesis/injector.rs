@@ -1,6 +1,7 @@
 //! Injects each fault of a plan at its time or trigger, and records the observed effects. This
 //! module only makes decisions; a [`FaultBackend`] applies them.
 
+use std::collections::BTreeMap;
 use std::mem;
 
 use whitewater_checker::internal::MILLISECOND;
@@ -9,7 +10,11 @@ use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, OUT_OF_TIME
 use super::act::{ActiveActs, ProcessState};
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
-use super::catalogue::{Fault, ResolvedFault, Roster, SkipReason, Targeting, find};
+use super::catalogue::{ResolvedFault, Roster, SkipReason, Targeting, find};
+use super::durability::StepWait;
+use super::pending_fault::PendingFault;
+use super::roles::{Role, Roles};
+use super::sequencer::Sequencer;
 use super::trigger::{PlannedFault, TriggerKind};
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::cluster::node_name;
@@ -20,6 +25,10 @@ const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
 /// Optional faults may end this much later than planned, plus 1/n of the planned time.
 const OVERTIME_MS: u64 = 2_000;
 const OVERTIME_SHARE: u64 = 30;
+/// A sequence waits at most this many elections for the cluster to serve again.
+const ELECTIONS_TO_SERVE: u64 = 4;
+/// The RNG stream for roles.
+const ROLES_PURPOSE: u64 = 1;
 
 #[derive(Debug, Default)]
 pub(crate) struct Injector {
@@ -27,6 +36,9 @@ pub(crate) struct Injector {
     clients: u32,
     waiting: Vec<PendingFault>,
     live: Vec<ActiveFault>,
+    sequencer: Sequencer,
+    /// Since when the next sequence has been waiting for the cluster to recover.
+    recovering_since_ns: Option<u64>,
     /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
     over_ns: u64,
     over_by_plan_ms: Option<u64>,
@@ -46,17 +58,6 @@ pub(crate) struct Injector {
     pub(crate) executed: Vec<PlannedFault>,
 }
 
-/// A planned fault that has not been injected yet.
-#[derive(Debug)]
-struct PendingFault {
-    planned: PlannedFault,
-    /// When the wait for the trigger began.
-    armed_ns: Option<u64>,
-    /// When the trigger fired, and the event that fired it.
-    fired: Option<(u64, TriggerEvent)>,
-    leaderless_since_ns: Option<u64>,
-}
-
 impl Injector {
     /// Creates an injector for faults whose times are relative to `origin_ns`.
     pub(crate) fn new(faults: &[PlannedFault], clients: u32, origin_ns: u64) -> Self {
@@ -67,13 +68,12 @@ impl Injector {
 
     /// Adds faults that follow the finished ones. Does nothing after [`Self::stop`].
     pub(crate) fn add(&mut self, faults: &[PlannedFault]) {
-        let waiting = |planned: &PlannedFault| PendingFault {
-            planned: planned.clone(),
-            armed_ns: None,
-            fired: None,
-            leaderless_since_ns: None,
-        };
-        self.waiting.extend(faults.iter().filter(|_| !self.is_stopped).map(waiting));
+        if self.is_stopped {
+            return;
+        }
+        let timed = faults.iter().filter(|it| it.stage.is_none()).cloned();
+        self.waiting.extend(timed.map(|it| PendingFault::timed(it, self.origin_ns)));
+        self.sequencer.add(faults);
         self.over_by_plan_ms = None;
         self.optional_end_ms = faults.iter().filter(|it| it.optional).map(|it| it.end_ms()).max();
     }
@@ -83,13 +83,38 @@ impl Injector {
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.waiting.is_empty() && self.live.is_empty()
+        self.waiting.is_empty() && self.live.is_empty() && self.sequencer.is_over()
     }
 
     /// The triggers that are currently armed.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = TriggerKind> {
         let armed = self.waiting.iter().filter(|it| it.is_armed());
         armed.filter_map(|it| Some(it.planned.trigger?.on))
+    }
+
+    /// The first armed trigger that waits for a durability step.
+    pub(crate) fn awaited_step(&self) -> Option<StepWait> {
+        self.waiting.iter().filter(|it| it.is_armed()).find_map(|it| {
+            let trigger = it.planned.trigger.filter(|trigger| trigger.on.is_step())?;
+            let from_ns = it.armed_ns?;
+            Some(StepWait {
+                fault: it.planned.id,
+                nodes: self.nodes_by_role(&it.planned),
+                takes_any_sync: trigger.on == TriggerKind::Sync,
+                span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,
+            })
+        })
+    }
+
+    /// For each named sequence, how often all its faults had an effect.
+    pub(crate) fn completed_sequences(&self) -> &BTreeMap<String, u64> {
+        &self.sequencer.completed
+    }
+
+    /// The nodes that have a fault's roles, or `None` if it names no role.
+    fn nodes_by_role(&self, planned: &PlannedFault) -> Option<Vec<u32>> {
+        let roles = Some(planned.roles()).filter(|roles| !roles.is_empty())?;
+        Some(self.sequencer.roles()?.nodes(roles))
     }
 
     pub(crate) fn take_updates(&mut self) -> Vec<FaultUpdate> {
@@ -100,42 +125,60 @@ impl Injector {
     /// due.
     pub(crate) fn on_event(&mut self, now_ns: u64, trigger_event: &TriggerEvent) -> bool {
         let over_ns = self.over_ns;
-        let is_met = |it: &&mut PendingFault| {
+        let is_met = |it: &PendingFault| {
             let trigger = it.planned.trigger.filter(|_| it.is_armed());
             // Clients succeed all the time. Only the first success after a fault that ended during
             // the wait counts.
             let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;
-            trigger.is_some_and(|trigger| trigger.is_fired_by(trigger_event))
+            let has_role = || {
+                self.nodes_by_role(&it.planned).is_none_or(|it| it.contains(&trigger_event.node))
+            };
+            trigger
+                .is_some_and(|it| it.is_fired_by(trigger_event) && (!it.on.is_step() || has_role()))
                 && (trigger_event.kind != TriggerEventKind::Served || is_again())
         };
-        let met = self.waiting.iter_mut().find(is_met);
-        met.map(|it| it.fired = Some((now_ns, trigger_event.clone()))).is_some()
+        let met = self.waiting.iter().position(is_met);
+        met.map(|at| self.waiting[at].fired = Some((now_ns, trigger_event.clone()))).is_some()
     }
 
     /// Cancels the remaining faults. Active ones are healed in the next step.
     pub(crate) fn stop(&mut self) {
         self.is_stopped = true;
         self.waiting.clear();
+        self.sequencer.cancel(|_| true);
         self.live.iter_mut().for_each(ActiveFault::cut_short);
     }
 
     /// Cancels the optional faults once their time is up, so that slow elections and restarts do not
     /// prolong the run.
     fn keep_to_time(&mut self, now_ns: u64) {
+        if self
+            .optional_end_ms
+            .is_some_and(|end_ms| now_ns >= self.origin_ns + end_ms * MILLISECOND)
+        {
+            let cancelled = self.sequencer.cancel_queued(|it| it.optional);
+            self.note_out_of_time(cancelled);
+        }
         let is_up = |end_ms: &mut u64| {
             let limit_ms = *end_ms + OVERTIME_MS + *end_ms / OVERTIME_SHARE;
             now_ns >= self.origin_ns + limit_ms * MILLISECOND
         };
         let Some(end_ms) = self.optional_end_ms.take_if(is_up) else { return };
-        let cancelled: Vec<_> = self.waiting.extract_if(.., |it| it.planned.optional).collect();
-        for waiting in cancelled {
-            self.notes.push(FaultUpdate::Over(self.skipped(&waiting, OUT_OF_TIME.into())));
-        }
+        let waiting = self.waiting.extract_if(.., |it| it.planned.optional).map(|it| it.planned);
+        let cancelled = waiting.chain(self.sequencer.cancel(|it| it.optional)).collect();
+        self.note_out_of_time(cancelled);
         // The remaining faults follow as if the optional ones had ended now.
         (self.over_ns, self.over_by_plan_ms) = (now_ns, Some(end_ms));
         for live in self.live.iter_mut().filter(|live| live.planned.optional) {
             live.plan_end_ms = end_ms;
             live.end_soon();
+        }
+    }
+
+    fn note_out_of_time(&mut self, cancelled: Vec<PlannedFault>) {
+        for planned in cancelled {
+            let waiting = PendingFault::timed(planned, self.origin_ns);
+            self.notes.push(FaultUpdate::Over(self.skipped(&waiting, OUT_OF_TIME.into())));
         }
     }
 
@@ -147,6 +190,43 @@ impl Injector {
         active_acts: &mut ActiveActs,
     ) -> Option<u64> {
         self.keep_to_time(backend.now_ns());
+        loop {
+            let begins_ns = self.begin_sequence(backend);
+            let again_ns = self.step_faults(backend, active_acts);
+            let resumes_ns = self.sequencer.resumes_ns(backend.now_ns());
+            if !self.sequencer.advance(&mut self.waiting, &mut self.live, backend) {
+                return sooner(again_ns, begins_ns.or(resumes_ns));
+            }
+        }
+    }
+
+    /// Begins the next sequence if it is due and the cluster has recovered. Otherwise returns the
+    /// time at which to look again.
+    fn begin_sequence(&mut self, backend: &dyn FaultBackend) -> Option<u64> {
+        let (first, now_ns) = (self.sequencer.next()?, backend.now_ns());
+        let due_ns = self.origin_ns + first.at_ms * MILLISECOND;
+        if now_ns < due_ns || self.is_blocked(first) {
+            return Some(due_ns.max(now_ns + LEADER_POLL_NS));
+        }
+        let since_ns = *self.recovering_since_ns.get_or_insert(self.over_ns);
+        let patience_ns = ELECTIONS_TO_SERVE * backend.timing().election_ms * MILLISECOND;
+        if !has_recovered(since_ns, backend) && now_ns < since_ns.max(due_ns) + patience_ns {
+            return Some(now_ns + LEADER_POLL_NS);
+        }
+        let roster = self.roster(None, backend);
+        let leader = roster.leader.map(|(node, _)| node);
+        let chosen = self.last_hit.filter(|_| first.hits_same_node);
+        let rng = &mut SeededRng::new(first.pick, ROLES_PURPOSE);
+        self.sequencer.begin_next(Roles::assign(&roster.nodes, leader, chosen, rng));
+        self.recovering_since_ns = None;
+        None
+    }
+
+    fn step_faults(
+        &mut self,
+        backend: &mut dyn FaultBackend,
+        active_acts: &mut ActiveActs,
+    ) -> Option<u64> {
         let mut again_ns = self.advance(backend, active_acts);
         // A fault that just ended may have been blocking the next one.
         let mut index = 0;
@@ -195,6 +275,7 @@ impl Injector {
         }
         for over in self.live.extract_if(.., |live| live.is_over()) {
             over.add_samples(&mut self.samples, backend);
+            self.sequencer.note_end(&over, backend.now_ns());
             let started_ns = over.record.started_at_ns.unwrap_or(self.origin_ns);
             self.executed.push(PlannedFault {
                 at_ms: (started_ns - self.origin_ns) / MILLISECOND,
@@ -233,16 +314,18 @@ impl Injector {
     fn when(&self, it: &PendingFault, backend: &dyn FaultBackend) -> When {
         let now_ns = backend.now_ns();
         let planned = &it.planned;
-        let mut at_ns = it.at_ns(self.origin_ns);
+        let mut at_ns = it.due_ns;
         if now_ns < at_ns {
             return When::At(at_ns);
         }
-        if self.is_blocked(it) {
+        let is_timed = planned.stage.is_none();
+        let follows_sequence = || self.sequencer.upcoming().any(|it| it.end_ms() <= planned.at_ms);
+        if is_timed && (self.is_blocked(planned) || follows_sequence()) {
             return When::Blocked;
         }
         // If a server recovered later than planned, still keep the planned gap after it.
         let pause_ms = self.over_by_plan_ms.and_then(|end_ms| planned.at_ms.checked_sub(end_ms));
-        if self.over_ns > at_ns {
+        if is_timed && self.over_ns > at_ns {
             at_ns = self.over_ns + pause_ms.unwrap_or(0) * MILLISECOND;
         }
         if let Some(trigger) = planned.trigger {
@@ -275,8 +358,8 @@ impl Injector {
     }
 
     /// Whether a fault that was planned to end before this one starts is still pending or active.
-    fn is_blocked(&self, it: &PendingFault) -> bool {
-        let begins_ms = it.planned.at_ms;
+    fn is_blocked(&self, planned: &PlannedFault) -> bool {
+        let begins_ms = planned.at_ms;
         let mut waiting = self.waiting.iter().map(|other| other.planned.end_ms());
         let mut live = self.live.iter().map(|live| live.plan_end_ms);
         waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
@@ -294,7 +377,16 @@ impl Injector {
             roster.subject = self.last_hit.or(roster.subject);
         }
         roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
-        let resolved = fault.resolve(&roster, &mut SeededRng::new(planned.pick, 0));
+        let rng = &mut SeededRng::new(planned.pick, 0);
+        let resolved = match self.nodes_by_role(planned) {
+            None => fault.resolve(&roster, rng),
+            // Only the node that has reached the step is hit.
+            Some(nodes) if planned.awaits_step() && !nodes.is_empty() => {
+                let node = trigger_event.map_or(nodes[rng.index(nodes.len())], |it| it.node);
+                fault.resolve_on(vec![node], &roster, rng)
+            }
+            Some(nodes) => fault.resolve_on(nodes, &roster, rng),
+        };
         let resolved = match resolved.and_then(|resolved| self.if_recoverable(resolved, backend)) {
             Ok(resolved) => resolved,
             Err(reason) => {
@@ -316,8 +408,11 @@ impl Injector {
         self.injected += 1;
         let mut active = ActiveFault::new(self.injected, planned, resolved, record, backend);
         // The node is already writing its files.
-        active.at_once = trigger_event.is_some_and(|trigger_event| {
-            matches!(trigger_event.kind, TriggerEventKind::FileChanged(..))
+        active.at_once |= trigger_event.is_some_and(|trigger_event| {
+            matches!(
+                trigger_event.kind,
+                TriggerEventKind::FileChanged(..) | TriggerEventKind::Halted(_)
+            )
         });
         self.live.push(active);
     }
@@ -375,14 +470,19 @@ impl Injector {
 
     fn record(&self, waiting: &PendingFault) -> FaultRecord {
         let (family, fault) = find(&waiting.planned.fault).unzip();
+        let label = match waiting.planned.roles() {
+            [] => fault.map_or("", |fault| fault.victims.label),
+            [Role::Followers] if waiting.planned.awaits_step() => "a follower",
+            roles => Role::describe(roles),
+        };
         FaultRecord {
             id: waiting.planned.id,
             kind: family.map_or("unknown", |family| family.name).into(),
             scope: family.map(|family| family.scope),
-            name: (waiting.planned.name.clone().or(fault.map(Fault::name)))
+            name: (waiting.planned.name.clone().or(fault.map(|it| it.name_for(label))))
                 .unwrap_or_else(|| waiting.planned.fault.clone()),
-            target: fault.map_or("", |fault| fault.victims.label).into(),
-            planned_at_ns: waiting.at_ns(self.origin_ns),
+            target: label.into(),
+            planned_at_ns: self.origin_ns + waiting.planned.at_ms * MILLISECOND,
             ..FaultRecord::default()
         }
     }
@@ -390,6 +490,18 @@ impl Injector {
     fn skipped(&self, waiting: &PendingFault, reason: String) -> FaultRecord {
         FaultRecord { status: FaultStatus::Skipped { reason }, ..self.record(waiting) }
     }
+}
+
+/// Whether the cluster has acknowledged a write since this time, and a poll has confirmed its leader,
+/// if it reports one.
+fn has_recovered(since_ns: u64, backend: &dyn FaultBackend) -> bool {
+    let view = backend.view();
+    let highest = view.fresh(backend.now_ns()).map(|(_, status)| status.term).max();
+    let is_led = match view.leader(backend.now_ns()) {
+        Some((node, term)) => view.answers[&node].0 >= since_ns && Some(term) == highest,
+        None => backend.leaders_since(0).is_empty(),
+    };
+    is_led && backend.acknowledged_writes().values().any(|at_ns| *at_ns >= since_ns)
 }
 
 /// When a planned fault can be injected.
@@ -404,29 +516,4 @@ enum When {
     Armed,
     /// Never, because its trigger did not fire.
     Never,
-}
-
-impl PendingFault {
-    fn at_ns(&self, origin_ns: u64) -> u64 {
-        origin_ns + self.planned.at_ms * MILLISECOND
-    }
-
-    /// Whether the fault is currently waiting for its trigger.
-    fn is_armed(&self) -> bool {
-        self.armed_ns.is_some() && self.fired.is_none()
-    }
-
-    /// For a triggered fault that is being injected, describes the delay since the trigger, or says
-    /// that it did not fire.
-    fn trigger_description(&self, now_ns: u64) -> Option<String> {
-        let trigger = self.planned.trigger?;
-        Some(match &self.fired {
-            None => format!("injected without its trigger: {}", trigger.timeout_message()),
-            Some((_, trigger_event)) => {
-                let late_ms =
-                    now_ns.saturating_sub(trigger_event.at_ns) as f64 / MILLISECOND as f64;
-                format!("injected {late_ms:.1} ms after {}", trigger_event.describe())
-            }
-        })
-    }
 }

@@ -13,9 +13,13 @@ mod act;
 mod active_fault;
 mod backend;
 mod catalogue;
+mod durability;
 mod execution;
 mod injector;
+mod pending_fault;
 mod real;
+mod roles;
+mod sequencer;
 mod supervisor;
 #[cfg(test)]
 mod tests;
@@ -25,16 +29,18 @@ mod trigger_event;
 pub(crate) use act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
 pub(crate) use active_fault::FaultUpdate;
 pub(crate) use backend::{AdminError, AdminResponse, BackendError, FaultBackend};
-pub(crate) use catalogue::{
-    AdminSupport, CUSTOM, FAMILIES, Family, Fault, PARTITION, POWER_STRICT, REPLACE, Requirement,
-    SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families, families_by_default,
-    family, family_names, find, replacement_omitted_reason, signal_only_argument,
-    unsupported_reason, without_replacements,
-};
 #[cfg(test)]
-pub(crate) use catalogue::{KILL, MEMBERSHIP};
+pub(crate) use catalogue::MEMBERSHIP;
+pub(crate) use catalogue::{
+    AdminSupport, CUSTOM, DISK, FAMILIES, Family, Fault, KILL, LINK, PARTITION, POWER_STRICT,
+    REPLACE, Requirement, SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families,
+    families_by_default, family, family_names, find, replacement_omitted_reason,
+    signal_only_argument, unsupported_reason, without_replacements,
+};
+pub(crate) use durability::{CrashPoint, DurabilitySteps, Side, StepWait, file_pattern};
 pub(crate) use execution::Healer;
 pub(crate) use injector::Injector;
 pub(crate) use real::RealBackend;
-pub(crate) use trigger::{PlannedFault, Trigger, TriggerError, TriggerKind, UntilFailover};
+pub(crate) use roles::Role;
+pub(crate) use trigger::{PlannedFault, Stage, Trigger, TriggerError, TriggerKind, UntilFailover};
 pub(crate) use trigger_event::{BurstDetector, TriggerEvent, TriggerEventKind};

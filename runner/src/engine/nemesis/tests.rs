@@ -23,14 +23,14 @@ pub(super) struct FakeBackend {
     /// The status poll interval, or 0 for continuous polling.
     poll_every_ms: u64,
     /// How long a node takes to respond after it is started.
-    starts_ms: u64,
+    pub(super) starts_ms: u64,
     down: BTreeMap<u32, String>,
     stopped: BTreeMap<u32, ()>,
     rules: BTreeMap<DirectedLink, Rule>,
-    starts: Vec<(u64, u32)>,
+    pub(super) starts: Vec<(u64, u32)>,
     warps: Vec<(u32, ClockChange)>,
     /// The time from which each node acknowledges writes.
-    writes_from_ms: BTreeMap<u32, u64>,
+    pub(super) writes_from_ms: BTreeMap<u32, u64>,
     /// The nodes that have panicked, each with the number of restarts after which it panics again.
     broken_starts: BTreeMap<u32, usize>,
     membership: Option<FakeMembership>,
@@ -182,7 +182,12 @@ impl FaultBackend for FakeBackend {
     fn link_counters(&self, way: DirectedLink) -> TrafficCounters {
         // Every link that ever had a rule blocks one message per millisecond.
         let blocked = if self.rules.contains_key(&way) { self.now_ns / MS } else { 0 };
-        TrafficCounters { blocked, last_ns: self.now_ns, ..TrafficCounters::default() }
+        TrafficCounters {
+            blocked,
+            held: blocked,
+            last_ns: self.now_ns,
+            ..TrafficCounters::default()
+        }
     }
 
     fn unit(&self) -> &'static str {
@@ -218,7 +223,7 @@ pub(super) fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) ->
     PlannedFault { id, fault, at_ms, duration_ms, pick: 7, ..PlannedFault::default() }
 }
 
-fn waits_for(on: TriggerKind, within_ms: u64) -> Trigger {
+pub(super) fn waits_for(on: TriggerKind, within_ms: u64) -> Trigger {
     Trigger { on, entries: None, after_ms: 0, within_ms, injects_on_timeout: false }
 }
 
@@ -256,7 +261,7 @@ pub(super) fn execute_on(
 }
 
 /// The start and end of a fault, in milliseconds.
-fn times(record: &FaultRecord) -> (u64, u64) {
+pub(super) fn times(record: &FaultRecord) -> (u64, u64) {
     let ms = |at_ns: Option<u64>| at_ns.unwrap_or(0) / MS;
     (ms(record.started_at_ns), ms(record.healed_at_ns))
 }

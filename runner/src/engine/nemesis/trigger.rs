@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::roles::Role;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::cluster::FileChange;
 
@@ -33,6 +34,41 @@ pub(crate) struct PlannedFault {
     /// For the `custom` family: the fault's name in the target file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// The fault's place in a sequence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stage: Option<Stage>,
+    /// Crash immediately, instead of at the node's next disk write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) at_once: bool,
+    /// Clients send a burst of writes to the affected leader, and wait for its responses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) burst: bool,
+}
+
+/// A fault's place in a sequence. The sequence begins no earlier than the `at_ms` of its first fault.
+/// That of the others is only an estimate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Stage {
+    /// The number of the sequence. Sequences run in ascending order.
+    pub(crate) sequence: u32,
+    /// The name under which the sequence counts as covered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    /// The number of the stage within the sequence.
+    pub(crate) number: u32,
+    /// The delay between the start of the stage and this fault.
+    #[serde(default)]
+    pub(crate) after_ms: u64,
+    /// The pause between the end of this fault and the next stage.
+    #[serde(default)]
+    pub(crate) wait_ms: u64,
+    /// Keeps the fault until the faults of this later stage are in effect, or wait for their trigger.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) until: Option<u32>,
+    /// The nodes to hit, instead of those that the fault would select.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) roles: Vec<Role>,
 }
 
 /// Ends a fault once a node that it does not affect has acknowledged a new write.
@@ -47,10 +83,20 @@ pub(crate) struct UntilFailover {
 }
 
 impl PlannedFault {
+    pub(crate) fn roles(&self) -> &[Role] {
+        self.stage.as_ref().map_or(&[], |stage| &stage.roles)
+    }
+
+    /// Whether the fault waits for a node to reach a durability step.
+    pub(crate) fn awaits_step(&self) -> bool {
+        self.trigger.is_some_and(|trigger| trigger.on.is_step())
+    }
+
     /// The latest end according to the plan. Faults that start later wait for this one; earlier
     /// ones are meant to overlap it.
     pub(crate) fn end_ms(&self) -> u64 {
-        let waits_ms = self.trigger.map_or(0, |it| it.within_ms.saturating_add(it.after_ms));
+        let trigger = self.trigger.filter(|_| self.stage.is_none());
+        let waits_ms = trigger.map_or(0, |it| it.within_ms.saturating_add(it.after_ms));
         self.at_ms.saturating_add(waits_ms).saturating_add(self.duration_ms.max(1))
     }
 }
@@ -106,9 +152,17 @@ pub(crate) enum TriggerKind {
     RenamedFile,
     /// A node removes a file, typically after a snapshot.
     RemovedFile,
+    /// A node reaches a [durability step](super::durability), and is halted there.
+    Step,
+    /// A node is about to sync a file, and that call is halted.
+    Sync,
 }
 
 impl TriggerKind {
+    pub(crate) fn is_step(self) -> bool {
+        matches!(self, TriggerKind::Step | TriggerKind::Sync)
+    }
+
     /// Whether this event is detected by watching the nodes' data folders.
     pub(super) fn is_file_event(self) -> bool {
         matches!(self, TriggerKind::NewFile | TriggerKind::RenamedFile | TriggerKind::RemovedFile)
@@ -157,6 +211,9 @@ impl Trigger {
             TriggerEventKind::Restarted => self.on == TriggerKind::Restart,
             TriggerEventKind::Burst { .. } => self.on == TriggerKind::CatchUp,
             TriggerEventKind::Served => self.on == TriggerKind::ServedAgain,
+            TriggerEventKind::Halted(_) => self.on.is_step(),
+            // These are the durability steps of the simulator.
+            TriggerEventKind::FileChanged(..) if self.on == TriggerKind::Step => true,
             TriggerEventKind::FileChanged(FileChange::Created, _) => {
                 self.on == TriggerKind::NewFile
             }
@@ -186,6 +243,8 @@ impl Trigger {
             TriggerKind::NewFile => "no node created a file",
             TriggerKind::RenamedFile => "no node renamed a file",
             TriggerKind::RemovedFile => "no node removed a file",
+            TriggerKind::Step => "no durability step was seen",
+            TriggerKind::Sync => "no sync was seen",
         };
         format!("{absence} within {} s", self.within_ms as f64 / 1000.0)
     }

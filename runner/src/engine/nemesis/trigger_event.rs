@@ -9,6 +9,7 @@ use whitewater_history::event::{Event as HistoryEvent, EventType};
 use whitewater_raft::event::{Record, Role};
 use whitewater_target::NodeStatus;
 
+use super::durability::CrashPoint;
 use crate::engine::cluster::FileChange;
 use crate::engine::observe::{ClusterView, LeaderChange};
 
@@ -38,6 +39,7 @@ pub(crate) enum TriggerEventKind {
     FileChanged(FileChange, String),
     Burst { from: u32, bytes: u64 },
     Served,
+    Halted(CrashPoint),
 }
 
 impl TriggerEvent {
@@ -110,6 +112,7 @@ impl TriggerEvent {
                 format!("n{from} sent n{node} a burst of {bytes} bytes")
             }
             TriggerEventKind::Served => format!("n{node} served a client"),
+            TriggerEventKind::Halted(point) => format!("n{node} was halted {point}"),
         };
         if self.is_polled { format!("a status poll showed that {what}") } else { what }
     }

@@ -5,7 +5,7 @@
 
 pub(crate) mod replicas;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -318,6 +318,7 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
                 }
             } else if let Some(pid) = pid.filter(|pid| Some(*pid) != ready_pid) {
                 shared.recorder.process(&node_name(node), pid, ProcessChange::Ready);
+                shared.cluster.file_calls.note_ready(node);
                 ready_pid = Some(pid);
             }
             shared.record(node, &status);
@@ -387,6 +388,12 @@ impl Shared {
         event.last_index = known("last_index", status.last_index);
         event.last_term = known("last_term", status.last_term);
         event.snapshot_index = known("snapshot_index", status.snapshot_index);
+        let members = &status.members;
+        if !members.voters.is_empty() && members.index <= status.commit {
+            let ids = |nodes: &BTreeSet<u32>| nodes.iter().copied().map(u64::from).collect();
+            event.voters = Some(ids(&members.voters));
+            event.old_voters = (!members.outgoing.is_empty()).then(|| ids(&members.outgoing));
+        }
         let process = (node.into(), boot);
         let origin = (Source::Status, 0);
         self.recorder.raft_event(EventRecord::new(process, origin, (sent_ns, now_ns), event));

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::recording::bounds::LivenessBounds;
 use whitewater_checker::recording::target::TargetOutline;
 use whitewater_checker::run::ranking::KnownFinding;
@@ -12,10 +13,11 @@ use whitewater_checker::store::objectives::Objective;
 use whitewater_processes::SetupError;
 use whitewater_target::{Level, Target};
 
+use super::latency::Latency;
 use super::timing::Timing;
 use super::{Plan, PlanSettings, ServerSettings, TargetFeatures, WorkloadPlan};
 use crate::engine::machine::tier::Tier;
-use crate::engine::nemesis::{self, AdminSupport, family};
+use crate::engine::nemesis::{self, AdminSupport, DISK, LINK, family};
 use crate::engine::workload;
 
 /// The name that selects no fault family.
@@ -26,8 +28,8 @@ pub(crate) const NO_FAULTS: &str = "none";
 pub(crate) struct PlanOptions {
     pub(crate) nodes: u32,
     pub(crate) time: Duration,
-    /// One workload, or several separated by commas.
-    pub(crate) workload: String,
+    /// One workload, or several separated by commas. `None` selects the target's default.
+    pub(crate) workload: Option<String>,
     /// The isolation level for transactions, or `None` for the one that the target guarantees.
     pub(crate) consistency: Option<Level>,
     /// The fault families, or nothing for the target's default.
@@ -42,6 +44,8 @@ pub(crate) struct PlanOptions {
     pub(crate) objectives: Vec<Objective>,
     /// The signatures of known violations.
     pub(crate) known: Vec<String>,
+    /// What earlier runs of the target have covered.
+    pub(crate) covered: FaultCoverage,
 }
 
 /// Completes a generated or stored plan: adapts it to the target, and adds the objectives and the
@@ -75,6 +79,31 @@ pub(crate) fn generate_plan(
     options: &PlanOptions,
     target: &dyn Target,
     seed: u64,
+) -> Result<Plan, SetupError> {
+    let with = |workload| generate_with_workload(options, target, seed, workload);
+    let mut plan = match &options.workload {
+        Some(workload) => with(workload)?,
+        // The keys or the rate may be too few for two workloads.
+        None => with(workload::catalogue::default_for(&target.profile().offers))
+            .or_else(|_| with(workload::catalogue::DEFAULT))?,
+    };
+    // Objectives are about the server's own speed.
+    if options.faults.is_empty() && options.objectives.is_empty() {
+        let has = |name: &str| plan.extras.iter().any(|extra| extra == name);
+        let Latency { sync_ms, link_ms } = Latency::from_seed(seed);
+        plan.latency = Latency {
+            sync_ms: if has(DISK.name) { sync_ms } else { 0 },
+            link_ms: if has(LINK.name) { link_ms } else { 0 },
+        };
+    }
+    Ok(plan)
+}
+
+fn generate_with_workload(
+    options: &PlanOptions,
+    target: &dyn Target,
+    seed: u64,
+    workload: &str,
 ) -> Result<Plan, SetupError> {
     let profile = target.profile();
     let capabilities = target.capabilities();
@@ -115,7 +144,7 @@ pub(crate) fn generate_plan(
         },
         // The level is set when the plan is adapted to its target.
         consistency: None,
-        ..WorkloadPlan::named(&options.workload)
+        ..WorkloadPlan::named(workload)
     };
     // Randomize the server's settings only if the user specified neither faults nor server options.
     let is_open = options.faults.is_empty() && options.snapshot_entries.is_none();
@@ -137,6 +166,7 @@ pub(crate) fn generate_plan(
             admin: AdminSupport::for_target(target),
             custom_faults: target.custom_faults().into_iter().map(|fault| fault.name).collect(),
             is_timing_estimated: !(has_defaults && capabilities.has_known_timing),
+            covered: options.covered.clone(),
         },
     });
     let plan = Plan { server_settings, ..plan.map_err(usage_error)? };
@@ -283,14 +313,14 @@ mod tests {
             .unwrap()
     }
 
-    #[test]
-    fn neither_a_new_nor_a_stored_plan_replaces_a_node_unless_the_target_survives_that() {
-        let options = PlanOptions {
+    fn options(faults: &[&str]) -> PlanOptions {
+        PlanOptions {
             nodes: 3,
             time: Duration::from_secs(120),
-            workload: workload::catalogue::DEFAULT.to_owned(),
+            workload: None,
+            covered: FaultCoverage::default(),
             consistency: None,
-            faults: vec![MEMBERSHIP.name.to_owned()],
+            faults: faults.iter().map(ToString::to_string).collect(),
             clients: 10,
             keys: 10,
             rate: 300,
@@ -300,7 +330,32 @@ mod tests {
             has_server_arguments: false,
             objectives: Vec::new(),
             known: Vec::new(),
-        };
+        }
+    }
+
+    #[test]
+    fn the_default_workload_has_an_operation_that_is_not_idempotent_if_the_target_has_one() {
+        for (operation, workload) in
+            [("cas", "register"), ("append", "register,append"), ("increment", "register,counter")]
+        {
+            let target =
+                target(&format!("client.shim.operations = ['read', 'write', '{operation}']"));
+            assert_eq!(
+                generate_plan(&options(&["kill"]), &*target, 1).unwrap().workload.name,
+                workload
+            );
+        }
+    }
+
+    #[test]
+    fn a_target_without_a_trace_gets_a_change_on_a_cut_off_leader() {
+        let plan = generate_plan(&options(&[MEMBERSHIP.name]), &*target(""), 1).unwrap();
+        assert!(plan.faults.iter().any(|it| it.fault == "membership-cut-off-leader"));
+    }
+
+    #[test]
+    fn neither_a_new_nor_a_stored_plan_replaces_a_node_unless_the_target_survives_that() {
+        let options = options(&[MEMBERSHIP.name]);
         let replaces = |plan: &Plan| plan.faults.iter().any(|it| it.fault == REPLACE);
         let (plain, claiming) = (target(""), target("promises.survives = ['replacement']"));
         assert!(!replaces(&generate_plan(&options, &*plain, 1).unwrap()));

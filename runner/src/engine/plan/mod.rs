@@ -10,6 +10,7 @@
 
 mod error;
 pub(crate) mod for_target;
+mod latency;
 mod opening;
 mod pools;
 pub(crate) mod requirements;
@@ -24,6 +25,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::recording::bounds::LivenessBounds;
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::recording::target::TargetOutline;
@@ -33,11 +35,12 @@ use whitewater_checker::store::run_folder::plan::SCHEMA_VERSION;
 use whitewater_history::Newer;
 
 use crate::engine::nemesis::{
-    AdminSupport, CUSTOM, Family, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find,
+    AdminSupport, CUSTOM, Family, KILL, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find,
 };
 use crate::engine::plan::timing::Timing;
 pub(crate) use crate::engine::workload::WorkloadPlan;
 pub(crate) use error::{PlanError, PlanFormatError};
+use latency::Latency;
 use pools::ClusterTraits;
 use requirements::PassCriteria;
 use schedule::Schedule;
@@ -95,6 +98,12 @@ pub(crate) struct Plan {
     /// Disables the simulator's background faults. This has no effect on real runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_calm: bool,
+    /// The background latency of a real run.
+    #[serde(default, skip_serializing_if = "Latency::is_none")]
+    pub(crate) latency: Latency,
+    /// The sequences that the target can have, and what earlier runs had covered.
+    #[serde(default, skip_serializing_if = "FaultCoverage::is_empty")]
+    pub(crate) covered: FaultCoverage,
     /// Set while the faults after the opening are only an estimate, because the server's speed has
     /// not been measured yet. A plan from a file is always final.
     #[serde(skip)]
@@ -117,6 +126,8 @@ pub(crate) struct TargetFeatures {
     pub(crate) custom_faults: Vec<String>,
     /// Whether its timing is only an estimate, which the run must measure.
     pub(crate) is_timing_estimated: bool,
+    /// What earlier runs of the target have covered.
+    pub(crate) covered: FaultCoverage,
 }
 
 /// The inputs from which a plan is generated.
@@ -160,9 +171,10 @@ impl Plan {
         60_000 + self.time_ms / 10
     }
 
-    /// Adds a fault-free period of `calm_ms` at the start of the plan.
+    /// Adds a fault-free period of `calm_ms` at the start of the plan, for measuring the server's own speed.
     pub(crate) fn with_quiet_start(mut self, calm_ms: u64) -> Self {
         self.time_ms += calm_ms;
+        self.latency = Latency::default();
         self.faults.iter_mut().for_each(|fault| fault.at_ms += calm_ms);
         self
     }
@@ -216,6 +228,8 @@ impl Plan {
             objectives: Vec::new(),
             known: Vec::new(),
             is_calm: false,
+            latency: Latency::default(),
+            covered: provisional.features.covered.clone(),
             provisional: None,
         };
         plan.extras.retain(|name| !pools.is_empty() && cluster.usable(name).is_ok());
@@ -230,6 +244,8 @@ impl Plan {
 
     /// Adds the faults that follow the opening, from `from_ms` on, and numbers all faults.
     fn schedule_from(&mut self, from_ms: u64, cluster: ClusterTraits, custom_faults: &[String]) {
+        let admin = AdminSupport { has_failing_requests: true, ..cluster.admin };
+        let cluster = ClusterTraits { admin, ..cluster };
         let names = self.families.iter().chain(&self.extras);
         let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
         let mut new_families = Vec::new();
@@ -239,8 +255,17 @@ impl Plan {
             let in_opening = usize::from(self.families.iter().any(|it| it == name));
             new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
         }
-        let schedule = Schedule::new(self.seed, cluster, &pools);
-        self.faults.extend(schedule.fill((from_ms, self.time_ms), new_families));
+        let earlier = std::mem::take(&mut self.covered.sequences);
+        let schedule = Schedule::new(self.seed, cluster, &pools, &earlier);
+        let count = |name: &str| (name.to_owned(), earlier.get(name).copied().unwrap_or(0));
+        self.covered.sequences = schedule.names().into_iter().map(count).collect();
+        // The counts of a long campaign could exceed what a plan file allows.
+        self.covered.steps.iter_mut().for_each(|step| step.seen = 0);
+        self.faults.extend(schedule.fill(
+            (from_ms, self.time_ms),
+            new_families,
+            self.extras.is_empty(),
+        ));
         self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
         schedule::name_custom_faults(&mut self.faults, custom_faults, self.seed);
     }
@@ -275,12 +300,7 @@ impl Plan {
             earliest_ms = fault.end_ms();
         }
         let cluster = ClusterTraits { admin: features.admin, timing, ..self.cluster() };
-        // The opening usually ends with the restart of a majority, which then needs an election.
-        self.schedule_from(
-            now_ms + timing.election_ms + cluster.gap_ms(),
-            cluster,
-            &features.custom_faults,
-        );
+        self.schedule_from(now_ms + cluster.gap_ms(), cluster, &features.custom_faults);
         self.drop_unused_extras();
         self
     }
@@ -295,6 +315,15 @@ impl Plan {
         let planned = self.faults.iter().filter_map(|it| Some(find(&it.fault)?.0));
         let possible = self.extras.iter().filter(|_| self.provisional.is_some());
         planned.chain(possible.filter_map(|name| family(name))).any(is_it)
+    }
+
+    /// Whether the run has a use for the nodes' file calls, even without disk faults.
+    pub(crate) fn uses_file_calls(&self) -> bool {
+        let may_get_crashes =
+            self.provisional.is_some() && self.may_have(|it| it.scope == Scope::ProcessDown);
+        may_get_crashes
+            || self.latency.sync_ms > 0
+            || self.faults.iter().any(PlannedFault::awaits_step)
     }
 
     fn cluster(&self) -> ClusterTraits {
@@ -328,6 +357,17 @@ impl Plan {
         let is_of = |fault: &PlannedFault, name: &String| {
             find(&fault.fault).is_some_and(|(family, _)| family.name == name)
         };
+        // A sequence still works with a kill in place of a power loss.
+        let has_kills = self.families.iter().any(|name| name == KILL.name);
+        for fault in self
+            .faults
+            .iter_mut()
+            .filter(|it| it.stage.is_some() && it.fault == sequences::POWER_LOSS)
+        {
+            if has_kills && dropped.iter().any(|name| is_of(fault, name)) {
+                fault.fault = sequences::PLAIN_KILL.into();
+            }
+        }
         self.faults.retain(|fault| !dropped.iter().any(|name| is_of(fault, name)));
         self
     }
@@ -350,7 +390,9 @@ impl Plan {
     /// Turns the plan into a rolling upgrade. Each node in turn switches builds `times` times, with
     /// the plan's own faults in between. The plan's length becomes the time that this takes.
     pub(crate) fn rolling(mut self, times: u32) -> Self {
-        let own = std::mem::take(&mut self.faults);
+        let mut own = std::mem::take(&mut self.faults);
+        // These only prepare for a later stage of their sequence.
+        own.retain(|fault| fault.duration_ms > 0);
         let swaps = u64::from(self.nodes * times);
         let swap = PlannedFault {
             fault: SWAP_NEXT.to_owned(),
@@ -372,6 +414,7 @@ impl Plan {
                     id,
                     at_ms,
                     trigger: None,
+                    stage: None,
                     hits_same_node: false,
                     ..fault
                 });
@@ -455,6 +498,14 @@ impl Plan {
             ("nodes", u64::from(self.nodes), 1, NODES_MAX),
             ("workload.clients", u64::from(self.workload.clients), 1, CLIENTS_MAX),
             ("workload.keys", u64::from(self.workload.keys), 1, KEYS_MAX),
+            (
+                "workload.scrutiny.burst_clients",
+                self.workload.probing.burst_clients.into(),
+                0,
+                CLIENTS_MAX,
+            ),
+            ("latency.sync_ms", self.latency.sync_ms, 0, LATENCY_MAX_MS),
+            ("latency.link_ms", self.latency.link_ms, 0, LATENCY_MAX_MS),
             ("workload.scrutiny.watchers", self.workload.probing.watchers.into(), 0, CLIENTS_MAX),
         ];
         for (field, value, least, most) in limits {
@@ -478,6 +529,10 @@ impl Plan {
         }
         if let Some(trigger) = &planned.trigger {
             trigger.validate().map_err(|error| PlanError::Trigger { index, error })?;
+        }
+        if planned.stage.as_ref().is_some_and(|it| it.until.is_some_and(|until| until <= it.number))
+        {
+            return Err(PlanError::StageEndsEarly { index });
         }
         if family.name == CUSTOM.name && planned.name.is_none() {
             return Err(PlanError::UnnamedCustomFault { index, slug });
@@ -551,6 +606,7 @@ fn check_numbers(name: &str, value: &Value) -> Result<(), PlanFormatError> {
 pub(crate) const NODES_MAX: u64 = 15;
 /// Each pair of client and node has its own proxy, so there are up to 15 times this many listeners.
 pub(crate) const CLIENTS_MAX: u64 = 200;
+const LATENCY_MAX_MS: u64 = 1_000;
 /// About thirty years: longer than any run, yet a sum of several still fits in a nanosecond clock.
 const MS_MAX: u64 = 1_000_000_000_000;
 /// Higher than any count that a run can reach.

@@ -8,7 +8,6 @@ use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::run::strength::RequiredFault;
 
 use super::pools::{CatalogueEntry, ClusterTraits, named, with_role};
-use super::sequences::{LEADER_FAULTS, LEADER_FAULTS_FOR_FEW_CLIENTS, MAJORITY_KILLS};
 use crate::engine::nemesis::{PlannedFault, UntilFailover};
 use crate::engine::rng::SeededRng;
 
@@ -18,6 +17,12 @@ const PURPOSE: u64 = 5;
 const FIRST_MS: (u64, u64) = (100, 400);
 /// With fewer clients, all writers would be cut off together with the leader.
 const CLIENTS_FOR_BOTH_SIDES: u32 = 3;
+/// The faults on the leader. A pass requires a failover during each.
+const LEADER_FAULTS: [&str; 3] = ["kill-leader", "pause-leader", "partition-leader-with-clients"];
+const LEADER_FAULTS_FOR_FEW_CLIENTS: [&str; 3] =
+    ["kill-leader", "pause-leader", "partition-isolate-leader"];
+/// A pass requires the first of these that the target supports.
+const MAJORITY_KILLS: [&str; 2] = ["kill-majority", "kill-random-majority"];
 
 /// The opening faults, and the time at which the next fault may start. `cluster` sets the expected
 /// times, and `within_ms` the longest wait for a failover.

@@ -82,7 +82,7 @@ pub(super) fn with_role(pool: &[CatalogueEntry], hits_leader: bool) -> Vec<Catal
 }
 
 /// Whether the fault makes its nodes unavailable to the others.
-pub(super) fn takes_nodes_away((family, _): CatalogueEntry) -> bool {
+fn takes_nodes_away((family, _): CatalogueEntry) -> bool {
     matches!(family.scope, Scope::ProcessDown | Scope::ProcessPaused | Scope::LinksCut)
 }
 

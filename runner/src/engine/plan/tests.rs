@@ -1,12 +1,12 @@
 //! Tests that schedules are complete for every seed and length, and stable for a given seed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::run::strength::FamilyMinimum;
 use whitewater_checker::store::run_folder::{PLAN, PlanOutline, write_json};
 
 use super::*;
-use crate::engine::nemesis::{Targeting, default_families, family_names};
+use crate::engine::nemesis::{Role, Targeting, default_families, family_names};
 use crate::engine::plan::timing::{Samples, Timing};
 
 fn plan(seed: u64, nodes: u32, time_ms: u64) -> Plan {
@@ -27,7 +27,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     );
 }
 
-const GOLDEN: [&str; 14] = [
+const GOLDEN: [&str; 23] = [
     "123 700 kill-leader",
     "2073 700 kill-follower",
     "3323 700 partition-leader-with-clients",
@@ -35,13 +35,22 @@ const GOLDEN: [&str; 14] = [
     "6423 700 pause-leader",
     "8323 700 pause-follower",
     "9523 700 kill-majority",
-    "11473 874 partition-halves",
-    "11796 178 kill-healthy-follower",
-    "11796 1303 kill-healthy",
-    "13029 79 kill-follower",
-    "14339 1231 partition-minority-with-clients",
-    "16081 114 kill-follower",
-    "16507 67 kill-leader",
+    "11473 97 kill-random",
+    "11620 62 kill-random",
+    "11832 52 kill-random",
+    "12034 58 kill-random",
+    "12365 52 kill-random",
+    "12781 48 kill-random",
+    "13189 97 kill-random",
+    "13668 0 partition-hold",
+    "14710 87 kill-random",
+    "14947 0 partition-hold",
+    "15037 0 partition-hold",
+    "16023 642 pause-followers",
+    "16765 424 pause-majority",
+    "17289 43 partition-isolate-random",
+    "17571 61 partition-isolate-random",
+    "17820 49 partition-isolate-random",
 ];
 
 #[test]
@@ -92,13 +101,14 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
     let rejoin = whitewater_target::Rejoin::AddThenStartEmpty;
     let features = TargetFeatures {
         admin: AdminSupport {
-            reports_progress: false,
+            has_failing_requests: false,
             transfers_to_any: false,
             rejoin,
             replaces: true,
         },
         custom_faults: vec!["compact".into(), "defragment".into()],
         is_timing_estimated: true,
+        ..TargetFeatures::default()
     };
     let (extras, usual) =
         (extras.map(str::to_owned).to_vec(), settings(nodes, 60_000, default_families()));
@@ -247,14 +257,6 @@ fn span(planned: &PlannedFault) -> std::ops::Range<u64> {
     planned.at_ms..planned.at_ms + planned.duration_ms
 }
 
-/// The total time for which `is_it` holds for the set of active faults.
-fn holds_for_ms(plan: &Plan, is_it: impl Fn(&[&PlannedFault]) -> bool) -> u64 {
-    let active_acts = |at_ms: u64| -> Vec<&PlannedFault> {
-        plan.faults.iter().filter(|fault| span(fault).contains(&at_ms)).collect()
-    };
-    (0..plan.time_ms).step_by(10).filter(|at_ms| is_it(&active_acts(*at_ms))).count() as u64 * 10
-}
-
 #[test]
 fn required_faults_do_not_overlap_and_the_others_end_within_the_phase() {
     for seed in 0..200 {
@@ -270,24 +272,13 @@ fn required_faults_do_not_overlap_and_the_others_end_within_the_phase() {
     }
 }
 
-/// At most four faults are active at once, a majority can work most of the time, and a new fault
-/// starts about every second.
 #[test]
-fn a_minute_is_dense_and_leaves_a_majority_most_of_the_time() {
-    let keeps = |planned: &&PlannedFault| find(&planned.fault).unwrap().1.victims.keeps_quorum;
-    let plans: Vec<Plan> = (0..50).map(|seed| plan(seed, 5, 60_000)).collect();
-    let (mut faults, mut faulted_ms) = (0, 0);
-    for plan in &plans {
-        let seed = plan.seed;
-        assert_eq!(holds_for_ms(plan, |active_acts| active_acts.len() > 4), 0, "seed {seed}");
-        let broken_ms = holds_for_ms(plan, |active_acts| !active_acts.iter().all(keeps));
-        assert!(broken_ms * 3 < plan.time_ms, "seed {seed}: {broken_ms} ms without a majority");
-        faulted_ms += holds_for_ms(plan, |active_acts| !active_acts.is_empty());
-        faults += plan.faults.len();
+fn a_minute_is_dense_and_leaves_no_time_unused() {
+    for seed in 0..50 {
+        let plan = plan(seed, 5, 60_000);
+        assert!(plan.faults.len() >= 60, "seed {seed}: {} faults", plan.faults.len());
+        assert!(plan.faults.last().unwrap().end_ms() > 58_000, "seed {seed}");
     }
-    let plans = plans.len();
-    assert!(faults / plans >= 45, "{} faults in a minute", faults / plans);
-    assert!(faulted_ms / plans as u64 >= 30_000, "{} ms of a minute", faulted_ms / plans as u64);
 }
 
 /// A default run injects extra families, but its pass criteria stay the same.
@@ -312,27 +303,80 @@ fn extras_change_neither_the_requirements_nor_the_minimum_time() {
 
 #[test]
 fn every_sequence_is_usable_with_its_families() {
-    let sequences = |is_led, nodes, families: &[String]| {
+    let names = |is_led, nodes, families: &str| {
         let cluster = ClusterTraits { reports_leader: is_led, ..known(nodes) };
-        Schedule::new(1, cluster, &cluster.pools(families).unwrap()).sequences().concat().len()
+        let pools =
+            cluster.pools(&families.split(',').map(str::to_owned).collect::<Vec<_>>()).unwrap();
+        BTreeSet::from_iter(Schedule::new(1, cluster, &pools, &BTreeMap::new()).names())
     };
-    let every = sequences::SEQUENCES.iter().map(|sequences| sequences.len()).sum::<usize>();
-    let usual = default_families();
-    let others = ["clock", "disk", "link", "membership", "transfer", "power"].map(str::to_owned);
-    let all = [&usual[..], &others].concat();
-    assert_eq!(sequences(true, 5, &all), every);
-    assert_eq!(
-        sequences(true, 3, &all),
-        every - 2,
-        "three nodes have no ring and no minority of two"
-    );
-    assert_eq!(sequences(false, 3, &usual), sequences(true, 5, &usual));
-    assert_eq!(
-        sequences(true, 2, &["kill".to_owned()]),
-        0,
-        "a two-node cluster cannot spare a node"
-    );
-    assert_eq!(sequences(true, 5, &["kill".to_owned()]), 6);
+    let every = sequences::OTHERS.concat().len()
+        + [sequences::RESTARTS, sequences::CORE, sequences::CRASHES].concat().len()
+        + 2;
+    let all = "kill,pause,partition,clock,disk,link,membership,transfer,power";
+    assert_eq!(names(true, 5, all).len(), every);
+    assert_eq!(&names(true, 5, all) - &names(true, 3, all), ["election-in-ring"].into());
+    assert!(names(false, 3, "kill,partition").contains("crashed-follower-decides"));
+    assert!(names(true, 5, "kill").contains("crashes-at-steps"));
+    assert!(names(true, 2, "kill").is_empty(), "a two-node cluster cannot spare a node");
+}
+
+/// The faults of each sequence.
+fn sequences_of(plan: &Plan) -> Vec<Vec<&PlannedFault>> {
+    let staged = plan.faults.iter().filter_map(|it| Some((it.stage.as_ref()?.sequence, it)));
+    whitewater_reports::group_by_key(staged).into_iter().map(|(_, faults)| faults).collect()
+}
+
+#[test]
+fn every_family_appears_however_slow_the_server_is() {
+    for (seed, election_ms) in (0..20).flat_map(|seed| [300, 3_000, 30_000].map(|it| (seed, it))) {
+        let plan = measured(seed, 3, (election_ms, 500));
+        let certain = plan.faults.iter().filter(|it| !it.optional);
+        let families: BTreeSet<_> = certain.map(|it| find(&it.fault).unwrap().0.name).collect();
+        assert_eq!(families.len(), 10, "seed {seed}, {election_ms} ms: {families:?}");
+    }
+}
+
+#[test]
+fn requested_families_share_the_time() {
+    for (seed, family) in
+        (0..20).flat_map(|seed| [(seed, "membership"), (seed, "transfer"), (seed, "clock")])
+    {
+        let plan = Plan::new(PlanSettings {
+            seed,
+            ..settings(5, 60_000, vec!["kill".into(), family.into()])
+        })
+        .unwrap();
+        let sequences = sequences_of(&plan);
+        let own = sequences
+            .windows(2)
+            .filter(|pair| pair[0].iter().any(|it| it.fault.starts_with(family)));
+        let own_ms: u64 = own.map(|pair| pair[1][0].at_ms - pair[0][0].at_ms).sum();
+        assert!((20_000..32_000).contains(&own_ms), "seed {seed}: {own_ms} ms of {family}");
+    }
+}
+
+#[test]
+fn runs_that_know_their_coverage_soon_have_every_sequence() {
+    let extras = ["link", "membership", "transfer", "power", "disk", "clock"].map(str::to_owned);
+    let mut features = TargetFeatures::default();
+    features.admin.has_failing_requests = false;
+    for seed in 0..5 {
+        let usual = settings(5, 60_000, default_families());
+        let plan = Plan::new(PlanSettings {
+            seed,
+            extras: extras.to_vec(),
+            features: features.clone(),
+            ..usual
+        })
+        .unwrap();
+        features.covered = plan.covered.clone();
+        for name in sequences_of(&plan).iter().filter_map(|it| it[0].stage.clone()?.name) {
+            *features.covered.sequences.get_mut(&name).unwrap() += 1;
+        }
+    }
+    let counts = features.covered.sequences;
+    assert!(counts.values().all(|count| *count > 0), "{counts:?}");
+    assert!(counts.contains_key("transfer-to-paused") && counts.contains_key("two-changes"));
 }
 
 #[test]
@@ -379,12 +423,18 @@ fn a_slow_server_gets_every_family_and_several_leader_partitions_within_the_time
         let cuts_leader_off = |it: &&PlannedFault| {
             let (family, fault) = find(&it.fault).unwrap();
             let is_long = it.duration_ms > 1_500 || it.until_failover.is_some();
-            family.name == "partition" && fault.victims.has_leader == Some(true) && is_long
+            let hits_leader =
+                fault.victims.has_leader == Some(true) || it.roles().contains(&Role::Leader);
+            family.name == "partition" && hits_leader && is_long
         };
         assert!(plan.faults.iter().filter(cuts_leader_off).count() >= 3, "seed {seed}");
-        let kills = plan.faults.iter().filter(|it| it.fault == "kill-follower").count();
+        let kills = plan
+            .faults
+            .iter()
+            .filter(|it| find(&it.fault).unwrap().0.scope == Scope::ProcessDown)
+            .count();
         assert!(
-            kills >= 8 && 2 * kills < plan.faults.len(),
+            kills >= 8 && 3 * kills < 2 * plan.faults.len(),
             "seed {seed}: {kills} of {}",
             plan.faults.len()
         );
@@ -393,13 +443,20 @@ fn a_slow_server_gets_every_family_and_several_leader_partitions_within_the_time
 }
 
 #[test]
-fn no_fault_overlaps_a_membership_change_if_nodes_rejoin_empty() {
+fn no_fault_overlaps_the_return_of_a_node_that_rejoins_empty() {
     for seed in 0..100 {
-        let faults = measured(seed, 5, (300, 50)).faults;
+        let plan = measured(seed, 5, (300, 50));
+        let faults = &plan.faults;
         for change in faults.iter().filter(|it| it.fault.starts_with("membership")) {
-            let overlaps =
-                |it: &&PlannedFault| it.at_ms < change.end_ms() && change.at_ms < it.end_ms();
-            assert_eq!(faults.iter().filter(overlaps).count(), 1, "seed {seed}: {change:?}");
+            let own = change.stage.as_ref().unwrap();
+            let stages =
+                faults.iter().filter(|it| it.id != change.id).filter_map(|it| it.stage.as_ref());
+            for other in stages.filter(|it| it.sequence == own.sequence) {
+                assert!(
+                    Some(other.until.unwrap_or(other.number)) < own.until,
+                    "seed {seed}: {change:?}"
+                );
+            }
         }
         let names: BTreeSet<_> = faults.iter().filter_map(|it| it.name.as_deref()).collect();
         assert_eq!(names, ["compact", "defragment"].into());
@@ -521,6 +578,9 @@ fn invalid_plans_are_rejected_with_the_field() {
     let mut small = plan(1, 5, 60_000);
     small.nodes = 1;
     assert!(small.validate().unwrap_err().to_string().contains("the plan has 1"));
+    let mut early = plan(1, 5, 20_000);
+    early.faults[7].stage.as_mut().unwrap().until = Some(0);
+    assert!(early.validate().unwrap_err().to_string().contains("faults[7].stage.until"));
     let mut none = plan(1, 5, 20_000);
     none.nodes = 0;
     assert!(none.validate().unwrap_err().to_string().contains("nodes is 0"));
@@ -570,7 +630,10 @@ fn a_rolling_plan_swaps_every_node_between_its_own_faults() {
     assert_eq!(swaps.len(), 10);
     let names = |fault: &PlannedFault| (fault.fault.clone(), fault.pick);
     let kept: Vec<_> = others.into_iter().map(names).collect();
-    assert_eq!(kept, own.faults.iter().map(names).collect::<Vec<_>>());
+    assert_eq!(
+        kept,
+        own.faults.iter().filter(|it| it.duration_ms > 0).map(names).collect::<Vec<_>>()
+    );
     assert!(rolled.faults[0].at_ms >= 5_000);
     for pair in rolled.faults.windows(2) {
         assert!(pair[0].at_ms + pair[0].duration_ms < pair[1].at_ms, "{pair:?}");
@@ -583,17 +646,17 @@ fn a_rolling_plan_swaps_every_node_between_its_own_faults() {
 }
 
 #[test]
-fn some_runs_remove_a_member_for_half_of_the_time() {
+fn some_runs_remove_a_member_for_a_quarter_of_the_time() {
     let faults_meanwhile = |nodes, seed| {
         let (extras, usual) =
             (vec!["membership".into()], settings(nodes, 60_000, default_families()));
         let faults = Plan::new(PlanSettings { seed, extras, ..usual }).unwrap().faults;
-        let away = faults.iter().find(|it| it.duration_ms == 30_000)?;
+        let away = faults.iter().find(|it| it.duration_ms == 15_000)?;
         assert!(away.fault == "membership-remove-follower" && away.end_ms() < 60_000);
         Some(faults.iter().filter(|it| span(away).contains(&it.at_ms)).count())
     };
     let counts: Vec<usize> = (0..100).filter_map(|seed| faults_meanwhile(5, seed)).collect();
-    assert!((15..=35).contains(&counts.len()) && counts.iter().all(|it| *it > 15), "{counts:?}");
+    assert!((15..=35).contains(&counts.len()) && counts.iter().all(|it| *it > 8), "{counts:?}");
     assert!(
         (0..100).all(|seed| faults_meanwhile(3, seed).is_none()),
         "the remaining two nodes cannot spare one"

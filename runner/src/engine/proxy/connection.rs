@@ -2,6 +2,9 @@
 //!
 //! A blocked connection never resumes with bytes missing, because no real network leaves a gap in a
 //! TCP stream. It stalls during the block, and is reset when the block ends.
+//! A held connection keeps its data, and continues where it stopped.
+//! If its sender has closed it meanwhile, its data comes after that of newer connections, as it does
+//! when TCP has backed off further.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,12 +22,17 @@ use crate::engine::rng::SeededRng;
 
 /// The size of a read: enough for an HTTP/2 frame of the default maximum size, with its header.
 const READ_BYTES: usize = 32 * 1024;
-/// The number of bytes that a delayed direction buffers before it stops reading. This is enough for
+/// The number of bytes that a delayed or held direction buffers before it stops reading. This is enough for
 /// a second of replication. Beyond it the sender gets back-pressure, as from a congested router.
 const QUEUE_BYTES: usize = 4 * 1024 * 1024;
 /// The kernel accepts connections even for a paused server, so connecting is only slow if the
 /// backlog is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The range for the extra delay of an abandoned connection after a hold.
+const ABANDONED_MS: (u64, u64) = (50, 200);
+/// Its data keeps the gaps with which it was sent, scaled down to at most this time in total.
+const ABANDONED_SPAN: Duration = Duration::from_millis(200);
 
 /// The destination of a link and its two directions, from the point of view of the connecting side.
 #[derive(Clone, Debug)]
@@ -108,10 +116,15 @@ pub(super) async fn proxy_connection(
     let (end, is_by_caller) = {
         let mut forward = Pump::new(&near, &far, &path.forward, rng.next_u64());
         let mut backward = Pump::new(&far, &near, &path.backward, rng.next_u64());
-        tokio::select! {
+        let (end, is_by_caller) = tokio::select! {
             end = forward.run() => (end, true),
             end = backward.run() => (end, false),
+        };
+        // Replies to a caller that is gone cannot be written, but its requests are still on their way.
+        if !is_by_caller && forward.is_abandoned && !path.is_reset() {
+            forward.run().await;
         }
+        (end, is_by_caller)
     };
     if path.is_blocked() {
         // One side has closed the connection, but the other must not see that during the block.
@@ -183,6 +196,10 @@ struct Pump<'a> {
     queue: VecDeque<(Instant, Bytes)>,
     queued_bytes: usize,
     is_ended: bool,
+    /// Whether the sender closed the connection while its data was held.
+    is_abandoned: bool,
+    /// The extra delay for that case, until it has been applied.
+    backoff: Option<Duration>,
     buffer: BytesMut,
 }
 
@@ -197,6 +214,10 @@ impl<'a> Pump<'a> {
             queue: VecDeque::new(),
             queued_bytes: 0,
             is_ended: false,
+            is_abandoned: false,
+            backoff: Some(Duration::from_millis(
+                SeededRng::new(seed, 1).between(ABANDONED_MS.0, ABANDONED_MS.1),
+            )),
             buffer: BytesMut::new(),
         }
     }
@@ -210,7 +231,7 @@ impl<'a> Pump<'a> {
                     self.stall().await;
                     return End::Reset;
                 }
-                Rule::Pass | Rule::Slow { .. } | Rule::Unreliable { .. } => {}
+                Rule::Pass | Rule::Hold | Rule::Slow { .. } | Rule::Unreliable { .. } => {}
             }
             if let Some(end) = self.step(rule).await {
                 return end;
@@ -220,17 +241,21 @@ impl<'a> Pump<'a> {
 
     /// Performs one read or one round of writes. Returns `Some` if the connection has ended.
     async fn step(&mut self, rule: Rule) -> Option<End> {
-        if self.is_ended && self.queue.is_empty() {
+        let is_held = rule == Rule::Hold;
+        if self.is_ended && self.queue.is_empty() && !is_held {
             return Some(End::Closed);
         }
-        let due = self.queue.front().map(|(due, _)| *due);
+        if let Some(backoff) = self.backoff.take_if(|_| self.is_abandoned && !is_held) {
+            self.postpone_to(Instant::now() + backoff);
+        }
+        let due = self.queue.front().map(|(due, _)| *due).filter(|_| !is_held);
         let can_read = !self.is_ended && self.queued_bytes < QUEUE_BYTES;
         tokio::select! {
             biased;
             changed = self.rules.changed() => changed.is_err().then_some(End::Reset),
             () = sleep_until(due), if due.is_some() => self.write_due().await.err(),
             result = read(self.from, &mut self.buffer), if can_read => match result {
-                Ok(0) => { self.is_ended = true; None }
+                Ok(0) => { (self.is_ended, self.is_abandoned) = (true, is_held); None }
                 Ok(length) => {
                     let now = Instant::now();
                     let due = self.schedule.due(rule, now, length);
@@ -238,12 +263,23 @@ impl<'a> Pump<'a> {
                     self.queued_bytes += length;
                     if matches!(rule, Rule::Slow { .. }) {
                         self.direction.count(|it| it.slowed += length as u64);
+                    } else if is_held {
+                        self.direction.count(|it| it.held += length as u64);
                     }
                     if due <= now { self.write_due().await.err() } else { None }
                 }
                 Err(_) => Some(End::Reset),
             },
         }
+    }
+
+    /// Makes the queued data arrive from `start` on.
+    fn postpone_to(&mut self, start: Instant) {
+        let (Some(&(first, _)), Some(&(last, _))) = (self.queue.front(), self.queue.back()) else {
+            return;
+        };
+        let scale = ABANDONED_SPAN.div_duration_f64((last - first).max(ABANDONED_SPAN));
+        self.queue.iter_mut().for_each(|(due, _)| *due = start + (*due - first).mul_f64(scale));
     }
 
     /// Writes the data that is due, and stops early if the rule changes.
@@ -271,7 +307,7 @@ impl<'a> Pump<'a> {
     fn try_write(&mut self) -> io::Result<Option<usize>> {
         let Some((_, piece)) = self.queue.front_mut() else { return Ok(None) };
         let rule = self.rules.borrow();
-        if matches!(*rule, Rule::Block | Rule::Reset) {
+        if matches!(*rule, Rule::Block | Rule::Hold | Rule::Reset) {
             return Ok(None);
         }
         let written = self.to.try_write(piece)?;

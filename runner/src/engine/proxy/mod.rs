@@ -30,6 +30,7 @@ use std::fs::File;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(crate) use dials::DialStats;
 pub(crate) use router::{NotInitialized, Router};
@@ -177,6 +178,15 @@ impl Network {
     /// The (sender, receiver) pairs of nodes between which any traffic was delivered.
     pub(crate) fn pairs(&self) -> BTreeSet<(u32, u32)> {
         self.sent().into_iter().filter_map(|(pair, sent)| (sent > 0).then_some(pair)).collect()
+    }
+
+    /// Delays all traffic between nodes for the rest of the run.
+    pub(crate) fn add_latency(&self, delay: Duration) {
+        for (way, direction) in &self.directions {
+            if matches!(way, (Endpoint::Node(_), Endpoint::Node(_))) && !delay.is_zero() {
+                direction.add_latency(delay);
+            }
+        }
     }
 
     pub(crate) fn heal(&self) {

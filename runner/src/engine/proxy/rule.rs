@@ -1,7 +1,7 @@
 //! The rules for traffic from one endpoint to another, and counters of their effects.
 
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -17,6 +17,9 @@ pub(crate) enum Rule {
     /// Nothing is delivered. Connections stall, as they do when packets are lost. Connections that
     /// were open during the block are reset when it ends, so that no old data arrives late.
     Block,
+    /// Nothing is delivered until the rule ends, and then everything arrives in order. Connections
+    /// stay open, as they do if TCP is still retransmitting when an outage ends.
+    Hold,
     /// Existing and new connections are reset.
     Reset,
     Slow {
@@ -50,6 +53,7 @@ impl Rule {
     pub(crate) fn and(self, other: Rule) -> Rule {
         match (self, other) {
             (Rule::Block, _) | (_, Rule::Block) => Rule::Block,
+            (Rule::Hold, _) | (_, Rule::Hold) => Rule::Hold,
             (Rule::Reset, _) | (_, Rule::Reset) => Rule::Reset,
             (Rule::Pass, rule) | (rule, Rule::Pass) => rule,
             (rule @ Rule::Unreliable { .. }, Rule::Unreliable { .. } | Rule::Slow { .. })
@@ -71,6 +75,8 @@ pub(crate) enum Fate {
     Now,
     Lost,
     Late(Instant),
+    /// The message waits until the rule changes.
+    Held,
     /// The message is delivered now, and again at this time.
     Twice(Instant),
 }
@@ -109,6 +115,7 @@ impl Schedule {
     pub(crate) fn fate(&mut self, rule: Rule, now: Instant, length: usize) -> Fate {
         match rule {
             Rule::Pass => Fate::Now,
+            Rule::Hold => Fate::Held,
             Rule::Block | Rule::Reset => Fate::Lost,
             Rule::Slow { .. } => Fate::Late(self.due_alone(rule, now, length)),
             Rule::Unreliable { lost_percent, doubled_percent } => {
@@ -127,7 +134,7 @@ impl Schedule {
 
     fn due_alone(&mut self, rule: Rule, now: Instant, length: usize) -> Instant {
         match rule {
-            Rule::Pass | Rule::Block | Rule::Reset | Rule::Unreliable { .. } => now,
+            Rule::Pass | Rule::Block | Rule::Hold | Rule::Reset | Rule::Unreliable { .. } => now,
             Rule::Slow { delay, jitter, bytes_per_s } => {
                 if let Some(bytes_per_s) = bytes_per_s {
                     let seconds = length as f64 / bytes_per_s.max(1) as f64;
@@ -149,6 +156,8 @@ impl Schedule {
 pub(crate) struct Direction {
     pub(super) rule: watch::Sender<Rule>,
     lock_counters: Mutex<TrafficCounters>,
+    /// The latency of the link without any fault.
+    latency: OnceLock<Rule>,
 }
 
 /// Counts the traffic of one direction that rules have affected, in bytes, packets or messages.
@@ -160,6 +169,8 @@ pub(crate) struct TrafficCounters {
     pub(crate) connections_blocked: u64,
     /// Traffic that was delayed.
     pub(crate) slowed: u64,
+    /// Traffic that had to wait for the end of a hold.
+    pub(crate) held: u64,
     /// Connections that were reset, or messages that a reset rule dropped.
     pub(crate) reset: u64,
     pub(crate) duplicated: u64,
@@ -170,7 +181,13 @@ pub(crate) struct TrafficCounters {
 impl Direction {
     /// Activates a rule. Once this returns, no traffic that the rule forbids can pass.
     pub(crate) fn set(&self, rule: Rule) {
-        self.rule.send_replace(rule);
+        self.rule.send_replace(rule.and(self.latency.get().copied().unwrap_or_default()));
+    }
+
+    /// Delays all traffic from now on, in addition to any fault.
+    pub(super) fn add_latency(&self, delay: Duration) {
+        self.latency.get_or_init(|| Rule::delayed(delay, Duration::ZERO));
+        self.set(self.current());
     }
 
     pub(crate) fn current(&self) -> Rule {
@@ -195,14 +212,14 @@ impl Direction {
     /// that succeeds.
     ///
     /// # Errors
-    /// Returns the rule if it drops the message. The caller has to count the loss.
+    /// Returns the rule if it stops the message. The caller has to count the loss.
     pub(super) fn pass<T>(
         &self,
         bytes: usize,
         hand_over: impl FnOnce() -> io::Result<T>,
     ) -> Result<io::Result<T>, Rule> {
         let look = self.rule.borrow();
-        if matches!(*look, Rule::Block | Rule::Reset) {
+        if matches!(*look, Rule::Block | Rule::Hold | Rule::Reset) {
             return Err(*look);
         }
         let handed = hand_over();

@@ -6,7 +6,8 @@
 //! the connections.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::binary_heap::PeekMut;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -28,6 +29,8 @@ const FRAME_BYTES_MAX: usize = (64 << 10) + 64;
 /// bandwidth limit could keep delaying packets for minutes after it was lifted.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 const WAITING_MAX: usize = 10_000;
+/// How often held packets are checked for their release.
+const HOLD_POLL: Duration = Duration::from_millis(5);
 
 /// Starts the threads that forward packets between these interfaces, the first of which is the
 /// runner's. They run until the network namespaces are gone.
@@ -95,7 +98,7 @@ impl Switch {
             let is_full = schedule.is_behind(now, WAIT_MAX)
                 || self.waiting.load(Ordering::Relaxed) >= WAITING_MAX;
             let fate = match rule {
-                Rule::Slow { .. } | Rule::Unreliable { .. } if is_full => Fate::Lost,
+                Rule::Hold | Rule::Slow { .. } | Rule::Unreliable { .. } if is_full => Fate::Lost,
                 _ => schedule.fate(rule, now, length),
             };
             let lost = match fate {
@@ -104,6 +107,11 @@ impl Switch {
                 Fate::Late(due) => {
                     direction.count(|it| it.slowed += 1);
                     wait(due);
+                    Ok(())
+                }
+                Fate::Held => {
+                    direction.count(|it| it.held += 1);
+                    wait(now);
                     Ok(())
                 }
                 Fate::Twice(due) => {
@@ -145,26 +153,39 @@ impl Switch {
         direction.count(|it| it.connections_blocked += u64::from(packet.is_syn()));
     }
 
-    /// Delivers the delayed packets when they are due.
+    /// Delivers the delayed packets when they are due and their direction is not held.
     fn deliver(&self, waits: &mpsc::Receiver<Reverse<Late>>) {
         let mut waiting = BinaryHeap::new();
+        let mut due: BTreeMap<(Endpoint, Endpoint), VecDeque<Late>> = BTreeMap::new();
         loop {
             let left = match waiting.peek() {
                 Some(Reverse(Late { due, .. })) => due.saturating_duration_since(Instant::now()),
                 None => Duration::MAX,
             };
-            match waits.recv_timeout(left) {
+            match waits.recv_timeout(if due.is_empty() { left } else { left.min(HOLD_POLL) }) {
                 Ok(late) => waiting.push(late),
                 Err(RecvTimeoutError::Disconnected) => return,
-                Err(RecvTimeoutError::Timeout) => {
-                    let Some(Reverse(late)) = waiting.pop() else { continue };
-                    self.waiting.fetch_sub(1, Ordering::Relaxed);
-                    let direction = &self.directions[&late.way];
-                    if let Err(rule) = self.pass(direction, late.wire, &late.frame) {
-                        direction.count_lost(rule, 1);
-                    }
-                }
+                Err(RecvTimeoutError::Timeout) => {}
             }
+            while let Some(next) = waiting.peek_mut().filter(|it| it.0.due <= Instant::now()) {
+                let Reverse(late) = PeekMut::pop(next);
+                due.entry(late.way).or_default().push_back(late);
+            }
+            due.values_mut().for_each(|packets| self.deliver_unless_held(packets));
+            due.retain(|_, packets| !packets.is_empty());
+        }
+    }
+
+    fn deliver_unless_held(&self, packets: &mut VecDeque<Late>) {
+        while let Some(late) = packets.front() {
+            let direction = &self.directions[&late.way];
+            match self.pass(direction, late.wire, &late.frame) {
+                Ok(()) => {}
+                Err(Rule::Hold) => return,
+                Err(rule) => direction.count_lost(rule, 1),
+            }
+            packets.pop_front();
+            self.waiting.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }

@@ -326,3 +326,61 @@ async fn connections_are_refused_while_the_server_is_down() {
         assert_eq!(refusal(dialled), ErrorKind::ConnectionRefused);
     }
 }
+
+#[tokio::test]
+async fn held_data_arrives_in_order_after_the_hold_and_the_connection_survives() {
+    let mut bench = Bench::new().await;
+    let mut stream = bench.connect().await;
+    bench.set(B, A, Rule::Hold);
+    for byte in 1..=3 {
+        stream.write_all(&[byte]).await.unwrap();
+        assert_eq!(bench.received.recv().await, Some(byte), "the other direction is open");
+    }
+    bench.until("the held replies", |bench| bench.counters(B, A).held == 3).await;
+    assert_eq!(bench.counters(B, A).passed, 0);
+    bench.network.heal();
+    let mut replies = [0; 3];
+    stream.read_exact(&mut replies).await.unwrap();
+    assert_eq!((replies, echo(&mut stream, 4).await.unwrap()), ([1, 2, 3], 4));
+}
+
+#[tokio::test]
+async fn held_data_arrives_although_its_sender_has_closed_the_connection() {
+    let mut bench = Bench::new().await;
+    bench.set(A, B, Rule::Hold);
+    bench.connect().await.write_all(&[7]).await.unwrap();
+    bench.until("the held request", |bench| bench.counters(A, B).held == 1).await;
+    bench.network.heal();
+    assert_eq!(tokio::time::timeout(DEADLINE, bench.received.recv()).await, Ok(Some(7)));
+}
+
+#[tokio::test]
+async fn a_hold_stops_reading_when_its_buffer_is_full() {
+    let bench = Bench::new().await;
+    let stream = bench.connect().await;
+    bench.set(A, B, Rule::Hold);
+    let flood = || while stream.try_write(&[0; 1 << 16]).is_ok() {};
+    bench
+        .until("a full buffer", |bench| {
+            flood();
+            bench.counters(A, B).held >= 4 << 20
+        })
+        .await;
+    for _ in 0..1_000 {
+        flood();
+        tokio::task::yield_now().await;
+    }
+    assert!(bench.counters(A, B).held < 5 << 20);
+}
+
+#[test]
+fn background_latency_outlasts_faults_and_spares_clients() {
+    let (network, delay) = (Network::for_messages(2, 1), Duration::from_millis(2));
+    network.add_latency(delay);
+    let peers = network.direction(B, Endpoint::Node(2)).unwrap();
+    peers.set(Rule::Hold);
+    assert_eq!(peers.current(), Rule::Hold);
+    network.heal();
+    assert_eq!(peers.current(), Rule::delayed(delay, Duration::ZERO));
+    assert_eq!(network.direction(A, B).unwrap().current(), Rule::Pass);
+}

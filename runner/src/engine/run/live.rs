@@ -248,6 +248,9 @@ impl Run<'_> {
         }
         while let Ok(note) = self.inbox.try_recv() {
             self.progress.fault(&note);
+            if let FaultUpdate::Burst(burst) = note {
+                self.clients.with_shared(|shared| shared.burst = Some(burst));
+            }
         }
         let measured = self.context.measured.get().map(|measured| &measured.summary);
         if let Some(summary) = measured.filter(|summary| !log.notes.contains(summary)) {

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use tokio::sync::watch;
-use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::{FaultCoverage, MILLISECOND};
 use whitewater_checker::recording::starvation::Starvation;
 use whitewater_checker::store::run_folder::{LOGS, RUNNER_LOG};
 use whitewater_processes::monotonic_ns;
@@ -155,11 +155,25 @@ async fn run_phases(
     log.notes.extend(workload::adaptation_note(&config.plan.workload));
     log.notes.extend(context.target.warnings());
     log.notes.extend(context.router.iter().flat_map(|router| router.notes()));
+    log.notes.extend(save_coverage(&config.plan, &context).err().map(|error| format!("{error:#}")));
     log.note(&ending, &mut context.recorder.clone());
     let noted = context.recorder.flush();
     weakness.iter().for_each(|weakness| progress.info(weakness));
     progress.report(RunEvent::Checking);
     conclude::conclude(config, &context, ending, log, noted).await
+}
+
+/// Stores the sequences and durability steps that the run has covered, and those that it has not.
+fn save_coverage(plan: &Plan, context: &RunContext) -> anyhow::Result<()> {
+    let mut coverage = context.backend.coverage();
+    for name in plan.covered.sequences.keys() {
+        coverage.sequences.entry(name.clone()).or_default();
+    }
+    if !coverage.is_empty() {
+        context.folder.write_json(FaultCoverage::FILE, &coverage)?;
+        context.progress.info(&format!("covered {}", coverage.summary()));
+    }
+    Ok(())
 }
 
 /// Reports the settings of a run that is about to start.

@@ -14,7 +14,7 @@ use whitewater_checker::store::run_folder::{
 
 use super::options::RunConfig;
 use super::progress::{Progress, ProgressSink};
-use crate::engine::cluster::{Cluster, mount_disks, node_name, trace_link};
+use crate::engine::cluster::{Cluster, FileCalls, mount_disks, node_name, trace_link};
 use crate::engine::machine::environment;
 use crate::engine::machine::self_test::SelfTest;
 use crate::engine::machine::starvation::StarvationMonitor;
@@ -214,7 +214,8 @@ fn power(config: &RunConfig, folder: &Path) -> Result<Option<Disks>, SetupError>
         return Ok(None);
     }
     let folders = (1..=plan.nodes).map(|node| (node, folder.join(data(&node_name(node)))));
-    let is_strict = plan.faults.iter().any(|it| it.fault == POWER_STRICT);
+    let is_strict = plan.faults.iter().any(|it| it.fault == POWER_STRICT)
+        || config.target.fault_policy().claims(POWER_STRICT);
     let names = if is_strict { MetadataRules::Strict } else { MetadataRules::Journaled };
     mount_disks(&folders.collect(), names).map(Some).map_err(|error| {
         SetupError::Environment(format!(
@@ -237,7 +238,11 @@ fn configure_cluster(
         cluster.folder = Some(folder.path.clone());
     }
     // Intercepting syncs slows each of them down, so do it only if needed.
-    cluster.intercepts_syncs = config.plan.needs(Requirement::Syncs);
+    let plan = &config.plan;
+    let has_seccomp = !cluster.dials.is_empty();
+    cluster.intercepts_syncs =
+        plan.needs(Requirement::Syncs) || has_seccomp && plan.uses_file_calls();
+    cluster.file_calls = Arc::new(FileCalls::new(&plan.covered.steps, plan.latency.sync()));
     if let Some(other) = &config.build.other {
         cluster
             .set_other_build(other.clone())
@@ -288,6 +293,7 @@ impl RunContext {
         let active = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
         let (network, router, networks, description) =
             create_network(config, tier, &reservation, &nodes).await?;
+        network.add_latency(plan.latency.link());
         let proxies = (active == Tier::Proxy).then_some(&*network);
         let setups = node_setups(config, &folder, &reservation, &addresses, proxies)?;
         let environment = describe_environment(config, &setups[0], &folder, description);
@@ -369,17 +375,21 @@ impl RunContext {
 
     pub(super) fn clients(&self, plan: &Plan) -> ClientPool {
         let clients = plan.workload.clients;
-        // With stdin/stdout nodes, every caller needs its own client name and only regular clients
-        // have one, so there are no watchers.
-        let watchers = if self.router.is_some() { 0 } else { plan.workload.probing.watchers };
-        let workers = (0..clients + watchers).map(|number| Worker {
-            client: Client::new(ClientSetup::from_plan(plan, number)),
-            connections: match number < clients {
-                true => self.connections(number),
-                false => self.connections_by(number, |node| Routing::watcher_host(node, clients)),
-            },
-            recorder: self.recorder.clone(),
-        });
+        // With stdin/stdout nodes, a watcher cannot share the links of another client.
+        let probing = plan.workload.probing;
+        let watchers = clients..clients + probing.watchers;
+        let is_possible = |number: &u32| self.router.is_none() || !watchers.contains(number);
+        let workers =
+            (0..clients + probing.extra_clients()).filter(is_possible).map(|number| Worker {
+                client: Client::new(ClientSetup::from_plan(plan, number)),
+                connections: match number < clients {
+                    true => self.connections(number),
+                    false => {
+                        self.connections_by(number, |node| Routing::watcher_host(node, clients))
+                    }
+                },
+                recorder: self.recorder.clone(),
+            });
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
         shared.generator.custom.clone_from(&self.custom_workload);
         ClientPool::new(workers.collect(), shared)

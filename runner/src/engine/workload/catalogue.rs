@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use serde_json::Value;
-use whitewater_target::{Change, OperationKind};
+use whitewater_target::{Change, OperationKind, SupportedOperations};
 
 use super::Action;
 use crate::engine::rng::SeededRng;
@@ -282,8 +282,18 @@ static TEST_DEFINED: WorkloadSpec = WorkloadSpec {
     tolerates_contention: false,
 };
 
-/// The default workload.
+/// The workload that every target has.
 pub(crate) const DEFAULT: &str = "register";
+
+/// The default workloads of a target. An entry that is applied twice rarely changes a register, so
+/// they include an operation that is not idempotent if the target has one.
+pub(crate) fn default_for(supported: &SupportedOperations) -> &'static str {
+    match [OperationKind::Append, OperationKind::Increment].map(|kind| supported.has(kind)) {
+        [true, _] => "register,append",
+        [false, true] => "register,counter",
+        [false, false] => DEFAULT,
+    }
+}
 
 /// All workloads. The default is first.
 static WORKLOADS: [&WorkloadSpec; 7] =

@@ -7,6 +7,7 @@ use crate::engine::rng::SeededRng;
 
 /// The RNG stream for these settings.
 const RNG_STREAM: u64 = 3;
+const BURST_CLIENTS: u32 = 8;
 
 /// Client behaviours in addition to the plain load. The default disables all of them, as in older
 /// plans.
@@ -40,6 +41,14 @@ pub(crate) struct Probing {
     /// A replica that misses one change then fails all later ones, and so stays different. A plain
     /// write would repair it before anyone looks.
     pub(crate) cas_chains: bool,
+    /// Some compare-and-sets of those registers expect the value that will be written next. They fail,
+    /// but succeed on a node that applies a part of its log for a second time.
+    pub(crate) early_cas: bool,
+    /// A roaming client leaves a node that knows no leader. That node may be cut off or removed, and
+    /// would keep the client from writing for as long as that lasts.
+    pub(crate) leaves_leaderless: bool,
+    /// The number of extra clients that only write when a fault asks for a [`super::Burst`].
+    pub(crate) burst_clients: u32,
 }
 
 impl Probing {
@@ -57,7 +66,15 @@ impl Probing {
             audits_once_in: 6,
             impatient: false,
             cas_chains: true,
+            early_cas: true,
+            leaves_leaderless: true,
+            burst_clients: clients.min(BURST_CLIENTS),
         }
+    }
+
+    /// The number of clients besides the ordinary ones: first the watchers, then the burst clients.
+    pub(crate) fn extra_clients(&self) -> u32 {
+        self.watchers + self.burst_clients
     }
 
     pub(crate) fn is_none(&self) -> bool {

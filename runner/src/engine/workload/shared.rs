@@ -19,6 +19,8 @@ pub(crate) struct SharedWorkload {
     pub(crate) unanswered: usize,
     /// The key, node and last error of the first few of those operations.
     pub(crate) failures: Vec<String>,
+    /// The latest burst that a fault has asked for.
+    pub(crate) burst: Option<Burst>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +31,15 @@ pub(crate) enum Work {
     Load,
     /// The remaining operations of a fixed list.
     List(VecDeque<Task>),
+}
+
+/// A request for many writes to one node, which is usually a leader that has just been cut off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Burst {
+    pub(crate) node: u32,
+    pub(crate) at_ns: u64,
+    /// Each client waits until this time for the response to its last write.
+    pub(crate) until_ns: u64,
 }
 
 /// An operation of a fixed list.
@@ -48,6 +59,7 @@ impl SharedWorkload {
             work: Work::Nothing,
             unanswered: 0,
             failures: Vec::new(),
+            burst: None,
         }
     }
 

@@ -57,7 +57,7 @@ pub(super) fn workers(plan: &Plan, conditions: &Conditions) -> Vec<Worker> {
             is_gone: false,
         }
     };
-    (0..plan.workload.clients + plan.workload.probing.watchers).map(worker).collect()
+    (0..plan.workload.clients + plan.workload.probing.extra_clients()).map(worker).collect()
 }
 
 impl World<'_> {

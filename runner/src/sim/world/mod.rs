@@ -29,10 +29,12 @@ use super::record::Recording;
 use super::rng::SimRng;
 use super::volume::{Crash, MemoryVolume};
 use crate::engine::cluster::node_name;
+use crate::engine::nemesis::DirectedLink;
 use crate::engine::nemesis::{FaultBackend, TriggerEvent};
 use crate::engine::observe::{ClusterView, to_status_poll};
 use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, PhaseStep, Phases};
 use crate::engine::plan::timing::Timing;
+use crate::engine::proxy::Endpoint;
 use crate::engine::record::HistoryWriter;
 use crate::engine::workload::{Input, SharedWorkload};
 use clients::{Worker, submit, workers};
@@ -53,6 +55,9 @@ const RESUME_NS: u64 = 2 * MILLISECOND;
 const TURN_NS: u64 = MILLISECOND / 2;
 /// The pseudo client number of admin requests.
 const OPERATOR: usize = usize::MAX;
+
+/// The most messages that wait on one held link. Further ones are dropped.
+const IN_TRANSIT_MAX: usize = 1_024;
 
 #[derive(Debug)]
 enum SimEvent {
@@ -114,6 +119,8 @@ pub(super) struct World<'a> {
     rng: SimRng,
     /// The inputs held for each machine's paused process.
     held: Vec<Vec<Arrival>>,
+    /// The messages that wait on each held link, oldest first.
+    in_transit: BTreeMap<DirectedLink, Vec<SimEvent>>,
     pub(super) events: u64,
 }
 
@@ -139,6 +146,7 @@ impl<'a> World<'a> {
             nemesis: Nemesis::new(plan),
             rng,
             held: hosts.iter().map(|_| Vec::new()).collect(),
+            in_transit: BTreeMap::new(),
             events: 0,
             hosts,
             build,
@@ -515,6 +523,12 @@ impl<'a> World<'a> {
     ) {
         let (from, to) = (number_of(from), number_of(to));
         let host = host_of(to);
+        let way = (Endpoint::Node(from), Endpoint::Node(to));
+        let has_room = self.in_transit.get(&way).is_none_or(|held| held.len() < IN_TRANSIT_MAX);
+        if has_room && self.network.holds(self.now_ns, way) {
+            let message = SimEvent::At { host, boot, arrival: arrival(item) };
+            return self.in_transit.entry(way).or_default().push(message);
+        }
         let [first, second] = self.network.peer(self.now_ns, from, to, bytes);
         // Queue the duplicate first. Events with the same time are handled in the order in which
         // they were queued.

@@ -122,8 +122,10 @@ impl World<'_> {
             if let Some(event) = note.event() {
                 self.recording.at(self.now_ns).event(event);
             }
-            if let FaultUpdate::Over(record) = note {
-                self.recording.faults.push(record);
+            match note {
+                FaultUpdate::Over(record) => self.recording.faults.push(record),
+                FaultUpdate::Burst(burst) => self.shared.burst = Some(burst),
+                FaultUpdate::Begins(_) | FaultUpdate::Injected(_) => {}
             }
         }
         let known_ns = self.nemesis.again_ns.filter(|at_ns| *at_ns > self.now_ns);
@@ -320,7 +322,7 @@ impl FaultBackend for World<'_> {
 
     /// Ignores the kind of power loss, because the simulated disk decides at random whether a write
     /// is torn.
-    fn cut_power(&mut self, node: u32, _: LossKind) -> Result<(), BackendError> {
+    fn cut_power(&mut self, node: u32, _: LossKind, _at_once: bool) -> Result<(), BackendError> {
         self.crash_host(host_of(node), "signal 9", Crash::Power);
         Ok(())
     }
@@ -406,6 +408,13 @@ impl FaultBackend for World<'_> {
 
     fn set_rule(&mut self, way: DirectedLink, rule: Rule) {
         self.network.set_rule(way, rule);
+        if rule == Rule::Hold {
+            return;
+        }
+        let held = self.in_transit.remove(&way).unwrap_or_default();
+        if !matches!(rule, Rule::Block | Rule::Reset) {
+            held.into_iter().for_each(|message| self.queue.push(self.now_ns, message));
+        }
     }
 
     fn link_counters(&self, way: DirectedLink) -> TrafficCounters {

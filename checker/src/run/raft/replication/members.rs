@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use hashbrown::HashSet;
 use whitewater_raft::{Index, Membership, NodeId};
 
+use super::members_kept::{BootMembers, PolledMembers};
 use crate::recording::raft_event::Guarantee::Complete;
 use crate::recording::raft_event::{EventKind, Source};
 use crate::run::raft::election::leaders::{list, voters};
 use crate::run::raft::finding::{Draft, Evidence, Findings, LineLocation, name};
 use crate::run::raft::needs::Need;
-use crate::run::raft::node::Line;
+use crate::run::raft::node::{Line, Nodes};
 use crate::run::raft::{Check, CheckSummary};
 
 /// A membership, the index from which it applies, and the line that logged it.
@@ -37,6 +38,8 @@ pub(crate) struct MembersAgree {
     known: Vec<(ActiveMembership, Index)>,
     reported: HashSet<LineLocation>,
     compared: u64,
+    polled: PolledMembers,
+    boots: BootMembers,
 }
 
 impl MembersAgree {
@@ -92,10 +95,11 @@ fn differs(known: &ActiveMembership, own: &ActiveMembership) -> Draft {
 
 impl Check for MembersAgree {
     fn needs(&self) -> &'static [Need] {
-        use EventKind::{Apply, Commit, Config};
+        use EventKind::{Apply, Commit, Config, Status};
         &[
             Need(&[Complete], &[(Config, &["index"]), (Apply, &[])]),
             Need(&[Complete], &[(Config, &["index"]), (Commit, &[])]),
+            Need(&[], &[(Status, &["voters", "commit"])]),
         ]
     }
 
@@ -104,10 +108,12 @@ impl Check for MembersAgree {
             "no two nodes committed the same index with a known membership",
             "a run in which several nodes commit",
         ];
+        let restarts = self.polled.restarts + self.boots.restarts;
         let spec =
             CheckSummary::new("members-agree", "all nodes have the same membership at each index")
-                .exercised_if(self.compared > 0, idle);
+                .exercised_if(self.compared + restarts > 0, idle);
         match self.known.len() as u64 {
+            0 => spec.with_summary("the voters before and after {} restarts", &[restarts]),
             1 => {
                 spec.with_summary("one membership, {} comparisons between nodes", &[self.compared])
             }
@@ -118,10 +124,17 @@ impl Check for MembersAgree {
         }
     }
 
+    fn end(&mut self, _: &Nodes, found: &mut Findings) {
+        self.boots.end(found);
+    }
+
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let (node, event) = (line.record.node, line.event);
         if line.record.source == Source::Status {
-            return;
+            return self.polled.poll(line, found);
+        }
+        if !line.is_exact() {
+            self.boots.on_line(line);
         }
         let own = self.nodes.get(&node);
         let is_current = |own: &ActiveMembership| line.is_whole() && own.by.is_same_boot(&line.by);

@@ -6,3 +6,4 @@ pub(super) mod durability;
 pub(super) mod log_matching;
 pub(super) mod majority;
 pub(super) mod members;
+mod members_kept;

@@ -5,14 +5,18 @@ use toml::de::DeTable;
 use super::admin::AdminSection;
 use super::error::FileError;
 use super::reader::{Reader, Value, optional};
-use crate::faults::{FaultPolicy, REPLACEMENT, Rejoin};
+use crate::faults::{FaultPolicy, POWER_STRICT, REPLACEMENT, Rejoin};
 
 /// The fault families, which are the keys of `[skip]`.
 const FAMILIES: &str =
     "kill pause partition link loss membership transfer swap power disk corruption clock custom";
 /// The faults that are injected by default only if the file claims to survive them.
-const CLAIMS: [(&str, &str); 3] =
-    [("power", "power"), ("clock", "clock"), (REPLACEMENT, REPLACEMENT)];
+const CLAIMS: [(&str, &str); 4] = [
+    ("power", "power"),
+    (POWER_STRICT, POWER_STRICT),
+    ("clock", "clock"),
+    (REPLACEMENT, REPLACEMENT),
+];
 
 impl Reader<'_> {
     /// Parses `[skip]` and `survives` under `[promises]`.
@@ -28,9 +32,9 @@ impl Reader<'_> {
             policy.skipped.insert(family.get_ref().to_string(), self.reason(reason)?);
         }
         let claim = |value| match self.choice(value, &CLAIMS)? {
-            "power" if !is_persistent => {
+            claim @ ("power" | POWER_STRICT) if !is_persistent => {
                 let message = "a server that is not persistent cannot survive a power loss";
-                let help = "remove \"power\", or set persistent = true";
+                let help = format!("remove \"{claim}\", or set persistent = true");
                 Err(self.error(value.span(), message).with_help(help))
             }
             family => Ok(family.to_owned()),

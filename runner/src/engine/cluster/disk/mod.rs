@@ -181,6 +181,19 @@ impl NodeDisk {
         Ok(DiskEffect { description: summary + &effects.collect::<String>() })
     }
 
+    /// Like [`Self::relative_name`], but the file need not exist yet, and a directory ends in `/`.
+    pub(super) fn step_name(&self, file: &Path) -> Option<String> {
+        let Some(name) = self.relative_name(file) else {
+            let folder = self.relative_name(file.parent()?)?;
+            return Some(Path::new(&folder).join(file.file_name()?).display().to_string());
+        };
+        Some(match name.as_str() {
+            "" => "./".into(),
+            _ if self.folder.join(&name).is_dir() => name + "/",
+            _ => name,
+        })
+    }
+
     /// The path of a file relative to the data folder, or `None` if it is outside, like the node's log.
     fn relative_name(&self, file: &Path) -> Option<String> {
         let path = fs::read_link(file).or_else(|_| file.canonicalize()).ok()?;

@@ -167,8 +167,9 @@ const FROM_TARGET_FILE: Effect =
 /// The properties of a target's admin API that decide which of these faults it can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AdminSupport {
-    /// Whether a leader's status shows a transfer in progress and an uncommitted membership.
-    pub(crate) reports_progress: bool,
+    /// Whether requests that cannot complete are included. A pass may only depend on them if a leader's
+    /// status shows a transfer in progress and an uncommitted membership.
+    pub(crate) has_failing_requests: bool,
     /// Whether a transfer may leave the choice of the new leader to the server.
     pub(crate) transfers_to_any: bool,
     pub(crate) rejoin: Rejoin,
@@ -179,7 +180,7 @@ pub(crate) struct AdminSupport {
 impl Default for AdminSupport {
     fn default() -> Self {
         Self {
-            reports_progress: true,
+            has_failing_requests: true,
             transfers_to_any: true,
             rejoin: Rejoin::WithData,
             replaces: true,
@@ -191,7 +192,7 @@ impl AdminSupport {
     pub(crate) fn for_target(target: &dyn Target) -> Self {
         let Some(admin) = target.operator(BTreeMap::new()) else { return Self::default() };
         Self {
-            reports_progress: target.profile().traces,
+            has_failing_requests: target.profile().traces,
             transfers_to_any: admin.supports(AdminRequest::Transfer(None)),
             rejoin: admin.rejoin(),
             replaces: replacement_omitted_reason(target).is_none(),
@@ -202,7 +203,7 @@ impl AdminSupport {
     pub(crate) fn allows(self, fault: &Fault) -> bool {
         match fault.slug {
             "transfer-paused" | "transfer-cut-off" | "membership-cut-off-leader" => {
-                self.reports_progress
+                self.has_failing_requests
             }
             "transfer-any" => self.transfers_to_any,
             REPLACE => self.replaces,

@@ -18,6 +18,7 @@ pub(super) static CLOCK: Family = Family {
         Fault { slug: "clock-jump-follower", victims: FOLLOWER, effect: JUMPED },
         Fault { slug: "clock-jump-minority", victims: MINORITY, effect: JUMPED },
         Fault { slug: "clock-jump-random", victims: ANYBODY, effect: JUMPED },
+        Fault { slug: "clock-jump-back", victims: BY_ROLES, effect: SET_BACK },
         Fault { slug: "clock-speed-leader", victims: LEADER, effect: SPED },
         Fault { slug: "clock-speed-follower", victims: FOLLOWER, effect: SPED },
         Fault { slug: "clock-speed-random", victims: ANYBODY, effect: SPED },
@@ -39,6 +40,11 @@ const LEAPS_MS: [u32; 3] = [250, 3_000, 60_000];
 const JUMPED: Effect = whole(1, "the wall clock of {} jumps", |roster, nodes, rng| {
     let way = if rng.one_in(2) { 1 } else { -1 };
     warped(roster, nodes, ClockChange::Jump(way * pick_one(&JUMPS_MS, rng)))
+});
+
+/// Extends a lease by more than an election.
+const SET_BACK: Effect = whole(1, "the wall clock of {} jumps back", |roster, nodes, rng| {
+    warped(roster, nodes, ClockChange::Jump(-pick_one(&JUMPS_MS[2..], rng)))
 });
 
 const SPED: Effect =

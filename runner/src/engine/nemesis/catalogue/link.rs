@@ -6,7 +6,7 @@ use super::*;
 
 /// Degraded connections between servers. Client links are left alone, because a slow client sees
 /// fewer anomalies.
-pub(super) static LINK: Family = Family {
+pub(crate) static LINK: Family = Family {
     name: "link",
     is_default: false,
     scope: Scope::LinksDegraded,

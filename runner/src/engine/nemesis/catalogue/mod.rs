@@ -28,7 +28,8 @@ pub(crate) use admin::{
     without_replacements,
 };
 use clock::CLOCK;
-use link::{LINK, LOSS};
+pub(crate) use link::LINK;
+use link::LOSS;
 use partition::Cut;
 pub(crate) use partition::PARTITION;
 use process::PAUSE;
@@ -36,8 +37,8 @@ pub(crate) use process::{KILL, SWAP, SWAP_NEXT};
 use roster::both_ways;
 pub(super) use roster::{ResolvedFault, Roster, SkipReason};
 use selectors::*;
-pub(crate) use storage::POWER_STRICT;
-use storage::{CORRUPTION, DISK, POWER};
+use storage::{CORRUPTION, POWER};
+pub(crate) use storage::{DISK, POWER_STRICT};
 
 /// A family of faults. Its scope determines how reports draw its faults and how checks interpret
 /// them.
@@ -102,6 +103,8 @@ pub(crate) enum Targeting {
     ByRole,
     /// At random. Used if the target does not report its leader.
     Random,
+    /// Used in sequences, whose roles select the nodes. Elsewhere it hits a random node.
+    InSequences,
     /// Used only in hand-written plans. Most such faults hit all nodes.
     ManualOnly,
 }
@@ -121,7 +124,8 @@ enum EffectKind {
     Each(fn(u32) -> Act),
     /// Applies this rule to all links between each node and its peers.
     Links(Rule),
-    Cut(Cut),
+    /// Applies this rule between the nodes and the rest of the cluster.
+    Cut(Cut, Rule),
     /// An effect that also depends on the other nodes.
     Whole(fn(&Roster, Vec<u32>, &mut SeededRng) -> Result<ResolvedFault, SkipReason>),
 }
@@ -135,7 +139,11 @@ const fn ruled(words: &'static str, rule: Rule) -> Effect {
 }
 
 const fn cuts(words: &'static str, cut: Cut) -> Effect {
-    Effect { words, nodes_min: 3, kind: EffectKind::Cut(cut) }
+    Effect { words, nodes_min: 3, kind: EffectKind::Cut(cut, Rule::Block) }
+}
+
+const fn holds(words: &'static str, cut: Cut) -> Effect {
+    Effect { words, nodes_min: 3, kind: EffectKind::Cut(cut, Rule::Hold) }
 }
 
 const fn whole(
@@ -268,7 +276,12 @@ impl Family {
 impl Fault {
     /// A description of the fault, such as `kill -9 leader`.
     pub(crate) fn name(&self) -> String {
-        self.effect.words.replace("{}", self.victims.label)
+        self.name_for(self.victims.label)
+    }
+
+    /// The description if the fault hits these nodes.
+    pub(super) fn name_for(&self, label: &str) -> String {
+        self.effect.words.replace("{}", label)
     }
 
     pub(crate) fn nodes_min(&self) -> u32 {
@@ -282,14 +295,26 @@ impl Fault {
         roster: &Roster,
         rng: &mut SeededRng,
     ) -> Result<ResolvedFault, SkipReason> {
-        let mut nodes = (self.victims.choose)(roster, rng)?;
+        self.resolve_on((self.victims.choose)(roster, rng)?, roster, rng)
+    }
+
+    /// Like [`Self::resolve`], for nodes that are already chosen.
+    pub(super) fn resolve_on(
+        &self,
+        mut nodes: Vec<u32>,
+        roster: &Roster,
+        rng: &mut SeededRng,
+    ) -> Result<ResolvedFault, SkipReason> {
+        if nodes.is_empty() {
+            return Err(SkipReason::TooFewVoters(roster.nodes.len()));
+        }
         nodes.sort_unstable();
         match &self.effect.kind {
             EffectKind::Each(act) => Ok(roster.resolved_each(nodes, act)),
             EffectKind::Links(rule) => {
                 Ok(roster.resolved_each(nodes, |node| Act::Rule(roster.links(node), *rule)))
             }
-            EffectKind::Cut(cut) => partition::cut(roster, nodes, *cut),
+            EffectKind::Cut(cut, rule) => partition::cut(roster, nodes, *cut, *rule),
             EffectKind::Whole(resolve) => resolve(roster, nodes, rng),
         }
     }

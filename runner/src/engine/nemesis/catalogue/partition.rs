@@ -68,6 +68,26 @@ pub(crate) static PARTITION: Family = Family {
             },
             effect: cuts("halves", Cut::BothWays),
         },
+        Fault {
+            slug: "partition-hold",
+            victims: BY_ROLES,
+            effect: holds("hold messages to and from {}", Cut::BothWays),
+        },
+        Fault {
+            slug: "partition-hold-outgoing",
+            victims: BY_ROLES,
+            effect: holds("hold messages from {}", Cut::Outgoing),
+        },
+        Fault {
+            slug: "partition-hold-incoming",
+            victims: BY_ROLES,
+            effect: holds("hold messages to {}", Cut::Incoming),
+        },
+        Fault {
+            slug: "partition-hold-each",
+            victims: BY_ROLES,
+            effect: Effect { nodes_min: 3, ..ruled("hold every link of {}", Rule::Hold) },
+        },
     ],
 };
 
@@ -152,7 +172,12 @@ pub(super) enum Cut {
 }
 
 /// Isolates a group of nodes. The detail looks like `n3 (leader, term 7) c0 c3 | n1 n2 n4 n5`.
-pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<ResolvedFault, SkipReason> {
+pub(super) fn cut(
+    roster: &Roster,
+    nodes: Vec<u32>,
+    cut: Cut,
+    rule: Rule,
+) -> Result<ResolvedFault, SkipReason> {
     let is_inside = |client: &u32| match Routing::for_client(*client, roster.size) {
         Routing::Pinned(home) if nodes.contains(&home) => true,
         Routing::Pinned(_) | Routing::Roaming => client.is_multiple_of(3),
@@ -182,7 +207,7 @@ pub(super) fn cut(roster: &Roster, nodes: Vec<u32>, cut: Cut) -> Result<Resolved
     let near: Vec<String> = near.chain(with.iter().map(|client| format!("c{client}"))).collect();
     let far: Vec<String> = far.iter().map(Endpoint::to_string).collect();
     let detail = format!("{} {relation} {}", near.join(" "), far.join(" "));
-    Ok(ResolvedFault { detail, ..roster.resolved(nodes, vec![Act::block(ways)]) })
+    Ok(ResolvedFault { detail, ..roster.resolved(nodes, vec![Act::Rule(ways, rule)]) })
 }
 
 fn between(near: &[Endpoint], far: &[Endpoint], cut: Cut) -> Vec<DirectedLink> {

@@ -32,6 +32,9 @@ pub(super) const ANYBODY: NodeSelector = NodeSelector {
     ..LEADER
 };
 
+/// The nodes that the roles of a sequence select.
+pub(super) const BY_ROLES: NodeSelector = NodeSelector { aim: Targeting::InSequences, ..ANYBODY };
+
 /// The largest minority, with or without the leader.
 pub(super) const MINORITY: NodeSelector = NodeSelector {
     label: "a minority",

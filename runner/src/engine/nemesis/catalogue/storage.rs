@@ -58,7 +58,7 @@ const WITHOUT_POWER: Effect = whole(1, "power loss of {}", |roster, nodes, rng| 
 
 /// Disk faults that every correct server survives: either the lost data was never acknowledged, or
 /// the server got an error.
-pub(super) static DISK: Family = Family {
+pub(crate) static DISK: Family = Family {
     name: "disk",
     is_default: false,
     scope: Scope::Disk,

@@ -42,8 +42,8 @@ pub(crate) struct PendingRequest {
     sent: Option<SentRequest>,
     /// The most recent error response.
     last_error: String,
-    /// For a transfer that must fail: how it started, and the commit index when the leader gave up.
-    begun: Option<(String, Option<u64>)>,
+    /// For a transfer that must fail: how it started, and the commit index and time when the leader gave up.
+    begun: Option<(String, Option<(u64, u64)>)>,
     /// For a replacement: the effects so far, and the earliest time at which the node may start.
     emptied: Option<(Vec<String>, Option<u64>)>,
     /// For a node that is going to be wiped: which voters have its removal.
@@ -88,10 +88,12 @@ impl PendingRequest {
         match self.request {
             AdminOperation::Add(node) if !keeps_data => self.rejoin_empty(node, context),
             AdminOperation::Remove(node) | AdminOperation::Replace(node) if !keeps_data => {
-                // Such a node may exit when it learns of its removal, and cannot be restarted.
-                context.active.hold_down(context.fault, node);
-                context.backend.expect_exit(node);
-                self.reach(node, false, context.backend)
+                self.remove_for_good(node, context)
+            }
+            AdminOperation::RemoveAndAdd(node) => {
+                self.remove_for_good(node, context)?;
+                *self = Self::new(AdminOperation::Add(node), context.backend);
+                None
             }
             AdminOperation::Transfer(target) => self.transfer(target, context.backend),
             AdminOperation::FailTransfer(target) => self.fail_transfer(target, context.backend),
@@ -102,6 +104,13 @@ impl PendingRequest {
                 self.remove_uncommitted(leader, node, context.backend)
             }
         }
+    }
+
+    /// Removes a node that may exit when it learns of that, and cannot be restarted with its data.
+    fn remove_for_good(&mut self, node: u32, context: &mut Context<'_>) -> Option<Observation> {
+        context.active.hold_down(context.fault, node);
+        context.backend.expect_exit(node);
+        self.reach(node, false, context.backend)
     }
 
     fn transfer(
@@ -161,7 +170,10 @@ impl PendingRequest {
             let tries = own.is_some_and(|status| status.transfer == Some(target));
             let begun =
                 tries.then(|| format!("n{leader} tried to transfer leadership to n{target}"));
-            self.begun = begun.or(refused).map(|begun| (begun, None));
+            // Most servers do not report a transfer in progress.
+            let asked = (own.is_some() && self.is_late(now_ns, STATUS_DEADLINE_NS))
+                .then(|| format!("n{leader} did not refuse to transfer leadership to n{target}"));
+            self.begun = begun.or(refused).or(asked).map(|begun| (begun, None));
         }
         let Some((begun, since)) = &mut self.begun else {
             let is_late = self.is_late(now_ns, self.answer_within_ns + STATUS_DEADLINE_NS);
@@ -170,7 +182,8 @@ impl PendingRequest {
         };
         if let Some(status) = own.filter(|status| status.transfer.is_none())
             // Any entry committed from now on was committed after the leader gave up.
-            && status.commit > *since.get_or_insert(status.commit)
+            && let (commit, since_ns) = *since.get_or_insert((status.commit, now_ns))
+            && (status.commit > commit || backend.acknowledged_writes().values().any(|it| *it > since_ns))
         {
             let begun = begun.clone();
             let took_ms = self.took_ms(now_ns);
@@ -367,6 +380,16 @@ impl PendingRequest {
         if holds {
             let fact =
                 format!("n{leader} appended the removal of n{node} but has not committed it");
+            return Some(Observation::at(now_ns, fact));
+        }
+        // Many servers list only committed changes, so the request itself is all the evidence.
+        let lists_index = backend
+            .view()
+            .answers
+            .get(&leader)
+            .is_some_and(|(_, it)| (1..u64::MAX).contains(&it.members.index));
+        if !lists_index && self.last_error.is_empty() && self.is_late(now_ns, STATUS_DEADLINE_NS) {
+            let fact = format!("n{leader} did not refuse to remove n{node} while it was isolated");
             return Some(Observation::at(now_ns, fact));
         }
         if self.is_late(now_ns, UNCOMMITTED_DEADLINE_NS) {

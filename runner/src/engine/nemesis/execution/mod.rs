@@ -84,7 +84,7 @@ impl Execution {
             (_, ProcessState::Down(how)) => {
                 return Execution::no_effect(node, format!("already exited with {how}"));
             }
-            (Act::CutPower(_, left), _) => context.backend.cut_power(node, *left),
+            (Act::CutPower(_, left), _) => context.backend.cut_power(node, *left, context.at_once),
             (Act::Disk(_, fault), _) => context.backend.fail_disk(node, *fault),
             // Another fault has already stopped the process. Both now hold it.
             (Act::Pause(_), ProcessState::Stopped) => Ok(()),
@@ -129,6 +129,12 @@ impl Execution {
                 ProcessState::Down(_) => Execution::done(context, Vec::new()),
                 _ => Execution::custom(*node, fault, false, context),
             },
+            // The request could still commit at any time, and the node would then exit for good.
+            Act::Admin(AdminOperation::RemoveUncommitted { node, .. })
+                if context.backend.rejoin() != Rejoin::WithData =>
+            {
+                Execution::request(AdminOperation::RemoveAndAdd(*node), context)
+            }
             Act::Admin(request) => match request.member() {
                 Some(node) => Execution::bring_back(node, context),
                 None => Execution::done(context, Vec::new()),
@@ -348,6 +354,10 @@ fn step_process(
         // Neither a fault nor the supervisor will restart it.
         (None, ProcessState::Down(how)) if is_wanted => {
             return failed(format!("exited with {how}"));
+        }
+        (None, ProcessState::Down(_)) => {
+            let fact = format!("n{node}: restarted, and another fault crashed it again");
+            return Some(Observation::at(context.backend.now_ns(), fact));
         }
         (None, _) => {}
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
-use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::{FaultCoverage, MILLISECOND};
 use whitewater_disk::LossKind;
 use whitewater_processes::monotonic_ns;
 
@@ -21,7 +21,7 @@ use super::execution::Healer;
 use super::injector::Injector;
 use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
-use super::trigger_event::TriggerEvent;
+use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::cluster::{Cluster, DiskEffect, FileEvent, NoDiskEffect, node_name};
 use crate::engine::observe::{ClusterView, LeaderChange, Observer};
 use crate::engine::plan::timing::Timing;
@@ -48,6 +48,8 @@ pub(crate) struct RealBackend {
     observer: Arc<Observer>,
     timing: Mutex<Timing>,
     active_acts: Mutex<ActiveActs>,
+    /// How often each sequence was completed.
+    sequences: Mutex<BTreeMap<String, u64>>,
     /// Signals the nemesis to heal its faults and stop.
     stop_requested: Notify,
 }
@@ -63,7 +65,16 @@ impl RealBackend {
         let active_acts = Mutex::default();
         let stop_requested = Notify::new();
         let timing = Mutex::new(timing);
-        Self { cluster, network, operator, observer, timing, active_acts, stop_requested }
+        Self {
+            cluster,
+            network,
+            operator,
+            observer,
+            timing,
+            active_acts,
+            sequences: Mutex::default(),
+            stop_requested,
+        }
     }
 
     /// Replaces the timing from which time limits are derived.
@@ -123,10 +134,14 @@ impl RealBackend {
                 Some(trigger_event) => vec![trigger_event],
                 None => sources.as_mut().map_or_else(Vec::new, TriggerSources::poll),
             };
-            for trigger_event in trigger_events {
+            let halted = self.cluster.file_calls.take_halted().map(|(node, point)| {
+                TriggerEvent::new(monotonic_ns(), node, TriggerEventKind::Halted(point))
+            });
+            for trigger_event in halted.into_iter().chain(trigger_events) {
                 injector.on_event(monotonic_ns(), &trigger_event);
             }
             let step_ns = injector.step(&mut backend, &mut self.active_acts());
+            self.cluster.file_calls.wait_for(injector.awaited_step());
             let mut again_ns = IDLE_NS + monotonic_ns();
             let awaited: Vec<TriggerKind> = injector.awaited().collect();
             if awaited.is_empty() {
@@ -140,6 +155,9 @@ impl RealBackend {
                 }
                 again_ns = monotonic_ns() + WATCH_NS;
             }
+            if *self.sequences() != *injector.completed_sequences() {
+                self.sequences().clone_from(injector.completed_sequences());
+            }
             for note in injector.take_updates() {
                 if let Some(event) = note.event() {
                     recorder.event(event);
@@ -149,6 +167,9 @@ impl RealBackend {
                 }
                 // The receiver may be gone.
                 let _ = updates.send(note);
+            }
+            if injector.is_over() {
+                return;
             }
             again_ns = step_ns.map_or(again_ns, |step_ns| step_ns.min(again_ns));
             tokio::select! {
@@ -199,6 +220,18 @@ impl RealBackend {
     pub(crate) fn heal_now(&self) {
         self.network.heal();
         self.cluster.resume_all_now();
+    }
+
+    /// The sequences and durability steps that the run has covered so far.
+    pub(crate) fn coverage(&self) -> FaultCoverage {
+        FaultCoverage {
+            sequences: self.sequences().clone(),
+            steps: self.cluster.file_calls.coverage(),
+        }
+    }
+
+    fn sequences(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
+        self.sequences.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn active_acts(&self) -> MutexGuard<'_, ActiveActs> {
@@ -257,8 +290,8 @@ impl FaultBackend for &RealBackend {
         }
     }
 
-    fn cut_power(&mut self, node: u32, left: LossKind) -> Result<(), BackendError> {
-        Ok(self.cluster.cut_power(node, left)?)
+    fn cut_power(&mut self, node: u32, left: LossKind, at_once: bool) -> Result<(), BackendError> {
+        Ok(self.cluster.cut_power(node, left, at_once)?)
     }
 
     fn start(&mut self, node: u32) -> Result<(), BackendError> {

@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use whitewater_processes::Pipes;
 use whitewater_target::{BoxFuture, MessageChannel, MessageObserver, NoResponse};
 
-use super::rule::{Fate, Schedule};
+use super::rule::{Fate, Rule, Schedule};
 use super::{Direction, Endpoint, Network};
 use crate::engine::rng::SeededRng;
 use message::{InvalidMessage, NodeMessage, quote};
@@ -268,9 +268,9 @@ impl Router {
                 .entry((from, to))
                 .or_insert_with(|| Schedule::new(now, SeededRng::new(state.rng.next_u64(), 0)));
             match schedule.fate(rule, now, bytes) {
-                Fate::Late(_) if state.late >= LATE_MAX => Fate::Lost,
+                Fate::Late(_) | Fate::Held if state.late >= LATE_MAX => Fate::Lost,
                 Fate::Twice(_) if state.late >= LATE_MAX => Fate::Now,
-                fate @ (Fate::Late(_) | Fate::Twice(_)) => {
+                fate @ (Fate::Late(_) | Fate::Held | Fate::Twice(_)) => {
                     state.late += 1;
                     fate
                 }
@@ -284,6 +284,10 @@ impl Router {
                 direction.count(|it| it.slowed += bytes as u64);
                 self.deliver_later(from, to, payload, due);
             }
+            Fate::Held => {
+                direction.count(|it| it.held += bytes as u64);
+                self.deliver_later(from, to, payload, Instant::now());
+            }
             Fate::Twice(due) => {
                 direction.count(|it| it.duplicated += 1);
                 self.deliver_later(from, to, payload.clone(), due);
@@ -293,7 +297,7 @@ impl Router {
         Ok(())
     }
 
-    /// Delivers a message at `due`, unless the receiver is down by then.
+    /// Delivers a message at `due` or after a hold, unless the receiver is down by then.
     fn deliver_later(
         self: &Arc<Self>,
         from: Endpoint,
@@ -304,8 +308,11 @@ impl Router {
         let router = self.clone();
         tokio::spawn(async move {
             sleep_until(due).await;
-            router.state().late -= 1;
             let direction = router.network.direction(from, to);
+            if let Some(direction) = direction {
+                direction.wait_for_rule(|rule| rule != Rule::Hold).await;
+            }
+            router.state().late -= 1;
             let _ = router.deliver(to, direction, payload);
         });
     }

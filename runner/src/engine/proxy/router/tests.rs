@@ -9,7 +9,6 @@ use serde_json::json;
 use tokio::io::Lines;
 
 use super::*;
-use crate::engine::proxy::Rule;
 
 const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -232,4 +231,17 @@ async fn requests_fail_at_once_when_a_node_exits_and_it_can_be_attached_again() 
     assert!(lost.is_sent && lost.reason == "n1 exited before it replied", "{lost:?}");
     assert!(bench.router.check_ready(1).is_err());
     let _again = bench.ready(1).await;
+}
+
+#[tokio::test]
+async fn a_held_message_arrives_after_the_hold() {
+    let bench = Bench::new();
+    let (mut sender, mut receiver) = (bench.ready(1).await, bench.ready(2).await);
+    let counters = || bench.router.network.direction(N1, N2).unwrap().counters();
+    bench.set(N1, N2, Rule::Hold);
+    sender.prints("n2", &read());
+    bench.until("the held message", || counters().held > 0).await;
+    assert_eq!((counters().passed, counters().blocked), (0, 0));
+    bench.set(N1, N2, Rule::Pass);
+    assert_eq!(receiver.reads().await["body"], read());
 }

@@ -17,6 +17,7 @@
 //! which retires the process number and the session. If a client is dropped during an operation,
 //! there is no completion, which is equivalent to `info`.
 
+mod burst;
 mod follow_up;
 mod interface;
 mod invocation;
@@ -35,6 +36,7 @@ use whitewater_checker::internal::MILLISECOND;
 use super::{Operation, Routing, SharedWorkload};
 use crate::engine::record::HistoryWriter;
 use crate::engine::rng::SeededRng;
+use burst::BurstProgress;
 pub(crate) use interface::{Call, Input, Reply, Step};
 use invocation::Invocation;
 use session::SessionRequest;
@@ -90,6 +92,8 @@ pub(crate) struct Client {
     /// reading from that node after another takes over, because a deposed leader may not know it
     /// yet.
     is_watcher: bool,
+    /// Set for a client that only writes in bursts.
+    burst: Option<BurstProgress>,
     /// This client waits for each write's response and does not retry after a definite error. The
     /// failed write must then never take effect.
     is_trusting: bool,
@@ -129,7 +133,8 @@ impl Client {
     pub(crate) fn new(setup: ClientSetup) -> Self {
         let number = u64::from(setup.number);
         let routing = Routing::for_client(setup.number, setup.nodes);
-        let processes = u64::from(setup.clients + setup.probing.watchers);
+        let processes = u64::from(setup.clients + setup.probing.extra_clients());
+        let paced = u64::from(setup.clients + setup.probing.watchers);
         let node = match routing {
             Routing::Pinned(node) => node,
             Routing::Roaming => setup.number % setup.nodes + 1,
@@ -145,13 +150,14 @@ impl Client {
             routing,
             node,
             rng: SeededRng::new(setup.seed, OPERATION_STREAM + number),
-            is_watcher: setup.number >= setup.clients,
+            is_watcher: setup.number >= setup.clients && number < paced,
+            burst: (number >= paced).then(BurstProgress::default),
             is_trusting: is_roaming && (1..=setup.probing.trusting).contains(&rank),
             is_sessionless: is_roaming
                 && (1..=setup.probing.sessionless).contains(&rank_after_trusting),
             idle_rng: SeededRng::new(setup.seed, IDLE_STREAM + number),
             // Stagger the clients over one interval, so that they do not send in lockstep.
-            due_ns: setup.pause_ns * number / processes,
+            due_ns: setup.pause_ns * number / paced,
             session: None,
             session_failed_ns: None,
             pending_release: None,

@@ -200,6 +200,9 @@ impl Client {
 
             // A roaming client leaves a node that cannot serve it.
             (Next::Elsewhere | Next::NotLeading, _, Routing::Roaming) => self.node_after(node),
+            (Next::Later, _, Routing::Roaming) if self.setup.probing.leaves_leaderless => {
+                self.node_after(node)
+            }
 
             // Nothing suggests that another node would do better.
             (.., Routing::Roaming) => node,

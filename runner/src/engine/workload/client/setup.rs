@@ -47,6 +47,7 @@ impl ClientSetup {
         };
         let pause_ns = match number < workload.clients {
             true => pause_ns,
+            false if number >= workload.clients + workload.probing.watchers => 0,
             false => (pause_ns * WATCHER_SLOWDOWN).max(WATCHER_PAUSE_MIN_NS),
         };
         Self {

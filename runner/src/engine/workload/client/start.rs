@@ -18,6 +18,8 @@ impl Client {
         match &mut context.shared.work {
             Work::Nothing => Step::Idle,
 
+            Work::Load if self.burst.is_some() => self.continue_burst(context),
+
             // A watcher has no node to read from until one has acknowledged a write.
             Work::Load if self.is_watcher => {
                 match context.shared.generator.next_watcher_read(&mut self.rng) {
@@ -48,7 +50,7 @@ impl Client {
                 }
             }
 
-            Work::List(_) if self.is_watcher => Step::Idle,
+            Work::List(_) if self.is_watcher || self.burst.is_some() => Step::Idle,
             Work::List(list) => match list.pop_front() {
                 Some(task) if task.operation.action.is_read_only() => {
                     self.invoke_final(context, task)
@@ -83,9 +85,20 @@ impl Client {
     pub(super) fn invoke(
         &mut self,
         context: &mut StepContext<'_>,
-        mut operation: Operation,
+        operation: Operation,
         origin: Origin,
     ) -> Step {
+        let invocation = self.prepare(context, operation, origin);
+        self.record_and_send(context, invocation)
+    }
+
+    /// Chooses the node, the deadline and the command number of an operation.
+    pub(super) fn prepare(
+        &mut self,
+        context: &StepContext<'_>,
+        mut operation: Operation,
+        origin: Origin,
+    ) -> Invocation {
         context.shared.generator.resolve_read(&mut operation.action);
         let is_write = !operation.action.is_read_only();
         // The number is drawn even if the read must go to one node, so that a seed keeps its run.
@@ -112,7 +125,7 @@ impl Client {
             invocation.deadline_ns =
                 invocation.deadline_ns.min(context.now_ns + ATTEMPT_TIMEOUT_NS);
         }
-        self.record_and_send(context, invocation)
+        invocation
     }
 
     /// The invocation is recorded first, so that the operation cannot take effect before it.

@@ -198,6 +198,7 @@ impl Script {
                         reads_back_once_in: reads_back.unwrap_or_default(),
                         trusting: trusting.unwrap_or_default(),
                         repeats_once_in: repeats.unwrap_or_default(),
+                        watchers: u32::from(*number >= setup(*number, nodes).clients),
                         sessionless: sessionless.unwrap_or_default(),
                         ..Probing::default()
                     },
@@ -469,4 +470,30 @@ fn a_drain_continues_after_unknown_outcomes_until_the_queue_is_empty() {
 fn a_drain_that_keeps_failing_is_reported_with_its_key_and_error() {
     let shared = drained(&[None; DRAIN_TRIES as usize]);
     assert_eq!((shared.unanswered, shared.failures), (1, vec!["dequeue of k1: reset".to_owned()]));
+}
+
+#[test]
+fn a_burst_client_abandons_its_first_writes_and_waits_for_its_last() {
+    for (impatient, writes) in [(true, 8), (false, 1)] {
+        let probing = Probing { burst_clients: 1, impatient, ..Probing::default() };
+        let client = Client::new(ClientSetup { clients: 4, probing, ..setup(4, 3) });
+        let mut script = Script { client, ..Script::new() };
+        let until_ns = 9_000 * MILLISECOND;
+        script.shared.work = Work::Load;
+        script.shared.burst = Some(crate::engine::workload::Burst { node: 3, at_ns: 0, until_ns });
+        let mut deadlines = Vec::new();
+        for _ in 0..100 {
+            let input = match &script.step {
+                Step::Send { node, request, deadline_ns } => {
+                    assert!(*node == 3 && request.is_write());
+                    deadlines.push(*deadline_ns);
+                    Input::Response(Err(ClientError::silence(true, Duration::ZERO)))
+                }
+                _ => Input::Woken,
+            };
+            script.step(input);
+        }
+        assert_eq!((deadlines.len(), deadlines.pop()), (writes, Some(until_ns)));
+        assert!(deadlines.iter().all(|it| *it < 100 * MILLISECOND));
+    }
 }

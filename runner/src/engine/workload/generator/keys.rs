@@ -16,6 +16,8 @@ const REFUSALS_UNTIL_SUSPECT: u32 = 4;
 pub(super) struct Slot {
     pub(super) key: String,
     pub(super) last_value: Option<Bytes>,
+    /// The value of the next write, if an early CAS has expected it.
+    pub(super) reserved: Option<Bytes>,
     /// The state of the first write, which a CAS needs as its starting value.
     pub(super) first_write: FirstWrite,
     operations: u32,

@@ -4,17 +4,23 @@ mod feedback;
 mod final_operations;
 mod keys;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use whitewater_target::{Change, TransactionStep};
 
-use super::catalogue::WorkloadSpec;
+use super::catalogue::{WorkloadSpec, bytes};
 use super::{Action, CustomWorkload, Method, Operation, Probing, WorkloadPlan, transactions};
 use crate::engine::rng::SeededRng;
 use keys::{FirstWrite, Keys};
 
 /// A read-only client reads the most recently written key, except once in this many reads.
 const OTHER_KEY_ONCE_IN: u64 = 4;
+
+/// One change in this many of a CAS chain is preceded by an [early CAS](Probing::early_cas).
+const EARLY_CAS_ONCE_IN: u64 = 3;
+/// The most operations that are drawn in search of a write.
+const WRITE_DRAWS: usize = 16;
 
 /// Audits cycle through this many of the newest keys.
 const AUDITED_KEYS: usize = 400;
@@ -103,7 +109,7 @@ impl Generator {
             return self.next_transaction(may_write, rng);
         }
         let slot_index = self.choose_slot(may_write, rng);
-        let fresh = self.values + 1;
+        let mut fresh = self.values + 1;
         let spec = self.keys.spec(slot_index);
         let is_by_cas = self.is_by_cas(spec);
         let is_chain = self.is_cas_chain(slot_index);
@@ -113,12 +119,25 @@ impl Generator {
             (true, None) => (spec.next)(slot.last_value.clone(), fresh, self.has_cas, rng),
             (false, _) => Action::Read,
         };
-        let action = match (action, &slot.last_value) {
+        let mut action = match (action, &slot.last_value) {
             (Action::Change(Change::Put(new)), expected @ Some(_)) if is_chain => {
                 Action::Change(Change::Cas { expected: expected.clone(), new })
             }
             (action, _) => action,
         };
+        if let Action::Change(Change::Cas { expected, new }) = &mut action
+            && is_chain
+            && self.probing.early_cas
+        {
+            match slot.reserved.take() {
+                Some(reserved) => *new = reserved,
+                None if rng.one_in(EARLY_CAS_ONCE_IN) => {
+                    fresh += 1;
+                    *expected = Some(slot.reserved.insert(bytes(fresh)).clone());
+                }
+                None => {}
+            }
+        }
         let method = if is_by_cas { slot.emulation_method() } else { Some(Method::Native) };
         let (action, method) = match method {
             Some(method) if action != Action::Read => (action, method),
@@ -131,6 +150,19 @@ impl Generator {
             Operation { key: slot.key.clone(), slot: slot_index, action, method, node: None };
         self.values = fresh;
         operation
+    }
+
+    /// Generates an operation that changes a key and needs no other to follow it.
+    pub(super) fn next_write(&mut self, rng: &mut SeededRng) -> Option<Operation> {
+        // The reads of retired lists must not be drawn and discarded.
+        let mut unread = VecDeque::new();
+        let draw = |_| {
+            unread.append(&mut self.keys.unread);
+            self.next(true, rng)
+        };
+        let write = (0..WRITE_DRAWS).map(draw).find(|it| !it.action.is_read_only());
+        self.keys.unread.append(&mut unread);
+        write.filter(|it| !matches!(it.action, Action::Change(Change::Acquire(_))))
     }
 
     fn is_transactional(&self) -> bool {

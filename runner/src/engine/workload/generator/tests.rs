@@ -205,3 +205,28 @@ fn a_key_is_retired_at_either_limit() {
     assert_eq!(in_use, ["k3", "k4"]);
     assert_eq!(keys.used, ["k1", "k2", "k3", "k4"]);
 }
+
+#[test]
+fn only_an_early_cas_makes_a_replayed_log_change_a_register() {
+    let is_changed_by_replay = |early_cas| {
+        let (mut generator, mut rng) = (generator("register"), SeededRng::new(1, 0));
+        (generator.probing.cas_chains, generator.probing.early_cas) = (true, early_cas);
+        let apply = |value: Option<bytes::Bytes>, action: &Action| match action {
+            Action::Change(Change::Cas { expected, .. }) if *expected != value => value,
+            _ => action.applied_to(value.as_ref()).or(value),
+        };
+        let mut keys = std::collections::BTreeMap::<_, (_, Vec<Action>)>::new();
+        (0..500).any(|_| {
+            let operation = generator.next(true, &mut rng);
+            let (value, log) = keys.entry(operation.key.clone()).or_default();
+            let before = std::mem::replace(value, apply(Option::clone(value), &operation.action));
+            generator.learn(
+                &operation,
+                &if before == *value { Outcome::Fail } else { Outcome::Ok(None) },
+            );
+            log.push(operation.action);
+            (0..log.len()).any(|from| log[from..].iter().fold(value.clone(), apply) != *value)
+        })
+    };
+    assert!(is_changed_by_replay(true) && !is_changed_by_replay(false));
+}

@@ -1,0 +1,191 @@
+//! Finds memberships that a restart has rolled back, in a third-party server's status polls and boots.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use whitewater_raft::event::Role;
+use whitewater_raft::{Index, Membership, NodeId};
+
+use crate::recording::raft_event::EventKind;
+use crate::run::raft::election::leaders::voters;
+use crate::run::raft::finding::{Draft, Evidence, Findings};
+use crate::run::raft::node::Line;
+
+/// The fields of a status may be read at different times, so other voters must last this long.
+const SETTLED_NS: u64 = 300_000_000;
+/// The same for a node that reports no applied index, and may still be replaying its log.
+const REPLAYED_NS: u64 = 1_000_000_000;
+
+/// The voters that a node reported at some index.
+#[derive(Clone, Debug)]
+struct Sighting {
+    /// Both halves of a joint configuration, and no learners.
+    voters: Membership,
+    index: Index,
+    by: Evidence,
+}
+
+impl Sighting {
+    fn is_voter(&self, node: NodeId) -> bool {
+        self.voters.voters.contains(&node)
+    }
+
+    fn new(line: &Line<'_>, index: Option<Index>) -> Option<Self> {
+        let voters = Membership { learners: BTreeSet::new(), ..line.event.membership()? };
+        (voters != Membership::default()).then_some(Self { voters, index: index?, by: line.by })
+    }
+}
+
+fn rolled_back(before: &Sighting, after: &Sighting) -> Draft {
+    let explanation = format!(
+        "The voters of n{} were {} (index {}). After a restart they were {} (index {}), although the \
+         cluster had made no such change. Majorities of different memberships may have no node in \
+         common.",
+        after.by.node(),
+        voters(&before.voters),
+        before.index,
+        voters(&after.voters),
+        after.index,
+    );
+    let headline = "A restarted node had lost a membership change.";
+    Draft::new("members-rolled-back", headline, explanation, &[before.by, after.by])
+}
+
+/// Compares the polls before and after a restart, for as long as the leaders report the same voters.
+#[derive(Debug, Default)]
+pub(super) struct PolledMembers {
+    /// The latest poll of a leader, with the highest term so far.
+    led: Option<(u64, Sighting)>,
+    /// Each voter's latest poll that agreed with the leaders.
+    agreed: BTreeMap<NodeId, Sighting>,
+    suspects: BTreeMap<NodeId, Suspect>,
+    pub(super) restarts: u64,
+}
+
+/// A restarted node that is beyond its earlier index, but has other voters.
+#[derive(Debug)]
+struct Suspect {
+    first: Sighting,
+    /// A poll with the same voters, late enough and at a higher index.
+    settled: Option<Sighting>,
+    /// Whether a leader has reached that index too, without any change.
+    is_confirmed: bool,
+    has_applied_index: bool,
+}
+
+impl PolledMembers {
+    pub(super) fn poll(&mut self, line: &Line<'_>, found: &mut Findings) {
+        let (node, event) = (line.record.node, line.event);
+        let Some(now) = Sighting::new(line, event.applied.or(event.commit)) else { return };
+        let term = event.term.unwrap_or(0);
+        if event.role == Some(Role::Leader) && self.led.as_ref().is_none_or(|led| led.0 <= term) {
+            self.poll_leader(term, &now, found);
+        }
+        let before = self.agreed.get(&node).filter(|it| !it.by.is_same_boot(&now.by));
+        if self.led.as_ref().is_some_and(|(_, led)| led.voters == now.voters) {
+            self.restarts += u64::from(before.is_some());
+            self.suspects.remove(&node);
+            self.agreed.insert(node, now);
+            return;
+        }
+        if before.is_none_or(|before| now.index <= before.index || !before.is_voter(node)) {
+            return;
+        }
+        let continues =
+            |it: &&mut Suspect| it.first.voters == now.voters && it.first.by.is_same_boot(&now.by);
+        let has_applied_index = event.applied.is_some();
+        let Some(suspect) = self.suspects.get_mut(&node).filter(continues) else {
+            let suspect =
+                Suspect { first: now, settled: None, is_confirmed: false, has_applied_index };
+            self.suspects.insert(node, suspect);
+            return;
+        };
+        let least_ns = if has_applied_index { SETTLED_NS } else { REPLAYED_NS };
+        if line.record.after_ns >= suspect.first.by.at_ns + least_ns
+            && now.index > suspect.first.index
+        {
+            suspect.settled.get_or_insert(now);
+        }
+    }
+
+    fn poll_leader(&mut self, term: u64, now: &Sighting, found: &mut Findings) {
+        let earlier = self.led.replace((term, now.clone()));
+        let has_changed = earlier.is_some_and(|(_, led)| led.voters != now.voters);
+        for (node, suspect) in &mut self.suspects {
+            let Some(settled) = &suspect.settled else { continue };
+            suspect.is_confirmed |= !has_changed && now.index >= settled.index;
+            // Without an applied index, the node gets until the next change to finish its replay.
+            if suspect.is_confirmed
+                && (suspect.has_applied_index || has_changed)
+                && let Some(before) = self.agreed.remove(node)
+            {
+                found.add(rolled_back(&before, settled));
+            }
+        }
+        if has_changed {
+            self.agreed.clear();
+            self.suspects.clear();
+        }
+    }
+}
+
+/// Compares the voters of each boot with the last change that the node's snapshot covers.
+#[derive(Debug, Default)]
+pub(super) struct BootMembers {
+    /// Every change that any node has traced.
+    changes: Vec<(Index, Membership)>,
+    /// Each node's latest change that it has not applied yet.
+    pending: BTreeMap<NodeId, Sighting>,
+    applied: BTreeMap<NodeId, Sighting>,
+    /// The boots with other voters than before, at the last index of their log.
+    suspects: Vec<(Sighting, Sighting)>,
+    has_lost_lines: bool,
+    pub(super) restarts: u64,
+}
+
+impl BootMembers {
+    pub(super) fn on_line(&mut self, line: &Line<'_>) {
+        let (node, event) = (line.record.node, line.event);
+        self.has_lost_lines |= !line.is_whole();
+        let pending = self.pending.get(&node).map(|change| change.index);
+        match event.kind {
+            EventKind::Config => {
+                let change = Sighting::new(line, event.index);
+                self.has_lost_lines |= event.index.is_none();
+                self.changes.extend(change.clone().map(|it| (it.index, it.voters)));
+                self.pending.extend(change.map(|it| (node, it)));
+            }
+            EventKind::Apply if pending <= event.index => {
+                self.applied.extend(self.pending.remove_entry(&node));
+            }
+            EventKind::Append if pending < event.first_index.or(event.index) => {}
+            EventKind::Append | EventKind::Truncate | EventKind::SnapshotInstalled => {
+                self.pending.remove(&node);
+            }
+            EventKind::Boot => {
+                self.pending.remove(&node);
+                let before =
+                    self.applied.get(&node).filter(|it| Some(it.index) <= event.snapshot_index);
+                let last = event.last_index.map(|it| it.max(event.snapshot_index.unwrap_or(0)));
+                let Some((before, now)) = before.zip(Sighting::new(line, last)) else { return };
+                self.restarts += 1;
+                if before.voters != now.voters {
+                    self.suspects.push((before.clone(), now));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Reports the boots whose voters no later entry of their log can have set. The node itself may
+    /// have crashed before it traced such an entry, so the changes of all nodes count.
+    pub(super) fn end(&self, found: &mut Findings) {
+        for (before, boot) in self.suspects.iter().filter(|_| !self.has_lost_lines) {
+            let explains = |(index, voters): &(Index, Membership)| {
+                (before.index..=boot.index).contains(index) && *voters == boot.voters
+            };
+            if !self.changes.iter().any(explains) {
+                found.add(rolled_back(before, boot));
+            }
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The fault sequences and durability steps that a run has covered, or that several runs have together.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use whitewater_history::CheckError;
+
+/// The content of `coverage.json`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FaultCoverage {
+    /// Each sequence that the target can have, and how often all its faults had an effect.
+    pub sequences: BTreeMap<String, u64>,
+    /// The durability steps that the nodes took.
+    pub steps: Vec<StepCoverage>,
+}
+
+/// A kind of call with which a server makes its data durable.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DurabilityStep {
+    /// The call, such as `sync` or `rename`.
+    pub call: String,
+    /// The path within the data folder, with `*` for each number. A directory ends in `/`.
+    pub file: String,
+    /// Whether the node had been restarted, and had not answered a status poll yet.
+    pub at_boot: bool,
+}
+
+/// How often a step was taken, and how often a node was crashed there.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepCoverage {
+    /// The step.
+    #[serde(flatten)]
+    pub step: DurabilityStep,
+    /// The number of calls.
+    pub seen: u32,
+    /// The crashes just before the call.
+    pub before: u32,
+    /// The crashes just after the call.
+    pub after: u32,
+}
+
+impl StepCoverage {
+    /// The crashes on either side of the call.
+    pub fn crashes(&self) -> u32 {
+        self.before.saturating_add(self.after)
+    }
+}
+
+impl FaultCoverage {
+    /// The file's name in a run folder.
+    pub const FILE: &str = "coverage.json";
+
+    /// Reads a file. Returns `None` if it is missing.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or malformed.
+    pub fn read(path: &Path) -> Result<Option<Self>, CheckError> {
+        super::read_optional(path, "expected the coverage of a run")
+    }
+
+    /// Whether there is neither a sequence nor a step.
+    pub fn is_empty(&self) -> bool {
+        self.sequences.is_empty() && self.steps.is_empty()
+    }
+
+    /// Adds the coverage of another run.
+    pub fn add(&mut self, other: &Self) {
+        for (name, count) in &other.sequences {
+            let own = self.sequences.entry(name.clone()).or_default();
+            *own = own.saturating_add(*count);
+        }
+        for theirs in &other.steps {
+            let Some(own) = self.steps.iter_mut().find(|own| own.step == theirs.step) else {
+                self.steps.push(theirs.clone());
+                continue;
+            };
+            own.seen = own.seen.saturating_add(theirs.seen);
+            own.before = own.before.saturating_add(theirs.before);
+            own.after = own.after.saturating_add(theirs.after);
+        }
+    }
+
+    /// For example, `31 of 52 fault sequences, and crashes at 9 of 14 durability steps`.
+    pub fn summary(&self) -> String {
+        let covered = self.sequences.values().filter(|count| **count > 0).count();
+        let hit = self.steps.iter().filter(|step| step.crashes() > 0).count();
+        let steps = format!("crashes at {hit} of {} durability steps", self.steps.len());
+        match (self.sequences.len(), self.steps.is_empty()) {
+            (0, _) => steps,
+            (all, true) => format!("{covered} of {all} fault sequences"),
+            (all, false) => format!("{covered} of {all} fault sequences, and {steps}"),
+        }
+    }
+}

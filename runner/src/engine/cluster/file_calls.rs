@@ -1,0 +1,153 @@
+//! Answers the nodes' intercepted file calls: adds the background latency, and halts a node at the
+//! durability step that the nemesis is waiting for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use whitewater_checker::internal::{DurabilityStep, StepCoverage};
+use whitewater_processes::monotonic_ns;
+use whitewater_redirect::{Answer, FileEffect, Halt, Syncs};
+
+use super::disk::NodeDisk;
+use crate::engine::nemesis::{CrashPoint, DurabilitySteps, Side, StepWait, file_pattern};
+
+/// A halted node continues after this time, in case its fault was cancelled or is not a crash.
+const HALT: Duration = Duration::from_secs(1);
+
+/// The state that all nodes share.
+#[derive(Debug, Default)]
+pub(crate) struct FileCalls {
+    sync_latency: Duration,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    steps: DurabilitySteps,
+    /// Steps only count from the first fault on, because those of the first boot cannot be hit.
+    is_counting: bool,
+    booting: BTreeSet<u32>,
+    wait: Option<StepWait>,
+    /// Whether a node was halted for `wait`.
+    has_halted: bool,
+    /// That node with its thread, until the nemesis has taken it.
+    halted: Option<(u32, u32, CrashPoint)>,
+    /// When and where each node's current process was last halted.
+    latest: BTreeMap<u32, (Instant, CrashPoint)>,
+}
+
+impl FileCalls {
+    /// `earlier` are the steps that earlier runs have covered.
+    pub(crate) fn new(earlier: &[StepCoverage], sync_latency: Duration) -> Self {
+        let state = State { steps: DurabilitySteps::new(earlier), ..State::default() };
+        Self { sync_latency, state: Mutex::new(state) }
+    }
+
+    /// The handler for a process that is about to start.
+    pub(super) fn handler(self: &Arc<Self>, node: u32, disk: Arc<NodeDisk>) -> Arc<dyn Syncs> {
+        let mut state = self.state();
+        state.booting.insert(node);
+        state.latest.remove(&node);
+        Arc::new(NodeCalls { node, disk, all: self.clone() })
+    }
+
+    pub(crate) fn note_ready(&self, node: u32) {
+        self.state().booting.remove(&node);
+    }
+
+    /// Sets the fault for which one node is to be halted.
+    pub(crate) fn wait_for(&self, wait: Option<StepWait>) {
+        let mut state = self.state();
+        state.is_counting = true;
+        if state.wait != wait {
+            (state.wait, state.has_halted, state.halted) = (wait, false, None);
+        }
+    }
+
+    /// The node that has reached its crash point since the last call, if any.
+    pub(crate) fn take_halted(&self) -> Option<(u32, CrashPoint)> {
+        let mut state = self.state();
+        let halted = state
+            .halted
+            .take_if(|(_, thread, point)| point.side == Side::Before || is_stopped(*thread));
+        halted.map(|(node, _, point)| (node, point))
+    }
+
+    /// Counts a crash of this node, if it is halted at a step.
+    pub(super) fn note_crash(&self, node: u32) {
+        let State { steps, latest, .. } = &mut *self.state();
+        if let Some((_, point)) = latest.get(&node).filter(|(at, _)| at.elapsed() < HALT) {
+            steps.note_crash(point);
+        }
+    }
+
+    /// Whether a halt may be the reason why the node's process is stopped.
+    pub(super) fn may_have_stopped(&self, node: u32) -> bool {
+        self.state().latest.get(&node).is_some_and(|(at, _)| at.elapsed() < 2 * HALT)
+    }
+
+    /// A test for [`DurabilitySteps::is_unsynced`] on the files of one node.
+    pub(super) fn unsynced_files(
+        self: &Arc<Self>,
+        disk: Arc<NodeDisk>,
+    ) -> impl Fn(&Path) -> bool + use<> {
+        let all = self.clone();
+        move |file| {
+            disk.step_name(file)
+                .is_some_and(|name| all.state().steps.is_unsynced(&file_pattern(&name)))
+        }
+    }
+
+    pub(crate) fn coverage(&self) -> Vec<StepCoverage> {
+        self.state().steps.coverage()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A thread only stops once it has returned from its call. A traced one has the state `t`.
+fn is_stopped(thread: u32) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{thread}/stat")).unwrap_or_default();
+    stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['T', 't']))
+}
+
+struct NodeCalls {
+    node: u32,
+    disk: Arc<NodeDisk>,
+    all: Arc<FileCalls>,
+}
+
+impl Syncs for NodeCalls {
+    fn answer(&self, file: Option<&Path>) -> Answer {
+        let answer = self.disk.answer(file);
+        Answer { after: answer.after + self.all.sync_latency, ..answer }
+    }
+
+    fn observe(&self, thread: u32, file: Option<&Path>, effect: FileEffect) {
+        self.disk.observe(thread, file, effect);
+    }
+
+    fn step(&self, thread: u32, call: &'static str, path: &Path) -> Option<Halt> {
+        let file = file_pattern(&self.disk.step_name(path)?);
+        let state = &mut *self.all.state();
+        if !state.is_counting {
+            return None;
+        }
+        let step =
+            DurabilityStep { call: call.into(), file, at_boot: state.booting.contains(&self.node) };
+        let wait = state.wait.as_ref().filter(|_| !state.has_halted);
+        let point = state.steps.take(self.node, step, wait, monotonic_ns())?;
+        let halt = match point.side {
+            Side::Before => Halt::Before(HALT),
+            Side::After => Halt::After(HALT),
+        };
+        state.latest.insert(self.node, (Instant::now(), point.clone()));
+        (state.has_halted, state.halted) = (true, Some((self.node, thread, point)));
+        Some(halt)
+    }
+}

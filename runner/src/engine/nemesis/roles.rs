@@ -1,0 +1,108 @@
+//! Assigns roles to the voters, so that the faults of a sequence can refer to the same nodes while
+//! the leader changes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::rng::SeededRng;
+
+/// A part of the cluster, as it was when a sequence began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Role {
+    Leader,
+    /// One follower.
+    Chosen,
+    /// The largest minority of the other followers. The rest is a bare majority.
+    Minority,
+    /// The followers that form an equally large minority with the leader, or with the chosen one.
+    Others,
+    /// All nodes except the leader.
+    Followers,
+}
+
+impl Role {
+    /// Describes the nodes with any of these roles.
+    pub(super) fn describe(roles: &[Role]) -> &'static str {
+        match roles {
+            [Role::Leader] => "the original leader",
+            [Role::Chosen] => "the chosen follower",
+            [Role::Minority] => "a minority of followers",
+            [Role::Followers] => "all followers",
+            [Role::Leader, Role::Others] => "the original leader's minority",
+            [Role::Chosen, Role::Others] => "the chosen follower's minority",
+            [Role::Leader, Role::Followers] => "every node",
+            _ => "several nodes",
+        }
+    }
+}
+
+/// The voters in the order of their roles: the leader, the chosen follower, the minority and the others.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Roles(Vec<u32>);
+
+impl Roles {
+    /// If the leader is unknown, a random node gets its role. `chosen` gets that role if it is a follower.
+    pub(super) fn assign(
+        voters: &[u32],
+        leader: Option<u32>,
+        chosen: Option<u32>,
+        rng: &mut SeededRng,
+    ) -> Self {
+        let mut nodes = voters.to_vec();
+        rng.shuffle(&mut nodes);
+        let leader = leader.filter(|leader| voters.contains(leader));
+        let leader = leader.or(nodes.iter().copied().find(|node| Some(*node) != chosen));
+        nodes.sort_by_key(|node| (Some(*node) != leader, Some(*node) != chosen));
+        Self(nodes)
+    }
+
+    /// The nodes with any of these roles, in ascending order.
+    pub(super) fn nodes(&self, roles: &[Role]) -> Vec<u32> {
+        let minority = self.0.len().saturating_sub(1) / 2;
+        let positions = |role: &Role| match role {
+            Role::Leader => 0..1,
+            Role::Chosen => 1..2,
+            Role::Minority => 2..2 + minority,
+            Role::Others => 2 + minority..1 + 2 * minority,
+            Role::Followers => 1..self.0.len(),
+        };
+        let mut nodes: Vec<u32> =
+            roles.iter().flat_map(positions).filter_map(|at| self.0.get(at).copied()).collect();
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Role::*;
+    use super::*;
+
+    #[test]
+    fn cutting_off_either_minority_leaves_a_bare_majority_with_the_chosen_node() {
+        for size in 3..=15 {
+            let voters: Vec<u32> = (1..=size).collect();
+            let roles = Roles::assign(&voters, Some(3), Some(2), &mut SeededRng::new(1, 0));
+            assert_eq!((roles.nodes(&[Leader]), roles.nodes(&[Chosen])), (vec![3], vec![2]));
+            let (first, second) = (roles.nodes(&[Minority]), roles.nodes(&[Leader, Others]));
+            for cut in [&first, &second] {
+                assert_eq!(voters.len() - cut.len(), voters.len() / 2 + 1);
+                assert!(!cut.contains(&2));
+            }
+            assert!(first.iter().all(|node| !second.contains(node)));
+        }
+    }
+
+    #[test]
+    fn the_preferred_node_is_chosen_unless_it_is_known_to_lead() {
+        for seed in 0..20 {
+            let chosen = |leader| {
+                Roles::assign(&[1, 2, 3], leader, Some(2), &mut SeededRng::new(seed, 0))
+                    .nodes(&[Chosen])
+            };
+            assert_eq!(chosen(None), [2]);
+            assert_ne!(chosen(Some(2)), [2]);
+        }
+    }
+}

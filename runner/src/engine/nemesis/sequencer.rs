@@ -1,0 +1,239 @@
+//! Advances fault sequences from one stage to the next.
+//!
+//! A stage begins when the previous one has had its effect, and not at a fixed time. A sequence
+//! therefore reaches the same state on a slow server as on a fast one. Sequences run one at a time.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use whitewater_checker::internal::MILLISECOND;
+
+use super::active_fault::ActiveFault;
+use super::backend::FaultBackend;
+use super::pending_fault::PendingFault;
+use super::roles::Roles;
+use super::trigger::PlannedFault;
+
+#[derive(Debug, Default)]
+pub(super) struct Sequencer {
+    /// The faults of each sequence that has not begun.
+    queued: VecDeque<Vec<PlannedFault>>,
+    running: Option<RunningSequence>,
+    /// For each name, the number of sequences in which every fault had an effect.
+    pub(super) completed: BTreeMap<String, u64>,
+}
+
+#[derive(Debug)]
+struct RunningSequence {
+    name: Option<String>,
+    roles: Roles,
+    /// The current stage, or `None` before the first.
+    stage: Option<u32>,
+    /// The faults of the later stages.
+    later: Vec<PlannedFault>,
+    /// The number of faults that have not ended with an effect yet.
+    unproven: usize,
+    /// The next stage does not begin before this time.
+    resumes_ns: u64,
+}
+
+impl Sequencer {
+    /// Queues the faults that belong to sequences.
+    pub(super) fn add(&mut self, faults: &[PlannedFault]) {
+        let mut sequences: BTreeMap<u32, Vec<PlannedFault>> = BTreeMap::new();
+        for (stage, fault) in faults.iter().filter_map(|it| Some((it.stage.as_ref()?, it))) {
+            sequences.entry(stage.sequence).or_default().push(fault.clone());
+        }
+        self.queued.extend(sequences.into_values());
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.queued.is_empty() && self.running.is_none()
+    }
+
+    /// The first fault of the next sequence, unless one is running.
+    pub(super) fn next(&self) -> Option<&PlannedFault> {
+        self.queued.front()?.first().filter(|_| self.running.is_none())
+    }
+
+    /// The faults that are due next: the rest of the running sequence, and the one after it.
+    pub(super) fn upcoming(&self) -> impl Iterator<Item = &PlannedFault> {
+        self.running.iter().map(|it| &it.later).chain(self.queued.front()).flatten()
+    }
+
+    pub(super) fn roles(&self) -> Option<&Roles> {
+        self.running.as_ref().map(|running| &running.roles)
+    }
+
+    pub(super) fn begin_next(&mut self, roles: Roles) {
+        self.running = self.queued.pop_front().map(|later| {
+            let name = later.iter().find_map(|it| it.stage.as_ref()?.name.clone());
+            RunningSequence {
+                name,
+                roles,
+                stage: None,
+                resumes_ns: 0,
+                unproven: later.len(),
+                later,
+            }
+        });
+    }
+
+    /// Notes that a fault has ended.
+    pub(super) fn note_end(&mut self, fault: &ActiveFault, now_ns: u64) {
+        let Some((running, stage)) = self.running.as_mut().zip(fault.planned.stage.as_ref()) else {
+            return;
+        };
+        running.unproven -= usize::from(fault.record.effective);
+        running.resumes_ns = running.resumes_ns.max(now_ns + stage.wait_ms * MILLISECOND);
+    }
+
+    /// The end of the running sequence's pause, if it has one after this time.
+    pub(super) fn resumes_ns(&self, now_ns: u64) -> Option<u64> {
+        self.running.as_ref().map(|running| running.resumes_ns).filter(|it| *it > now_ns)
+    }
+
+    /// Removes and returns the matching faults of the sequences that have not begun.
+    pub(super) fn cancel_queued(&mut self, is_it: fn(&PlannedFault) -> bool) -> Vec<PlannedFault> {
+        let faults = self.queued.iter_mut().flat_map(|all| all.extract_if(.., |it| is_it(it)));
+        let cancelled = faults.collect();
+        self.queued.retain(|faults| !faults.is_empty());
+        cancelled
+    }
+
+    /// Removes and returns all matching faults whose stage has not begun.
+    pub(super) fn cancel(&mut self, is_it: fn(&PlannedFault) -> bool) -> Vec<PlannedFault> {
+        let later = self.running.iter_mut().flat_map(|it| it.later.extract_if(.., |it| is_it(it)));
+        [later.collect(), self.cancel_queued(is_it)].concat()
+    }
+
+    /// Ends the faults that were kept for the current stage, or moves the next stage's faults to
+    /// `waiting`. Returns whether anything changed.
+    pub(super) fn advance(
+        &mut self,
+        waiting: &mut Vec<PendingFault>,
+        live: &mut [ActiveFault],
+        backend: &dyn FaultBackend,
+    ) -> bool {
+        let Some(running) = &mut self.running else { return false };
+        let mut own: Vec<_> = live.iter_mut().filter(|it| it.planned.stage.is_some()).collect();
+        // New faults take effect before old ones end, so that the cluster cannot recover in between.
+        if waiting.iter().any(PendingFault::opens_stage) || own.iter().any(|it| it.is_installing())
+        {
+            return false;
+        }
+        let mut has_released = false;
+        for fault in &mut own {
+            has_released |= fault.kept_until.take_if(|it| Some(*it) <= running.stage).is_some();
+        }
+        let is_busy = backend.now_ns() < running.resumes_ns
+            || waiting.iter().any(|it| it.planned.stage.is_some())
+            || own.iter().any(|it| it.delays_next_stage(backend));
+        if has_released || is_busy {
+            return has_released;
+        }
+        let number = |fault: &PlannedFault| fault.stage.as_ref().map(|stage| stage.number);
+        let kept = own.iter().filter_map(|it| it.kept_until);
+        if let Some(next) = running.later.iter().filter_map(number).chain(kept).min() {
+            running.stage = Some(next);
+            let due = running.later.extract_if(.., |it| number(it) == Some(next));
+            waiting.extend(due.map(|planned| PendingFault::in_stage(planned, backend.now_ns())));
+            return true;
+        }
+        let Some(over) = self.running.take_if(|_| own.is_empty()) else { return false };
+        if let Some(name) = over.name {
+            *self.completed.entry(name).or_default() += u64::from(over.unproven == 0);
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{FakeBackend, execute_on, planned, times, waits_for};
+    use super::super::{
+        CrashPoint, Role, Side, Stage, TriggerEvent, TriggerEventKind, TriggerKind, UntilFailover,
+    };
+    use super::*;
+
+    fn staged(
+        id: u32,
+        fault: &str,
+        role: Role,
+        (number, until): (u32, Option<u32>),
+    ) -> PlannedFault {
+        let stage = Stage { number, until, roles: vec![role], ..Stage::default() };
+        PlannedFault { stage: Some(stage), ..planned(id, fault, (0, 100)) }
+    }
+
+    /// A cluster in which n1 acknowledges writes from this time on.
+    fn serving_from(at_ms: u64) -> FakeBackend {
+        let mut backend = FakeBackend::default();
+        backend.writes_from_ms.insert(1, at_ms);
+        backend
+    }
+
+    fn spans(backend: FakeBackend, faults: &[PlannedFault]) -> Vec<(u64, u64)> {
+        let (_, mut records) = execute_on(backend, faults, &[]);
+        records.sort_by_key(|record| record.id);
+        records.iter().map(times).collect()
+    }
+
+    #[test]
+    fn a_stage_waits_for_the_effect_of_the_previous_one_and_no_gap_opens_between_them() {
+        let until_failover = Some(UntilFailover { after_ms: 0, within_ms: 5_000 });
+        let faults = [
+            PlannedFault {
+                until_failover,
+                ..staged(1, "partition-hold", Role::Leader, (0, Some(2)))
+            },
+            staged(2, "kill-random", Role::Chosen, (1, Some(2))),
+            staged(3, "pause-random", Role::Minority, (2, None)),
+        ];
+        for failover_ms in [300, 3_000] {
+            let mut backend = serving_from(0);
+            backend.writes_from_ms.insert(2, failover_ms);
+            let end_ms = failover_ms + 100;
+            assert_eq!(
+                spans(backend, &faults),
+                [(0, end_ms), (failover_ms, end_ms + 1), (end_ms, end_ms + 100)]
+            );
+        }
+    }
+
+    #[test]
+    fn a_sequence_waits_for_the_cluster_to_serve_but_not_forever() {
+        let faults = [staged(1, "pause-random", Role::Chosen, (0, Some(9)))];
+        assert_eq!(spans(serving_from(500), &faults), [(500, 600)]);
+        assert_eq!(spans(FakeBackend::default(), &faults), [(2_800, 2_900)]);
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_after_its_restart_holds_up_no_stage() {
+        let mut backend = serving_from(0);
+        backend.starts_ms = 5_000;
+        let faults = [
+            staged(1, "kill-random", Role::Chosen, (0, None)),
+            staged(2, "pause-random", Role::Leader, (1, None)),
+        ];
+        assert_eq!(spans(backend, &faults), [(0, 5_100), (1_200, 1_300)]);
+    }
+
+    #[test]
+    fn a_crash_hits_the_halted_node_and_the_next_sequence_can_choose_that_node() {
+        let trigger = Some(waits_for(TriggerKind::Step, 1_000));
+        let crash =
+            PlannedFault { trigger, ..staged(1, "kill-random", Role::Followers, (0, None)) };
+        let mut next = PlannedFault {
+            hits_same_node: true,
+            ..staged(2, "kill-random", Role::Chosen, (0, None))
+        };
+        next.stage.as_mut().unwrap().sequence = 1;
+        let point = CrashPoint { step: Default::default(), side: Side::Before };
+        let halted = |node| TriggerEvent::new(0, node, TriggerEventKind::Halted(point.clone()));
+        for node in [2, 3] {
+            let events = [(10, halted(1)), (20, halted(node))];
+            let (backend, _) = execute_on(serving_from(0), &[crash.clone(), next.clone()], &events);
+            assert_eq!(backend.starts, [(120, node), (221, node)]);
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Staged faults on real processes: each has its effect, and the correct server survives it.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::harness::{Bench, Outcome, lines};
+
+/// A fault of the plan's only sequence, with some more fields.
+fn staged(fault: &str, mut stage: Value, mut fields: Value) -> Value {
+    (stage["sequence"], stage["name"]) = (json!(1), json!("tested"));
+    (fields["fault"], fields["stage"]) = (json!(fault), stage);
+    (fields["at_ms"], fields["pick"]) = (json!(300), json!(7));
+    fields
+}
+
+fn run(bench: &Bench, mut faults: Vec<Value>, flags: &str) -> Outcome {
+    faults.iter_mut().zip(1..).for_each(|(fault, id)| fault["id"] = json!(id));
+    let plan = json!({
+        "schema_version": 2, "seed": 1, "nodes": 3, "time_ms": 3_000, "snapshot_entries": 40,
+        "workload": {
+            "name": "append", "clients": 6, "keys": 4, "rate": 300, "operation_deadline_ms": 1_000,
+            "operations_per_key": 300, "unknown_per_key": 20,
+            "scrutiny": {"burst_clients": 4, "impatient": true, "leaves_leaderless": true},
+        },
+        "families": [], "extras": ["kill", "partition"], "faults": faults,
+        "requirements": {"operations_ok_min": {}, "fault_kinds": []},
+    });
+    let path = bench.path("staged.json");
+    fs::write(&path, plan.to_string()).unwrap();
+    bench.run_decided(&format!("--plan {} {flags}", path.display()))
+}
+
+fn coverage(bench: &Bench) -> Value {
+    serde_json::from_str(&bench.read("coverage.json")).unwrap()
+}
+
+#[test]
+fn crashes_land_in_snapshots_and_the_report_lists_their_steps() {
+    let bench = Bench::new();
+    let at_step =
+        json!({"duration_ms": 50, "trigger": {"on": "step", "after_ms": 0, "within_ms": 8_000}});
+    let crash = |number| {
+        let stage = json!({"number": number, "after_ms": 700, "roles": ["followers"]});
+        staged("kill-random", stage, at_step.clone())
+    };
+    run(&bench, (0..4).map(crash).collect(), "--target black-box").expect(0);
+    let coverage = coverage(&bench);
+    let steps = coverage["steps"].as_array().unwrap();
+    let mut hit = steps.iter().filter(|it| it["before"] != 0 || it["after"] != 0);
+    let file = hit.find_map(|it| it["file"].as_str().filter(|file| file.contains("snap")));
+    let file = file.unwrap_or_else(|| panic!("{coverage}"));
+    assert!(bench.read("faults.jsonl").contains(file) && bench.read("report.html").contains(file));
+    assert_eq!(coverage["sequences"]["tested"], 1);
+}
+
+#[test]
+fn a_held_leader_gets_a_long_tail_and_its_messages_arrive_later() {
+    let bench = Bench::new();
+    let has_namespaces = bench.call("doctor --namespaces").exit == 0;
+    for tier in ["auto"].into_iter().chain(has_namespaces.then_some("namespaces")) {
+        let fields = json!({"duration_ms": 0, "burst": true, "until_failover": {"after_ms": 100, "within_ms": 15_000}});
+        let hold = staged("partition-hold", json!({"number": 0, "roles": ["leader"]}), fields);
+        run(&bench, vec![hold], &format!("--tier {tier}")).expect(0);
+        let fault = &lines(&bench.latest().join("faults.jsonl"))[0];
+        assert!(
+            fault["effective"] == true && fault["effects"].to_string().contains("held"),
+            "{fault}"
+        );
+        let trace = bench.read(&format!("trace/{}.jsonl", fault["nodes"][0].as_str().unwrap()));
+        assert!(trace.contains("truncate"), "{tier}");
+    }
+}
