@@ -153,7 +153,10 @@ impl Node {
             (EventKind::Follower | EventKind::PreVote, _) => {
                 (self.leads, self.candidacy) = (false, None);
             }
-            (EventKind::Config, _) => self.membership = event.membership().unwrap_or_default(),
+            // A snapshot brings its own membership, for which a server may log no `config`.
+            (EventKind::Config | EventKind::SnapshotInstalled, _) => {
+                self.membership = event.membership().unwrap_or_default()
+            }
             _ => {}
         }
     }
