@@ -473,10 +473,10 @@ fn keeping(plan: &Plan, kept: &[usize], packs: bool) -> Plan {
 /// its number, so all clients up to the highest one are kept.
 pub(crate) fn from_witness(plan: &Plan, witness: &Witness) -> Plan {
     let clients = u64::from(plan.workload.clients.max(1));
-    let processes = clients + u64::from(plan.workload.probing.watchers);
+    let processes = clients + u64::from(plan.workload.probing.extra_clients());
     let last = witness.operations.iter().map(|operation| operation.process % processes).max();
     let mut smaller = plan.clone();
-    // Watchers are numbered after the clients.
+    // Watchers and burst clients are numbered after the others.
     smaller.workload.clients = last.map_or(clients, |last| (last + 1).min(clients)) as u32;
     // Keys are checked independently, so a witness has only one. Keep one key for each workload.
     smaller.workload.keys = specs(&plan.workload.name).len() as u32;
