@@ -259,6 +259,16 @@ pub(in crate::engine::plan) static CORE: &[SequenceSpec] = &[
             step("link-reset-random", CHOSEN, MOMENT).stage(4).after(Millis(250, 450)),
         ],
     ),
+    // Like a suspended virtual machine, the leader misses the election and has no time to step down.
+    // The first message of the new term that it sees comes from its successor.
+    sequence(
+        "suspended-leader-returns",
+        "pause",
+        &[
+            pause(LEADER, NONE).until(END),
+            isolate(LEADER, NONE).past_a_write(NONE).then_wait(Millis(400, 500)),
+        ],
+    ),
     // A jump of the leader's clock can extend its lease.
     sequence(
         "clock-jump-then-cut-off",
