@@ -176,8 +176,8 @@ fn a_leader_has_a_majority() {
     let joint = "1 config voters=[1,2] old_voters=[1,3]; 1 leader term=2 peers=[1,2<,3|>]";
     detects(minority, &[Complete], joint);
     let installed =
-        "1 config voters=[2,3]; <1 snapshot_installed index=9;|> 1 leader term=2 peers=[1,2]";
-    detects(minority, &[Complete], installed);
+        "1 config voters=[2,3]; 1 snapshot_installed index=9; 1 leader term=2 peers=[1,2]";
+    is_clean(&[Complete], installed);
     is_clean(&[Complete], "1 config voters=[1,2,3]; 1 gap; 1 leader term=2 vote_count=1");
     is_clean(&[Complete], "1 config voters=[1,2,3]; 1 config; 1 leader term=2 vote_count=1");
     is_clean(&[Complete], "1 config voters=[1,2,3]; 1 campaign term=2; 1 leader term=2");

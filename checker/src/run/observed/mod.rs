@@ -157,7 +157,8 @@ impl Observed {
         let quiesce = began_ns(self.history()?, "quiesce")?;
         let within_ms = self.bounds?.leader_within_ms?;
         let is_back = |fault: &FaultRecord| {
-            fault.status == FaultStatus::Installed && fault.healed_at_ns.is_some()
+            !fault.was_injected()
+                || fault.status == FaultStatus::Installed && fault.healed_at_ns.is_some()
         };
         let is_settled =
             self.faults.iter().all(|fault| fault.scope() != Scope::Members || is_back(fault));

@@ -102,3 +102,19 @@ fn every_small_plan_is_tested_and_has_no_background_faults() {
     // Otherwise a background fault, and not the plan, might be exposing the bug.
     assert!(named.iter().all(|mutant| plan(mutant).is_calm));
 }
+
+#[test]
+fn a_skipped_membership_fault_does_not_excuse_a_stuck_follower() {
+    let mut plan = plan("no-backtrack");
+    let skipped = r#"{"id":9,"fault":"membership-remove-follower","at_ms":0,"duration_ms":1,"pick":0,
+        "trigger":{"on":"restart","after_ms":0,"within_ms":1}}"#;
+    plan.faults.insert(0, serde_json::from_str(skipped).unwrap());
+    plan.extras.push("membership".into());
+    let finding =
+        |seed| outcome(&plan, seed, Some("no-backtrack".parse().unwrap())).unwrap().finding;
+    assert!(
+        (plan.seed..plan.seed + SEEDS)
+            .filter_map(finding)
+            .any(|it| it.anomaly == "never-caught-up")
+    );
+}
