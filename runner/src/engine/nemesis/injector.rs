@@ -13,6 +13,7 @@ use super::backend::FaultBackend;
 use super::catalogue::{ResolvedFault, Roster, SkipReason, Targeting, find};
 use super::durability::StepWait;
 use super::pending_fault::PendingFault;
+use super::recovery::{Readiness, RecoveryWait};
 use super::roles::{Role, Roles};
 use super::sequencer::Sequencer;
 use super::trigger::{PlannedFault, TriggerKind};
@@ -25,8 +26,7 @@ const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
 /// Optional faults may end this much later than planned, plus 1/n of the planned time.
 const OVERTIME_MS: u64 = 2_000;
 const OVERTIME_SHARE: u64 = 30;
-/// A sequence waits at most this many elections for the cluster to serve again.
-const ELECTIONS_TO_SERVE: u64 = 4;
+const STALLED: &str = "the cluster had not recovered from the previous fault";
 /// The RNG stream for roles.
 const ROLES_PURPOSE: u64 = 1;
 
@@ -37,8 +37,8 @@ pub(crate) struct Injector {
     waiting: Vec<PendingFault>,
     live: Vec<ActiveFault>,
     sequencer: Sequencer,
-    /// Since when the next sequence has been waiting for the cluster to recover.
-    recovering_since_ns: Option<u64>,
+    /// Set while the next sequence is waiting for the cluster to recover.
+    recovery: Option<RecoveryWait>,
     /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
     over_ns: u64,
     over_by_plan_ms: Option<u64>,
@@ -157,16 +157,14 @@ impl Injector {
             .is_some_and(|end_ms| now_ns >= self.origin_ns + end_ms * MILLISECOND)
         {
             let cancelled = self.sequencer.cancel_queued(|it| it.optional);
-            self.note_out_of_time(cancelled);
+            self.note_skipped(cancelled, OUT_OF_TIME);
         }
         let is_up = |end_ms: &mut u64| {
             let limit_ms = *end_ms + OVERTIME_MS + *end_ms / OVERTIME_SHARE;
             now_ns >= self.origin_ns + limit_ms * MILLISECOND
         };
         let Some(end_ms) = self.optional_end_ms.take_if(is_up) else { return };
-        let waiting = self.waiting.extract_if(.., |it| it.planned.optional).map(|it| it.planned);
-        let cancelled = waiting.chain(self.sequencer.cancel(|it| it.optional)).collect();
-        self.note_out_of_time(cancelled);
+        self.skip_pending(|it| it.optional, OUT_OF_TIME);
         // The remaining faults follow as if the optional ones had ended now.
         (self.over_ns, self.over_by_plan_ms) = (now_ns, Some(end_ms));
         for live in self.live.iter_mut().filter(|live| live.planned.optional) {
@@ -175,10 +173,17 @@ impl Injector {
         }
     }
 
-    fn note_out_of_time(&mut self, cancelled: Vec<PlannedFault>) {
+    /// Skips the matching faults that have not been injected.
+    fn skip_pending(&mut self, is_it: fn(&PlannedFault) -> bool, reason: &str) {
+        let waiting = self.waiting.extract_if(.., |it| is_it(&it.planned)).map(|it| it.planned);
+        let cancelled = waiting.chain(self.sequencer.cancel(is_it)).collect();
+        self.note_skipped(cancelled, reason);
+    }
+
+    fn note_skipped(&mut self, cancelled: Vec<PlannedFault>, reason: &str) {
         for planned in cancelled {
             let waiting = PendingFault::timed(planned, self.origin_ns);
-            self.notes.push(FaultUpdate::Over(self.skipped(&waiting, OUT_OF_TIME.into())));
+            self.notes.push(FaultUpdate::Over(self.skipped(&waiting, reason.into())));
         }
     }
 
@@ -208,17 +213,22 @@ impl Injector {
         if now_ns < due_ns || self.is_blocked(first) {
             return Some(due_ns.max(now_ns + LEADER_POLL_NS));
         }
-        let since_ns = *self.recovering_since_ns.get_or_insert(self.over_ns);
-        let patience_ns = ELECTIONS_TO_SERVE * backend.timing().election_ms * MILLISECOND;
-        if !has_recovered(since_ns, backend) && now_ns < since_ns.max(due_ns) + patience_ns {
-            return Some(now_ns + LEADER_POLL_NS);
+        let recovery =
+            self.recovery.get_or_insert_with(|| RecoveryWait::begin(self.over_ns, backend));
+        match recovery.readiness(!self.live.is_empty(), backend) {
+            Readiness::Ready => {}
+            Readiness::NotYet => return Some(now_ns + LEADER_POLL_NS),
+            Readiness::Stalled => {
+                self.skip_pending(|_| true, STALLED);
+                return None;
+            }
         }
         let roster = self.roster(None, backend);
         let leader = roster.leader.map(|(node, _)| node);
         let chosen = self.last_hit.filter(|_| first.hits_same_node);
         let rng = &mut SeededRng::new(first.pick, ROLES_PURPOSE);
         self.sequencer.begin_next(Roles::assign(&roster.nodes, leader, chosen, rng));
-        self.recovering_since_ns = None;
+        self.recovery = None;
         None
     }
 
@@ -490,18 +500,6 @@ impl Injector {
     fn skipped(&self, waiting: &PendingFault, reason: String) -> FaultRecord {
         FaultRecord { status: FaultStatus::Skipped { reason }, ..self.record(waiting) }
     }
-}
-
-/// Whether the cluster has acknowledged a write since this time, and a poll has confirmed its leader,
-/// if it reports one.
-fn has_recovered(since_ns: u64, backend: &dyn FaultBackend) -> bool {
-    let view = backend.view();
-    let highest = view.fresh(backend.now_ns()).map(|(_, status)| status.term).max();
-    let is_led = match view.leader(backend.now_ns()) {
-        Some((node, term)) => view.answers[&node].0 >= since_ns && Some(term) == highest,
-        None => backend.leaders_since(0).is_empty(),
-    };
-    is_led && backend.acknowledged_writes().values().any(|at_ns| *at_ns >= since_ns)
 }
 
 /// When a planned fault can be injected.

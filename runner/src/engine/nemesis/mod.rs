@@ -18,6 +18,7 @@ mod execution;
 mod injector;
 mod pending_fault;
 mod real;
+mod recovery;
 mod roles;
 mod sequencer;
 mod supervisor;

@@ -208,6 +208,17 @@ mod tests {
     }
 
     #[test]
+    fn no_fault_repairs_a_follower_that_does_not_catch_up() {
+        let faults = [staged(1, "kill-random", Role::Leader, (0, None))];
+        let started_ms = |lags_until_ms| {
+            let mut backend = serving_from(0);
+            backend.lags_until_ms = lags_until_ms;
+            execute_on(backend, &faults, &[]).1[0].started_at_ns.map(|it| it / MILLISECOND)
+        };
+        assert_eq!([0, 4_000, 99_000].map(started_ms), [Some(0), Some(4_000), None]);
+    }
+
+    #[test]
     fn a_node_that_does_not_answer_after_its_restart_holds_up_no_stage() {
         let mut backend = serving_from(0);
         backend.starts_ms = 5_000;

@@ -35,6 +35,8 @@ pub(super) struct FakeBackend {
     broken_starts: BTreeMap<u32, usize>,
     membership: Option<FakeMembership>,
     pub(super) wipes_ms: Vec<u64>,
+    /// The commit index of node 3 is behind until this time.
+    pub(super) lags_until_ms: u64,
 }
 
 /// How a follower shows which entries it has.
@@ -103,6 +105,9 @@ impl FaultBackend for FakeBackend {
             let role = if *node == 1 { "leader" } else { "follower" };
             let mut status = NodeStatus { role: role.into(), term: 1, ..NodeStatus::default() };
             self.membership.iter().for_each(|it| it.add_to(&mut status, *node, self.now_ns));
+            if self.now_ns < self.lags_until_ms * MS {
+                status.commit = if *node == 3 { 5 } else { 9 };
+            }
             let every_ns = self.poll_every_ms.max(1) * MS;
             (*node, (self.now_ns / every_ns * every_ns, status))
         };

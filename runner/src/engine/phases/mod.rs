@@ -336,7 +336,7 @@ impl<'a> Phases<'a> {
             Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
             Awaited::Reads(unchanged) => self.after_reads(unchanged, now_ns, shared, history),
             Awaited::Agreement => {
-                let is_settled = input.view.is_settled(input.nodes.len(), now_ns);
+                let is_settled = self.is_settled(input);
                 self.poll(is_settled || !self.reported.applied, is_late)
             }
             Awaited::FinalPoll => Some(PhaseStep::Over(Ending::Complete)),
@@ -514,6 +514,8 @@ impl<'a> Phases<'a> {
         if !behind.is_empty() && !is_late {
             return None;
         }
+        // A new leader could repair a stuck follower before the final poll shows it.
+        self.rotates_leader &= behind.is_empty();
         self.log.notes.extend(behind);
         let changes;
         (changes, self.reads) = shared.generator.final_operations();
@@ -612,6 +614,13 @@ impl<'a> Phases<'a> {
         shared.work = Work::Nothing;
         self.log.begin("quiesce", None, history);
         self.order(PhaseCommand::AbortClients, Awaited::Agreement, now_ns + self.quiesce_ns())
+    }
+
+    /// Only polls from the quiesce phase count, because earlier ones can agree on an outdated index.
+    fn is_settled(&self, mut input: PhaseInput) -> bool {
+        let begun_ns = self.until_ns - self.quiesce_ns();
+        input.view.answers.retain(|_, (at_ns, _)| *at_ns >= begun_ns);
+        input.view.is_settled(input.nodes.len(), input.now_ns)
     }
 
     fn poll(&mut self, is_settled: bool, is_late: bool) -> Option<PhaseStep> {

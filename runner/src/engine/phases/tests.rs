@@ -27,6 +27,9 @@ struct Cluster {
     timing: Timing,
     workload: &'static str,
     agrees: bool,
+    rotates_leader: bool,
+    /// The age of the first node's status.
+    poll_age_ns: u64,
     /// Adds a second node that stays at this commit index until this time.
     behind: Option<(u64, u64)>,
     orders: Vec<PhaseCommand>,
@@ -50,6 +53,8 @@ impl Default for Cluster {
             timing: Timing::default(),
             workload: "register",
             agrees: true,
+            rotates_leader: false,
+            poll_age_ns: 0,
             behind: None,
             orders: Vec::new(),
             events: Vec::new(),
@@ -78,7 +83,7 @@ impl Cluster {
             ..NodeStatus::default()
         };
         let applied = if self.agrees { 7 } else { 6 };
-        let mut answers = BTreeMap::from([(1, (self.now_ns, status(applied)))]);
+        let mut answers = BTreeMap::from([(1, (self.now_ns - self.poll_age_ns, status(applied)))]);
         if let Some((commit, until_ns)) = self.behind {
             let commit = if self.now_ns < until_ns && phase != "quiesce" { commit } else { 7 };
             let follower = NodeStatus { role: "follower".into(), commit, ..status(commit) };
@@ -98,10 +103,12 @@ impl Cluster {
     }
 
     fn execute(&mut self) -> (Ending, PhaseLog) {
-        let plan = plan(self.workload);
+        let mut plan = plan(self.workload);
+        plan.workload.reads_at_every_node |= self.rotates_leader;
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
         let mut phases = Phases::new(&plan, "logs".into(), self.reported, self.timing);
         phases.rest_ns = self.rest_ns;
+        phases.rotates_leader = self.rotates_leader;
         let ending = loop {
             let phase = phases.log.phases.last().map_or("", |(phase, _)| phase).to_owned();
             if phase == self.serves_until {
@@ -326,4 +333,21 @@ fn the_final_operations_wait_for_a_lagging_node() {
         (begun_ns, usual_ns, vec![]),
         "the commit index is not reported"
     );
+}
+
+#[test]
+fn no_final_transfer_repairs_a_stuck_follower() {
+    let transfers = |behind| {
+        let mut cluster = Cluster { behind, rotates_leader: true, ..Cluster::default() };
+        cluster.execute();
+        cluster.orders.contains(&PhaseCommand::Lead(1))
+    };
+    assert!(transfers(None) && !transfers(Some((3, u64::MAX))));
+}
+
+#[test]
+fn polls_from_before_the_quiesce_phase_do_not_end_it() {
+    let mut cluster = Cluster { poll_age_ns: 50 * MILLISECOND, ..Cluster::default() };
+    let (_, log) = cluster.execute();
+    assert!(cluster.now_ns >= log.phases[5].1 + cluster.poll_age_ns && log.notes.is_empty());
 }

@@ -5,7 +5,7 @@
 //! beginning of the schedule that a fast one gets. Three things change that order:
 //!
 //! - Sequences that earlier runs have covered come later.
-//! - A family that has not appeared by half-time gets a short fault.
+//! - A family that has not appeared by half-time gets a short sequence or fault.
 //! - If the user has selected the families, they share the time equally.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -170,12 +170,17 @@ impl<'a> Schedule<'a> {
         specs.iter().filter_map(|spec| spec.usable(self.cluster, self.pools)).collect()
     }
 
-    /// Adds a short fault of each missing family, as far as they end before `end_ms`.
+    /// Adds something short for each missing family, as far as it ends before `end_ms`: a core sequence
+    /// that needs no election, or else one fault.
     fn add_missing(&mut self, end_ms: u64) {
         let usual_end_ms = std::mem::replace(&mut self.end_ms, end_ms);
         for pool in self.missing.clone() {
-            let brief = Sequence::brief(pool, self.cluster, &mut self.rng);
-            self.add(&brief);
+            let mut core = self.usable(CORE).into_iter();
+            let short = core.find(|it| it.family == pool[0].0.name && it.spares_leader());
+            if !short.is_some_and(|sequence| self.add(&sequence)) {
+                let brief = Sequence::brief(pool, self.cluster, &mut self.rng);
+                self.add(&brief);
+            }
         }
         self.end_ms = usual_end_ms;
     }

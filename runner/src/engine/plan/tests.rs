@@ -43,14 +43,14 @@ const GOLDEN: [&str; 23] = [
     "12781 48 kill-random",
     "13189 97 kill-random",
     "13668 0 partition-hold",
-    "14710 87 kill-random",
-    "14947 0 partition-hold",
-    "15037 0 partition-hold",
-    "16023 642 pause-followers",
-    "16765 424 pause-majority",
-    "17289 43 partition-isolate-random",
-    "17571 61 partition-isolate-random",
-    "17820 49 partition-isolate-random",
+    "14622 96 kill-random",
+    "14868 0 partition-hold",
+    "14934 0 partition-hold",
+    "15930 0 partition-leader-with-clients",
+    "15930 0 pause-random",
+    "17304 43 partition-isolate-random",
+    "17586 61 partition-isolate-random",
+    "17835 49 partition-isolate-random",
 ];
 
 #[test]

@@ -280,6 +280,8 @@ pub(in crate::engine::plan) static CORE: &[SequenceSpec] = &[
     ),
     // Followers restart within their term, and are polled for what they had persisted.
     sequence("voters-restart", "kill", &[kill(MINORITY, MOMENT).after(POLLS).then_wait(POLLS)]),
+    // The leader must give up the transfer and resume its work.
+    sequence("transfer-to-cut-off", "transfer", &[fault("transfer-cut-off", MOMENT)]),
     // All nodes campaign for several timeouts, and then get each other's old requests at once.
     sequence(
         "no-majority",
@@ -379,6 +381,15 @@ const DELAYS: &[SequenceSpec] = &[
                 .on(TriggerKind::Election, ELECTION, NONE)
                 .until(END),
             step("partition-hold-incoming", LEADER, READS).stage(2),
+        ],
+    ),
+    // The others commit the leader's last writes and compact them, while its clients are waiting.
+    sequence(
+        "old-leader-gets-snapshot",
+        "partition",
+        &[
+            step("partition-hold-incoming", LEADER, READS).with_burst().until(1),
+            isolate(LEADER, NONE).stage(1).past_a_write(ABSENCE),
         ],
     ),
     // Slow disks make candidates compete, and their votes are then held until a later election.
@@ -533,8 +544,7 @@ const REQUESTS: &[SequenceSpec] = &[
         "membership",
         &[fault("membership-replace-follower", MOMENT)],
     ),
-    // The leader must resume its work, and the follower may act on the transfer much later.
-    sequence("transfer-to-cut-off", "transfer", &[fault("transfer-cut-off", MOMENT)]),
+    // The follower may act on the transfer much later.
     sequence("transfer-to-paused", "transfer", &[fault("transfer-paused", MOMENT)]),
     sequence(
         "cut-off-in-transfer",

@@ -8,7 +8,7 @@ use whitewater_checker::recording::fault::Scope;
 use whitewater_target::Rejoin;
 
 use super::pools::{CatalogueEntry, ClusterTraits, named};
-use crate::engine::nemesis::{Targeting, find};
+use crate::engine::nemesis::{Role, Targeting, find};
 use crate::engine::rng::SeededRng;
 pub(super) use catalogue::{
     CLOSING, CORE, CRASHES, OTHERS, PLAIN_KILL, POWER_LOSS, RESTARTS, TAKEOVER,
@@ -83,6 +83,11 @@ fn is_available(slug: &str, pools: &[Vec<CatalogueEntry>]) -> bool {
 }
 
 impl Sequence {
+    /// Whether it has no takeover, and no fault for the leader's role.
+    pub(super) fn spares_leader(&self) -> bool {
+        !self.has_takeover && self.steps.iter().all(|step| !step.roles.contains(&Role::Leader))
+    }
+
     /// One fault that lasts just long enough to have an effect, and if possible causes no election.
     pub(super) fn brief(
         pool: &[CatalogueEntry],
