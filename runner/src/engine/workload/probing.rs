@@ -44,8 +44,8 @@ pub(crate) struct Probing {
     /// Some compare-and-sets of those registers expect the value that will be written next. They fail,
     /// but succeed on a node that applies a part of its log for a second time.
     pub(crate) early_cas: bool,
-    /// A roaming client leaves a node that knows no leader. That node may be cut off or removed, and
-    /// would keep the client from writing for as long as that lasts.
+    /// A roaming client leaves a node that knows no leader at once, and not only when its operation
+    /// has timed out.
     pub(crate) leaves_leaderless: bool,
     /// The number of extra clients that only write when a fault asks for a [`super::Burst`].
     pub(crate) burst_clients: u32,

@@ -154,7 +154,13 @@ impl Client {
         let retry = if has_time { decide_retry(&invocation, &error) } else { Retry::No };
         match retry {
             Retry::No => {
-                self.move_to(&invocation, next_node);
+                // A node that has known no leader for a whole operation may be cut off. Writers that
+                // stayed there would make a healthy majority look idle.
+                let is_stuck = !has_time && matches!(error.next, Next::Later);
+                self.move_to(
+                    &invocation,
+                    if is_stuck { self.node_after(invocation.node) } else { next_node },
+                );
                 if invocation.is_trusted_failure() {
                     // Without a leader, the next write would be refused just as quickly.
                     self.due_ns = self.due_ns.max(context.now_ns + RETRY_PAUSE_NS);

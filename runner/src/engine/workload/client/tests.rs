@@ -497,3 +497,27 @@ fn a_burst_client_abandons_its_first_writes_and_waits_for_its_last() {
         assert!(deadlines.iter().all(|it| *it < 100 * MILLISECOND));
     }
 }
+
+#[test]
+fn a_roaming_client_does_not_stay_at_a_node_that_knows_no_leader() {
+    for (leaves_leaderless, after_ms) in [(true, 0..100), (false, 900..1_100)] {
+        let probing = Probing { leaves_leaderless, ..Probing::default() };
+        let mut client = Client::new(ClientSetup { probing, ..setup(0, 3) });
+        (client.session, client.routing, client.node) = (Some((1, 0)), Routing::Roaming, 1);
+        let mut script = Script { client, ..Script::new() };
+        script.shared.work = Work::Load;
+        for _ in 0..1_000 {
+            let input = match script.step {
+                Step::Send { node: 1, .. } => definite_error(Next::Later, "no leader"),
+                Step::Send { .. } => break,
+                Step::Wait { until_ns } => {
+                    script.now_ns = until_ns;
+                    Input::Woken
+                }
+                _ => Input::Woken,
+            };
+            script.step(input);
+        }
+        assert!(after_ms.contains(&(script.now_ns / MILLISECOND)), "{}", script.now_ns);
+    }
+}
