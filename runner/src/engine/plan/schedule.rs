@@ -245,6 +245,19 @@ impl<'a> Schedule<'a> {
         true
     }
 
+    /// The start of the last core sequence that neither this run nor an earlier one has had before.
+    fn last_new_core_ms(&self) -> u64 {
+        let names = self.usable(CORE).into_iter().filter_map(|it| it.name);
+        let new = names.filter(|name| self.covered.get(*name).is_none_or(|count| *count == 0));
+        let first = |name| {
+            let has_name = |it: &&PlannedFault| {
+                it.stage.as_ref().is_some_and(|it| it.name.as_deref() == Some(name))
+            };
+            self.planned.iter().find(has_name)
+        };
+        new.filter_map(first).map(|it| it.at_ms).max().unwrap_or(0)
+    }
+
     /// Sometimes removes a member for a long time, while later faults hit the others. Five nodes
     /// become four, which can be partitioned evenly and can split votes. The member returns to
     /// snapshots and configurations that it has never seen.
@@ -252,9 +265,15 @@ impl<'a> Schedule<'a> {
         let is_possible = self.cluster.nodes >= 5
             && self.cluster.admin.rejoin == Rejoin::WithData
             && named(self.pools, REMOVAL).is_some();
-        // Start as late as possible, because the core sequences come first and need two spare nodes.
-        let start = self.starts_ms.iter().rfind(|at_ms| *at_ms + duration_ms <= self.end_ms);
-        let Some(at_ms) = start.filter(|_| is_possible).map(|it| it - GAP_MS / 2) else { return };
+        // Start as late as possible, and not before a core sequence has had its two spare nodes once.
+        let latest = self.starts_ms.iter().rfind(|at_ms| *at_ms + duration_ms <= self.end_ms);
+        let core_ms = self.last_new_core_ms();
+        let after_core = self.starts_ms.iter().find(|at_ms| **at_ms > core_ms);
+        let Some((latest, after_core)) = latest.zip(after_core).filter(|_| is_possible) else {
+            return;
+        };
+        let at_ms = latest.max(after_core) - GAP_MS / 2;
+        let duration_ms = duration_ms.min(self.end_ms.saturating_sub(at_ms));
         if self.rng.one_in(AWAY_ONCE_IN) {
             let (fault, pick) = (REMOVAL.to_owned(), self.rng.next_u64());
             let away = PlannedFault {

@@ -43,14 +43,14 @@ const GOLDEN: [&str; 23] = [
     "12781 48 kill-random",
     "13189 97 kill-random",
     "13668 0 partition-hold",
-    "14622 96 kill-random",
-    "14868 0 partition-hold",
-    "14934 0 partition-hold",
-    "15930 0 partition-leader-with-clients",
-    "15930 0 pause-random",
-    "17304 43 partition-isolate-random",
-    "17586 61 partition-isolate-random",
-    "17835 49 partition-isolate-random",
+    "14700 42 kill-random",
+    "14892 0 partition-hold",
+    "14986 0 partition-hold",
+    "15999 0 pause-random",
+    "15999 0 partition-isolate-random",
+    "17291 43 partition-isolate-random",
+    "17573 61 partition-isolate-random",
+    "17822 49 partition-isolate-random",
 ];
 
 #[test]
@@ -314,7 +314,10 @@ fn every_sequence_is_usable_with_its_families() {
         + 2;
     let all = "kill,pause,partition,clock,disk,link,membership,transfer,power";
     assert_eq!(names(true, 5, all).len(), every);
-    assert_eq!(&names(true, 5, all) - &names(true, 3, all), ["election-in-ring"].into());
+    assert_eq!(
+        &names(true, 5, all) - &names(true, 3, all),
+        ["election-in-ring", "follower-misses-change"].into()
+    );
     assert!(names(false, 3, "kill,partition").contains("crashed-follower-decides"));
     assert!(names(true, 5, "kill").contains("crashes-at-steps"));
     assert!(names(true, 2, "kill").is_empty(), "a two-node cluster cannot spare a node");
@@ -649,10 +652,10 @@ fn a_rolling_plan_swaps_every_node_between_its_own_faults() {
 fn some_runs_remove_a_member_for_a_quarter_of_the_time() {
     let faults_meanwhile = |nodes, seed| {
         let (extras, usual) =
-            (vec!["membership".into()], settings(nodes, 60_000, default_families()));
+            (vec!["membership".into()], settings(nodes, 120_000, default_families()));
         let faults = Plan::new(PlanSettings { seed, extras, ..usual }).unwrap().faults;
-        let away = faults.iter().find(|it| it.duration_ms == 15_000)?;
-        assert!(away.fault == "membership-remove-follower" && away.end_ms() < 60_000);
+        let away = faults.iter().find(|it| it.duration_ms == 30_000)?;
+        assert!(away.fault == "membership-remove-follower" && away.end_ms() < 120_000);
         Some(faults.iter().filter(|it| span(away).contains(&it.at_ms)).count())
     };
     let counts: Vec<usize> = (0..100).filter_map(|seed| faults_meanwhile(5, seed)).collect();
@@ -661,6 +664,24 @@ fn some_runs_remove_a_member_for_a_quarter_of_the_time() {
         (0..100).all(|seed| faults_meanwhile(3, seed).is_none()),
         "the remaining two nodes cannot spare one"
     );
+}
+
+#[test]
+fn a_long_removal_waits_for_the_core_sequences() {
+    let mut removals = 0;
+    for seed in 0..40 {
+        let (extras, usual) = (vec!["membership".into()], settings(5, 60_000, default_families()));
+        let faults = Plan::new(PlanSettings { seed, extras, ..usual }).unwrap().faults;
+        let is_away = |it: &PlannedFault| it.stage.is_none() && it.optional;
+        let Some(away) = faults.iter().position(is_away) else { continue };
+        removals += 1;
+        for core in ["crashed-follower-decides", "crash-inside-change", "follower-misses-change"] {
+            let mut names = faults.iter().map(|it| it.stage.as_ref()?.name.as_deref());
+            let first = names.position(|name| name == Some(core));
+            assert!(first.is_none_or(|first| first < away), "{core} with seed {seed}");
+        }
+    }
+    assert!(removals > 3, "{removals}");
 }
 
 #[test]

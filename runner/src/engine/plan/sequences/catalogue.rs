@@ -101,6 +101,8 @@ const fn in_catch_up(step: Step) -> Step {
     step.on(TriggerKind::CatchUp, Millis(500, 500), Millis(0, 40))
 }
 
+const REMOVAL: Step = step("membership-remove-follower", CHOSEN, READS).until(END);
+
 /// Keeps the chosen node down until it needs a snapshot.
 const FALLS_BEHIND: Step = kill(CHOSEN, ABSENCE).under(Heavy).until(1);
 
@@ -183,15 +185,6 @@ pub(in crate::engine::plan) static CORE: &[SequenceSpec] = &[
             kill(LEADER, MOMENT).or("pause-random").stage(1).after(Millis(250, 350)),
         ],
     ),
-    sequence("crashed-follower-decides", "kill", &decides(crash_in_sync(CHOSEN))),
-    sequence(
-        "restart-after-removal",
-        "membership",
-        &[
-            fault("membership-remove-follower", READS).until(END),
-            fault("kill-follower", MOMENT).stage(1).then_wait(Millis(1_500, 1_600)),
-        ],
-    ),
     // The voters crash before the new leader's first entry has made their votes durable in passing.
     sequence(
         "voters-crash-after-election",
@@ -200,6 +193,15 @@ pub(in crate::engine::plan) static CORE: &[SequenceSpec] = &[
             slow_disk(FOLLOWERS).or("link-delay-random").until(3),
             hold(LEADER, NONE).stage(1).until(3),
             on_new_leader(crash(FOLLOWERS)).at_once().stage(2).until(3),
+        ],
+    ),
+    sequence("crashed-follower-decides", "kill", &decides(crash_in_sync(CHOSEN))),
+    sequence(
+        "restart-after-removal",
+        "membership",
+        &[
+            fault("membership-remove-follower", READS).until(END),
+            fault("kill-follower", MOMENT).stage(1).then_wait(Millis(1_500, 1_600)),
         ],
     ),
     // A paused leader resumes with reads pending, and cannot learn of its successor.
@@ -259,12 +261,13 @@ pub(in crate::engine::plan) static CORE: &[SequenceSpec] = &[
         ],
     ),
     // A slow catch-up is interrupted after some data has arrived, but before its acknowledgement has.
+    // Without writes, no newer snapshot replaces the one whose transfer was interrupted.
     with_takeover(
         "catch-up-interrupted",
         "link",
         &[
             FALLS_BEHIND,
-            delay(CHOSEN).stage(1).under(Usual),
+            delay(CHOSEN).stage(1).under(ReadOnly),
             step("partition-hold-outgoing", CHOSEN, READS)
                 .stage(2)
                 .after(Millis(250, 450))
@@ -325,6 +328,16 @@ pub(in crate::engine::plan) static CORE: &[SequenceSpec] = &[
             kill(CHOSEN, MOMENT).stage(5).after(Millis(300, 400)),
         ],
     ),
+    // The rest is a majority of the old voters but not of the new ones, so the change cannot finish.
+    sequence(
+        "crash-inside-change",
+        "membership",
+        &[
+            hold(MINORITY, Millis(500, 600)),
+            REMOVAL.after(MOMENT),
+            crash(LEADER).at_once().after(Millis(300, 400)),
+        ],
+    ),
     // A new leader must serve the last writes, although no client's entry follows them.
     sequence(
         "idle-failover-and-restart",
@@ -354,9 +367,8 @@ pub(in crate::engine::plan) static CORE: &[SequenceSpec] = &[
         "follower-misses-change",
         "membership",
         &[
-            fault("kill-follower", MOMENT).until(2),
-            fault("membership-remove-follower", ABSENCE).stage(1).under(Heavy).until(END),
-            fault("pause-follower", MOMENT).stage(3).under(Usual).after(POLLS),
+            kill(&[Role::Others], ABSENCE).at_once().under(Heavy).then_wait(Millis(1_300, 1_400)),
+            REMOVAL.after(MOMENT),
         ],
     ),
 ];
@@ -479,6 +491,8 @@ const DELAYS: &[SequenceSpec] = &[
 const RECOVERY: &[SequenceSpec] = &[
     sequence("crash-at-step-decides", "kill", &decides(at_step(crash(CHOSEN)))),
     sequence("killed-follower-decides", "kill", &decides(kill(CHOSEN, NONE))),
+    // One leader's retries, queues and timeouts for a peer reach their limits.
+    sequence("long-absence", "kill", &[kill(CHOSEN, Millis(6_000, 8_000))]),
     // A follower that has caught up without any new entry must be able to lead.
     sequence(
         "idle-catch-up",
@@ -554,20 +568,8 @@ const LINKS: &[SequenceSpec] = &[
     ),
 ];
 
-const REMOVAL: Step = step("membership-remove-follower", CHOSEN, READS).until(END);
-
 /// Membership changes and leadership transfers.
 const REQUESTS: &[SequenceSpec] = &[
-    // The rest is a majority of the old voters but not of the new ones, so the change cannot finish.
-    sequence(
-        "crash-inside-change",
-        "membership",
-        &[
-            hold(MINORITY, Millis(500, 600)),
-            REMOVAL.after(MOMENT),
-            crash(LEADER).at_once().after(Millis(300, 400)),
-        ],
-    ),
     sequence(
         "partition-inside-change",
         "membership",

@@ -44,8 +44,11 @@ impl SequenceSpec {
         cluster: ClusterTraits,
         pools: &[Vec<CatalogueEntry>],
     ) -> Option<Sequence> {
-        // A two-node cluster cannot spare a node.
-        if cluster.nodes < 3 || cluster.admin.rejoin != Rejoin::WithData && self.overlaps_rejoin() {
+        // A two-node cluster cannot spare a node, and it takes five to fill every role.
+        let nodes_min = if self.steps.iter().any(|it| it.roles == [Role::Others]) { 5 } else { 3 };
+        if cluster.nodes < nodes_min
+            || cluster.admin.rejoin != Rejoin::WithData && self.overlaps_rejoin()
+        {
             return None;
         }
         let adapt = |step: &Step| {
