@@ -495,7 +495,7 @@ catalogue! {
         broken: "joint consensus needs only one of its two majorities",
         rule: "6",
         expose: "membership changes with elections and slow followers in between",
-        leads: &["election-quorum", "commit-rule"],
+        leads: &["election-quorum", "commit-rule", "read-index"],
         bug: bug!(Rules { fn needs_both_majorities(&self) -> bool { false } }),
         real: RunSettings::registers("kill,partition,membership"),
     }
