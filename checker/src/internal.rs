@@ -15,3 +15,4 @@ pub use crate::run::custom::known::check_model_past_known;
 pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence_check};
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::coverage::{DurabilityStep, FaultCoverage, StepCoverage};
+pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, TURNS};

@@ -52,7 +52,7 @@ pub use index::{Headlines, run_lines, write_index};
 use load::Run;
 pub use load::{record, record_with_analysis, verdict_without_record};
 use story::Story;
-pub use story::quoted;
+pub use story::{exact_replay, quoted};
 pub use text_output::terminal::terminal;
 
 /// An error that prevented a report from being written.

@@ -2,10 +2,14 @@
 
 use std::cmp::Reverse;
 
+use std::path::Path;
+
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::evidence_check;
+use whitewater_checker::internal::{EXECUTION, ExactRun};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::run::{custom, ranking};
+use whitewater_checker::store::run_folder::TEST;
 use whitewater_checker::store::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
@@ -272,6 +276,19 @@ pub(crate) fn busy_machine(run: &Run) -> Option<String> {
     recorded.or_else(|| recording.starvation.weakness((recording.first_ns, recording.last_ns)))
 }
 
+/// The command that repeats the result of the run in `folder` exactly, if there is one.
+#[doc(hidden)]
+pub fn exact_replay(record: &RunRecord, folder: &Path) -> Option<String> {
+    let (exact, command) = (ExactRun::find(folder)?, &record.settings.command);
+    if exact.join(TEST).exists() {
+        let path = std::path::absolute(exact).ok()?;
+        return Some(format!("WHITEWATER_REPLAY={} {command}", quoted(&path.to_string_lossy())));
+    }
+    let path = exact.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(&exact);
+    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    Some(format!("{} replay {}", program(command), quoted(&path.to_string_lossy())))
+}
+
 fn commands(run: &Run) -> Vec<Command> {
     let (record, path) = (&run.record, quoted(&run.path_shown()));
     let program = if run.test.is_some() { "whitewater" } else { program(&record.settings.command) };
@@ -279,6 +296,18 @@ fn commands(run: &Run) -> Vec<Command> {
         Some(test) => vec![("Run the test again", test.command.clone())],
         None => commands_to_repeat(record, (program, &path), run.shrunk.as_ref()),
     };
+    if let Some(replay) = exact_replay(record, &run.folder) {
+        let stop = match run.folder.join(TEST).exists() && run.folder.join(EXECUTION).exists() {
+            true => format!("WHITEWATER_STOP_AT=violation {replay}"),
+            false => format!("{replay} --stop-at violation"),
+        };
+        list.retain(|(_, command)| *command != replay);
+        let stop = record
+            .signature
+            .as_ref()
+            .map(|_| ("Stop at the violation, to attach a debugger", stop));
+        list.splice(..0, [("Replay it exactly", replay)].into_iter().chain(stop));
+    }
     if let Some(arguments) = witness_arguments(&record.analysis, &path) {
         list.push(("Check only the smallest failing set", format!("{program} check {arguments}")));
     }

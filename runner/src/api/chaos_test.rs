@@ -78,6 +78,7 @@ impl ChaosTest {
             seed: None,
             runs_dir: None,
             fail_fast: false,
+            is_deterministic: false,
             check_budget: whitewater_history::options::BUDGET_DEFAULT,
             checks: Vec::new(),
             progress: None,
@@ -288,6 +289,17 @@ impl ChaosTest {
     /// checks still run only at the end.
     pub fn fail_fast(mut self) -> Self {
         self.0.fail_fast = true;
+        self
+    }
+
+    /// Runs the servers and the test's clients one thread at a time on a virtual clock, so that the seed repeats the
+    /// whole run exactly. Setting `WHITEWATER_DETERMINISTIC=true` does the same.
+    ///
+    /// The test function is started again in another process, where it runs up to this run. Clients, generators and
+    /// faults execute there, so the test cannot see their changes to its memory. This needs a `#[test]` function, and
+    /// `run` must be called on its thread. `docs/deterministic.md` in Whitewater's repository has the other limits.
+    pub fn deterministic(mut self) -> Self {
+        self.0.is_deterministic = true;
         self
     }
 

@@ -6,6 +6,7 @@ use whitewater_processes::SetupError;
 use whitewater_target::Next;
 
 use crate::engine::error::format_error;
+use crate::engine::run::deterministic::Stopped;
 
 /// The reason why a test has no [`Outcome`](crate::Outcome).
 ///
@@ -17,7 +18,7 @@ use crate::engine::error::format_error;
 /// let error = ChaosTest::new(Server::from_file("missing.toml")).run().unwrap_err();
 /// assert!(matches!(error, Error::Config(_)));
 /// ```
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The test or its target file is invalid. The message says what to change.
@@ -51,6 +52,7 @@ impl Error {
         match error.chain().find_map(|cause| cause.downcast_ref()) {
             Some(SetupError::Usage(_)) => Self::Config(message),
             Some(SetupError::Environment(_)) => Self::Environment(message),
+            None if error.is::<Stopped>() => Self::Config(message),
             None if error.chain().any(|it| it.is::<std::io::Error>()) => Self::Environment(message),
             None => Self::Internal(message),
         }

@@ -7,20 +7,24 @@ use whitewater_checker::run::custom::Test;
 use whitewater_reports::quoted;
 
 use super::error::Error;
+use super::test_runs::TestRuns;
 use crate::engine::plan::timing::parse_duration;
 
 const SEED: &str = "WHITEWATER_SEED";
 const TIME: &str = "WHITEWATER_TIME";
+const DETERMINISTIC: &str = "WHITEWATER_DETERMINISTIC";
 const RUNS_DIR: &str = "WHITEWATER_RUNS_DIR";
 
 /// The running test, and the settings that the environment overrides.
 #[derive(Debug, Default)]
 pub(super) struct Harness {
-    name: Option<String>,
+    pub(super) name: Option<String>,
     package: Option<String>,
     pub(super) seed: Option<u64>,
     pub(super) time: Option<Duration>,
     pub(super) runs_dir: Option<PathBuf>,
+    pub(super) is_deterministic: bool,
+    pub(super) runs: TestRuns,
 }
 
 impl Harness {
@@ -40,6 +44,9 @@ impl Harness {
             |it: String| it.parse().map_err(|_| invalid(SEED, &it, "expected a whole number"));
         let time =
             |it: String| parse_duration(&it).map_err(|why| invalid(TIME, &it, &why.to_string()));
+        let switch = |it: String| {
+            it.parse().map_err(|_| invalid(DETERMINISTIC, &it, "expected true or false"))
+        };
         // A runtime's worker threads have names with a dash, which no test has.
         let thread = thread.filter(|name| *name != "main" && !name.contains('-'));
         Ok(Self {
@@ -48,6 +55,8 @@ impl Harness {
             seed: variable(SEED).map(seed).transpose()?,
             time: variable(TIME).map(time).transpose()?,
             runs_dir: variable(RUNS_DIR).map(Into::into),
+            is_deterministic: variable(DETERMINISTIC).map(switch).transpose()?.unwrap_or(false),
+            runs: TestRuns::next(),
         })
     }
 
@@ -58,7 +67,9 @@ impl Harness {
         let name =
             self.name.as_deref().map(|it| format!(" -- --exact --include-ignored {}", quoted(it)));
         let [time, package, name] = [time, package, name].map(Option::unwrap_or_default);
-        let command = format!("{SEED}={seed}{time} cargo test{package}{name}");
+        let mode =
+            if self.is_deterministic { format!(" {DETERMINISTIC}=true") } else { String::new() };
+        let command = format!("{SEED}={seed}{time}{mode} cargo test{package}{name}");
         Test::new(self.name.as_deref().unwrap_or("(unnamed)"), command)
     }
 }

@@ -1,6 +1,7 @@
 //! Turns a test's settings into a run of the engine, and the finished run into its outcome.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,7 @@ use crate::engine::plan::for_target::{
 };
 use crate::engine::plan::timing::LONGEST;
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan, snapshot_interval};
+use crate::engine::run::deterministic::{self, Job};
 use crate::engine::run::{
     self, ExtraCheck, KeepData, RunConfig, RunEvent, RunOptions, relative_to_cwd,
 };
@@ -44,6 +46,7 @@ pub(super) struct Settings {
     pub(super) seed: Option<u64>,
     pub(super) runs_dir: Option<PathBuf>,
     pub(super) fail_fast: bool,
+    pub(super) is_deterministic: bool,
     pub(super) check_budget: Duration,
     pub(super) checks: Vec<HistoryCheck>,
     pub(super) progress: Option<LineSink>,
@@ -65,14 +68,46 @@ enum InvalidSetting {
 
 impl Settings {
     /// Blocks until the run is over.
-    pub(super) fn run(mut self, harness: &Harness) -> Result<Outcome, Error> {
+    pub(super) fn run(self, harness: &Harness) -> Result<Outcome, Error> {
+        let result = match Job::current() {
+            None => self.execute(harness),
+            Some(job) => harness.runs.result_in(&job.earlier).unwrap_or_else(|| {
+                self.execute_traced(harness, job).unwrap_or_else(deterministic::report_failure);
+                // The rest of the test runs in the outer process.
+                std::process::exit(0)
+            }),
+        };
+        harness.runs.finish(&result);
+        result
+    }
+
+    /// Executes a deterministic run in its inner process.
+    fn execute_traced(self, harness: &Harness, job: Job) -> anyhow::Result<()> {
+        let failure = self.shared.failure.clone();
+        let config = self.into_config(harness, job.seed, &harness.test(job.seed))?;
+        let result = deterministic::run_traced(config, job, failure.cancellation.clone());
+        failure.get().map_or(result, |error| Err(error.into()))
+    }
+
+    fn execute(mut self, harness: &Harness) -> Result<Outcome, Error> {
         let seed = harness.seed.or(self.seed).unwrap_or_else(random_seed);
         let test = harness.test(seed);
         let failure = self.shared.failure.clone();
         let progress = self.progress.take();
-        let config = self.into_config(harness, seed, &test)?;
+        let is_deterministic = self.is_deterministic || harness.is_deterministic;
+        let mut config = self.into_config(harness, seed, &test)?;
+        if is_deterministic {
+            config.deterministic = Some(harness.runs.recipe(harness.name.as_deref())?);
+            config.setup.extend(config.setup.first().map(|_| "--deterministic".to_owned()));
+        }
         let on_start = failure.clone();
         let sink = move |event: &RunEvent<'_>| {
+            if let RunEvent::Notice(text) = event
+                && is_deterministic
+            {
+                // A frozen replay waits for the user, so this must bypass the harness's capture.
+                let _ = writeln!(std::io::stderr(), "{text}");
+            }
             if let RunEvent::Started { folder, .. } = event {
                 // This is all that a test that is killed for its time limit leaves in its output.
                 eprintln!(
@@ -120,6 +155,7 @@ impl Settings {
             setup: self.server.to_flags().filter(|_| is_plain).unwrap_or_default(),
             custom_workload: self.parts.workload.as_ref().and_then(|it| it.generator.clone()),
             extra_check: Some(self.into_checks(test.clone())),
+            deterministic: None,
         })
     }
 

@@ -11,6 +11,7 @@ mod launch;
 mod node;
 mod outcome;
 mod server;
+mod test_runs;
 
 pub use chaos_test::ChaosTest;
 pub use client::{Client, Generator, KeyValue, Operations, Transactions};

@@ -39,7 +39,7 @@ const METHODS: [(&str, &str); 9] = [
 /// assert!(outcome.findings().iter().any(|it| it.anomaly == "lost-write"), "{outcome}");
 /// # Ok::<(), whitewater::Error>(())
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 #[must_use = "call `assert_passed`, or the test passes whatever the verdict is"]
 pub struct Outcome {
     verdict: Verdict,
@@ -50,7 +50,7 @@ pub struct Outcome {
 }
 
 /// One violation, or one reason why a run is undecided or failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Finding {
     /// The name of the check, such as `isolation` or `processes`. A model's check is

@@ -91,9 +91,19 @@ impl RunResult {
 
 /// Executes a run, and terminates it if it hangs.
 pub(crate) async fn execute(wanted: &RunRequest) -> anyhow::Result<RunResult> {
+    execute_with(wanted, |_| {}).await
+}
+
+/// Like [`execute`], but lets the caller change the command first.
+pub(crate) async fn execute_with(
+    wanted: &RunRequest,
+    adjust: impl FnOnce(&mut Command),
+) -> anyhow::Result<RunResult> {
+    let mut command = command(wanted);
+    adjust(&mut command);
     let mut signals = Signals::listen()?;
     let begun = Instant::now();
-    let child = command(wanted).spawn().context("start a run")?;
+    let child = command.spawn().context("start a run")?;
     let id = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
     let output = child.wait_with_output();
     tokio::pin!(output);

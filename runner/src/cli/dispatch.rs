@@ -14,6 +14,7 @@ use crate::engine::error;
 
 /// Runs the `whitewater` command line.
 pub fn main() -> ExitCode {
+    run::continue_under_tracer();
     let cli = super::parse_or_exit();
     // A panic unwinds through the guards that heal faults. The panic hook has already printed the
     // message.

@@ -1,5 +1,6 @@
 //! The parts that all commands share: flags, exit codes, signals and terminal output.
 
+pub(crate) mod archive;
 pub(crate) mod ci;
 pub(crate) mod exit;
 pub(crate) mod flags;

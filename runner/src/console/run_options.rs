@@ -2,16 +2,19 @@
 
 use std::ffi::OsString;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use whitewater_checker::internal::FaultCoverage;
+use whitewater_checker::internal::{FaultCoverage, text_of};
 use whitewater_checker::store::run_folder::RunLine;
 use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
 
 use crate::console::exit::{SetupError, usage};
-use crate::console::flags::{self, NO_FAULTS, PLAN_FLAGS, RunArguments, SERVER_FLAGS};
+use crate::console::flags::{
+    self, ExplicitFlags, NO_FAULTS, PLAN_FLAGS, RunArguments, SERVER_FLAGS,
+};
 use crate::console::invocation::program;
 use crate::console::plan_file::read_plan;
 use crate::console::progress::print_error;
@@ -21,8 +24,11 @@ use crate::engine::plan::for_target::{
     PlanOptions, check_fits, complete_plan, generate_plan, random_seed,
 };
 use crate::engine::plan::{Plan, ServerSettings, snapshot_interval};
-use crate::engine::run::{RunConfig, relative_to_cwd};
+use crate::engine::run::{Recipe, RunConfig, relative_to_cwd};
 use crate::sim::search;
+
+/// The flags whose files are part of a [`Recipe`].
+const FILE_FLAGS: [&str; 2] = ["plan", "covered"];
 
 /// Validates the arguments of a run without starting it, for runs that will later execute
 /// unattended.
@@ -85,6 +91,7 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
     };
     let target = load_target(&arguments.target, &build)?;
     target.set_snapshot_entries(plan.snapshot_entries.unwrap_or(snapshot_interval(plan.seed)));
+    let deterministic = arguments.deterministic.then(|| recipe(arguments, &plan)).transpose()?;
     Ok(RunConfig {
         options,
         plan,
@@ -94,6 +101,7 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
         setup,
         custom_workload: None,
         extra_check: None,
+        deterministic,
     })
 }
 
@@ -174,8 +182,8 @@ pub(crate) fn check_executable(flag: &str, server: &Path) -> Result<(), SetupErr
     }
 }
 
-/// The arguments that repeat this run. They always include the seed or the plan.
-fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
+/// The flags that repeat this run. They always include the seed or the plan.
+fn repeating_flags(arguments: &RunArguments, plan: &Plan) -> ExplicitFlags {
     let mut given = arguments.given.clone();
     if let Some(file) = &arguments.plan {
         // Resolve `latest`, which will later point to another run.
@@ -184,6 +192,7 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
     } else {
         given.fill_defaults(&flags::RUN, &PLAN_FLAGS);
         given.set("seed", plan.seed);
+        given.set("rate", arguments.rate);
         given.set("workload", &plan.workload.name);
         // Omit --faults unless it was given, because the default also injects extra families.
         if !arguments.faults.is_empty() {
@@ -191,11 +200,44 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
             given.set("faults", if families.is_empty() { NO_FAULTS } else { &families });
         }
     }
-    let is_repeated = |key: &str| {
-        let others = ["plan", "covered", "consistency", "slo", "known", "fail_fast", "expect"];
-        PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
+    given
+}
+
+fn is_repeated(key: &str) -> bool {
+    let others = ["plan", "covered", "consistency", "slo", "known", "fail_fast", "expect"];
+    PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
+}
+
+fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
+    format!("run {}", repeating_flags(arguments, plan).to_shell_line(&flags::RUN, is_repeated))
+}
+
+/// The same flags in a form that works in any folder, and after the plan file is gone.
+fn recipe(arguments: &RunArguments, plan: &Plan) -> io::Result<Recipe> {
+    let is_kept = |key: &str| {
+        is_repeated(key) && !FILE_FLAGS.contains(&key) && key != "expect"
+            || ["port", "address_block"].contains(&key)
     };
-    format!("run {}", given.to_shell_line(&flags::RUN, is_repeated))
+    let flags =
+        repeating_flags(arguments, plan).with_paths(absolute_path).to_args(&flags::RUN, is_kept);
+    let paths = FILE_FLAGS.into_iter().zip([&arguments.plan, &arguments.covered]);
+    let files = paths.filter_map(|(flag, path)| {
+        Some(text_of(path.as_ref()?).map(|text| (flag.to_owned(), text)))
+    });
+    Ok(Recipe::Command { flags, files: files.collect::<io::Result<_>>()? })
+}
+
+/// The arguments of `run` for a recipe. Its files are written to `folder`.
+pub(crate) fn recipe_arguments(recipe: &Recipe, folder: &Path) -> anyhow::Result<Vec<String>> {
+    let Recipe::Command { flags, files } = recipe else {
+        anyhow::bail!("the run was made by a test")
+    };
+    let mut arguments = flags.clone();
+    for (flag, text) in FILE_FLAGS.into_iter().filter_map(|flag| Some((flag, files.get(flag)?))) {
+        fs::write(folder.join(flag), text)?;
+        arguments.push(format!("--{flag}={}", folder.join(flag).display()));
+    }
+    Ok(arguments)
 }
 
 /// Formats a duration such as `1m30s`, in the form that [`crate::console::flags::duration`] parses.

@@ -154,20 +154,21 @@ fn former_names_are_in_the_compat_modules() {
 }
 
 #[test]
-fn unsafe_code_is_in_one_file() {
-    let home = "runner/crates/redirect/src/kernel.rs";
+fn unsafe_code_is_in_two_files() {
+    let homes =
+        ["runner/crates/redirect/src/kernel.rs", "runner/crates/tracer/src/x86_64/kernel.rs"];
     let crates = CRATES.map(|sources| root().join(sources).with_file_name("Cargo.toml"));
     let inherits =
         |path: &PathBuf| fs::read_to_string(path).unwrap().contains("[lints]\nworkspace = true\n");
     let (bound, others): (Vec<PathBuf>, Vec<PathBuf>) = crates.into_iter().partition(inherits);
     assert!(
-        bound.len() + 1 == CRATES.len(),
+        bound.len() + homes.len() == CRATES.len(),
         "these crates do not inherit the workspace lints: {others:?}"
     );
     assert_no_source("unsafe code outside kernel.rs", |path, text| {
         let is_unsafe =
             [concat!("unsafe", " {"), concat!("unsafe", " fn"), concat!("#[unsafe", "(")];
-        path != home && is_unsafe.iter().any(|code| text.contains(code))
+        !homes.contains(&path) && is_unsafe.iter().any(|code| text.contains(code))
     });
 }
 
@@ -204,7 +205,7 @@ fn the_checker_takes_only_event_types_from_the_protocol() {
 }
 
 /// The sources of each crate.
-const CRATES: [&str; 14] = [
+const CRATES: [&str; 15] = [
     "server/raft/src",
     "server/src",
     "checker/src",
@@ -213,6 +214,7 @@ const CRATES: [&str; 14] = [
     "reports/src",
     "runner/src",
     "runner/crates/redirect/src",
+    "runner/crates/tracer/src",
     "runner/crates/disk/src",
     "runner/crates/features/src",
     "runner/crates/processes/src",

@@ -20,6 +20,7 @@
 
 pub mod comparison;
 pub(crate) mod coverage;
+pub(crate) mod exact;
 pub mod night;
 pub mod plan;
 mod record;

@@ -23,10 +23,13 @@ use fuser::{
     TimeOrNow, WriteFlags, XattrFlags,
 };
 use nix::fcntl::{AT_FDCWD, OFlag};
+use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::{self, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::statvfs::statvfs;
 use nix::sys::time::TimeSpec;
+use nix::unistd::Pid;
 use rustix::fs::{lremovexattr, lsetxattr};
+use whitewater_redirect::traced;
 
 use crate::attributes::{xattr, xattr_names};
 use crate::folder::Folder;
@@ -92,9 +95,14 @@ impl Served {
         folder
     }
 
-    fn sync(&self, handle: FileHandle) -> Result<()> {
+    fn sync(&self, caller: u32, handle: FileHandle) -> Result<()> {
         thread::sleep(SYNC_LATENCY);
-        let folder = self.folder();
+        let mut folder = self.folder();
+        if folder.is_unresponsive() && traced::is_traced() {
+            // In a deterministic run, the thread that is to kill the caller cannot run during this call.
+            let _ = kill(Pid::from_raw(caller.cast_signed()), Signal::SIGKILL);
+            return Ok(folder.sync(handle.0)?);
+        }
         let on_kill = Arc::clone(&folder.on_kill);
         drop(on_kill.wait_timeout_while(folder, KILL_TIMEOUT, |folder| folder.is_unresponsive()));
         Ok(self.folder().sync(handle.0)?)
@@ -405,22 +413,22 @@ impl AsyncFilesystem for Served {
 
     async fn fsync(
         &self,
-        _: &RequestContext,
+        request: &RequestContext,
         _: INodeNo,
         handle: FileHandle,
         _: bool,
     ) -> Result<()> {
-        self.sync(handle)
+        self.sync(request.pid(), handle)
     }
 
     async fn fsyncdir(
         &self,
-        _: &RequestContext,
+        request: &RequestContext,
         _: INodeNo,
         handle: FileHandle,
         _: bool,
     ) -> Result<()> {
-        self.sync(handle)
+        self.sync(request.pid(), handle)
     }
 
     async fn fallocate(

@@ -19,6 +19,7 @@ use std::thread;
 
 use nix::libc::{AF_INET, AF_INET6, IPPROTO_TCP, NLM_F_DUMP};
 use nix::sys::socket::SockProtocol;
+use whitewater_redirect::traced;
 
 use crate::netlink::{number, send_request};
 use crate::network::enter;
@@ -327,6 +328,14 @@ pub struct Listener {
 /// # Errors
 /// Fails if the kernel does not support sock_diag.
 pub fn listeners() -> io::Result<Vec<Listener>> {
+    if traced::is_traced() {
+        let parse = |line: &str| {
+            let (address, inode) = line.split_once(' ')?;
+            Some(Listener { address: address.parse().ok()?, inode: inode.parse().ok()? })
+        };
+        let list = traced::request(traced::LIST_LISTENERS, &[])?;
+        return Ok(String::from_utf8_lossy(&list).lines().filter_map(parse).collect());
+    }
     let mut all = of_family(AF_INET)?;
     // The kernel may lack IPv6.
     all.extend(of_family(AF_INET6).unwrap_or_default());

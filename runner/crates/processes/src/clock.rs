@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use whitewater_redirect::traced;
+
 const MILLISECOND: i64 = 1_000_000;
 
 /// A change to the clocks of a process.
@@ -17,6 +19,33 @@ pub enum ClockChange {
     Leap(u32),
     /// Resets the wall clock to the host's.
     Right,
+}
+
+impl ClockChange {
+    /// Asks the tracer of a deterministic run to apply the change to a process.
+    pub(crate) fn request(self, pid: u32) -> std::io::Result<Option<ClockReading>> {
+        let (kind, amount) = match self {
+            Self::Jump(ms) => (0, ms),
+            Self::Speed(percent) => (1, percent.into()),
+            Self::Leap(ms) => (2, ms.into()),
+            Self::Right => (3, 0),
+        };
+        let reply =
+            traced::request(traced::CHANGE_CLOCKS, &traced::encode(&[pid.into(), kind, amount]))?;
+        let [ahead_ns, after_ns] = traced::decode(&reply);
+        Ok((!reply.is_empty()).then_some(ClockReading { ahead_ns, after_ns }))
+    }
+
+    /// Decodes such a request.
+    #[doc(hidden)]
+    pub fn from_words([kind, amount]: [i64; 2]) -> Self {
+        match kind {
+            0 => Self::Jump(amount),
+            1 => Self::Speed(amount as u32),
+            2 => Self::Leap(amount as u32),
+            _ => Self::Right,
+        }
+    }
 }
 
 /// The result of making a process read its changed clock.
@@ -54,8 +83,8 @@ impl Skew {
     }
 
     /// The inverse of [`Skew::at`]: the host time at which this clock reaches `skewed_ns`.
-    #[cfg(target_arch = "x86_64")]
-    pub(crate) fn host_time(self, skewed_ns: i128) -> i128 {
+    #[doc(hidden)]
+    pub fn host_time(self, skewed_ns: i128) -> i128 {
         let since = i128::from(self.since_ns);
         let speed = i128::from(65_536 + self.faster).max(1);
         let scaled = (skewed_ns - i128::from(self.ahead_ns) - since) * 65_536;

@@ -40,4 +40,8 @@ pub use time::monotonic_ns;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::file_limit::{raise_file_limit, restore_file_limit};
+    pub use crate::process::replace_environment;
+    #[cfg(target_arch = "x86_64")]
+    pub use crate::vdso::{jump, mapped as mapped_vdso};
+    pub use whitewater_redirect::traced::is_traced;
 }

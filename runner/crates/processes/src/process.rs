@@ -30,7 +30,7 @@ use nix::errno::Errno;
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use tokio::sync::watch;
-use whitewater_redirect::{Answers, wait_event};
+use whitewater_redirect::{Answers, traced, wait_event};
 
 use crate::clock::{ClockChange, ClockReading};
 use crate::network::enter;
@@ -136,9 +136,19 @@ pub fn helper_command(role: &str) -> Command {
     own_command(&[OWN_PROGRAM.into(), role.into()])
 }
 
+static ENVIRONMENT: OnceLock<BTreeMap<String, String>> = OnceLock::new();
+
+/// Makes all later children inherit these variables instead of this process's. Only the first call has an effect.
+pub fn replace_environment(variables: BTreeMap<String, String>) {
+    ENVIRONMENT.get_or_init(|| variables);
+}
+
 fn own_command(own: &[OsString]) -> Command {
     let mut command = Command::new(&own[0]);
     command.arg0(HELPER_NAME).args(&own[1..]);
+    if let Some(variables) = ENVIRONMENT.get() {
+        command.env_clear().envs(variables);
+    }
     crate::file_limit::pass_to(&mut command);
     command
 }
@@ -404,6 +414,12 @@ impl Child {
         let exit_state = self.exit_state();
         if exit_state.is_reaped {
             return Err("it has exited".into());
+        }
+        if traced::is_traced() {
+            let mut living = self.tree.living(false).into_keys();
+            let reading =
+                living.try_fold(None, |reading, pid| change.request(pid).map(|it| it.or(reading)));
+            return reading.map_err(|error| error.to_string());
         }
         let clocks = match self.shared.clocks.get() {
             Some(clocks) => clocks,

@@ -184,7 +184,7 @@ impl Image {
 }
 
 /// The address and the contents of the vDSO mapping.
-fn mapped(pid: i32) -> io::Result<(u64, Vec<u8>)> {
+pub fn mapped(pid: i32) -> io::Result<(u64, Vec<u8>)> {
     let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
     let line = maps.lines().find(|line| line.ends_with("[vdso]"));
     let range = line.and_then(|line| line.split(' ').next()?.split_once('-'));
@@ -196,7 +196,8 @@ fn mapped(pid: i32) -> io::Result<(u64, Vec<u8>)> {
     Ok((from, bytes))
 }
 
-fn jump(from: usize, to: usize) -> [u8; JUMP_BYTES] {
+/// The instruction that jumps forward between two offsets.
+pub fn jump(from: usize, to: usize) -> [u8; JUMP_BYTES] {
     let distance = (to - from - JUMP_BYTES) as u32;
     let [a, b, c, d] = distance.to_le_bytes();
     [0xe9, a, b, c, d]

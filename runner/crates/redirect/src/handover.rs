@@ -11,7 +11,7 @@ use nix::sys::prctl;
 use nix::sys::socket::{ControlMessage, MsgFlags, recvmsg, sendmsg};
 
 use crate::filter::{Architecture, Calls};
-use crate::kernel;
+use crate::{kernel, listener};
 
 /// Creates a socket pair: one end for [`crate::supervise`], and one for [`hand_over`] in the
 /// supervised process.
@@ -34,7 +34,7 @@ pub fn hand_over(socket: BorrowedFd<'_>, calls: Calls) -> io::Result<()> {
     let machine =
         Architecture::current().ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
     prctl::set_no_new_privs()?;
-    let listener = kernel::install(&machine.filter(calls))?;
+    let listener = listener::install(machine.filter(calls))?;
     send_descriptor(socket, listener.as_fd())
 }
 

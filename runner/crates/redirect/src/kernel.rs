@@ -1,5 +1,4 @@
-//! Safe wrappers for the system calls that no crate wraps. This is the only `unsafe` code in the
-//! project.
+//! Safe wrappers for the system calls that no crate wraps. This is the crate's only `unsafe` code.
 //!
 //! All wrappers rely on the same rules. Each pointer passed to the kernel refers to a live value of
 //! the documented type (see seccomp(2), seccomp_unotify(2), pidfd_getfd(2), socket(7) and
@@ -261,6 +260,17 @@ pub fn resume_traced(thread: i32, signal: Option<i32>) -> io::Result<()> {
     let result =
         unsafe { libc::ptrace(request, thread, 0_usize, c_long::from(signal.unwrap_or(0))) };
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// Sends the first `length` bytes of `buffer` to the tracer, and returns the length of the reply that replaces them.
+pub(crate) fn ask_tracer<const OPTION: c_int>(
+    kind: u64,
+    buffer: &mut [u8],
+    length: usize,
+) -> io::Result<usize> {
+    // SAFETY: Linux rejects the tracer's option, and the tracer writes at most `buffer.len()` bytes.
+    let result = unsafe { libc::prctl(OPTION, kind, buffer.as_mut_ptr(), length, buffer.len()) };
+    usize::try_from(result).map_err(|_| io::Error::last_os_error())
 }
 
 /// Takes ownership of the descriptors received in a control message.

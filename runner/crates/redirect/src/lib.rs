@@ -26,7 +26,10 @@ mod file_call;
 mod filter;
 mod handover;
 mod kernel;
+mod listener;
 mod supervisor;
+#[doc(hidden)]
+pub mod traced;
 
 pub use file_call::FileEffect;
 pub use filter::Calls;

@@ -28,8 +28,8 @@ use nix::unistd::Pid;
 use crate::address::{Destination, LENGTH_MAX};
 use crate::file_call::{self, FileCall, FileEffect};
 use crate::filter::{Architecture, Calls, FileSyscall};
-use crate::handover;
 use crate::kernel::{self, Notification};
+use crate::{handover, listener};
 
 /// The outcome of an intercepted `connect`, with the address that the program asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -187,12 +187,12 @@ impl Supervisor {
                 Ok(_) => {}
             }
             let seen = ready[0].revents().unwrap_or(PollFlags::POLLERR);
-            if !seen.contains(PollFlags::POLLIN) {
+            if seen != PollFlags::POLLIN {
                 // The listener hangs up when no process is left under the filter.
                 break;
             }
             // This fails if the caller has been killed meanwhile.
-            let Ok(notification) = kernel::receive(&self.listener) else { continue };
+            let Ok(notification) = listener::receive(&self.listener) else { continue };
             match Architecture::current()
                 .and_then(|machine| machine.file_syscall(notification.number))
             {
@@ -234,8 +234,8 @@ impl Supervisor {
     /// Errors are ignored because the caller may have been killed.
     fn answer(&self, id: u64, response: Response) {
         let _ = match response {
-            Response::Continue => kernel::continue_call(&self.listener, id),
-            Response::Answer(error) => kernel::answer(&self.listener, id, error),
+            Response::Continue => listener::answer(&self.listener, id, None),
+            Response::Answer(error) => listener::answer(&self.listener, id, Some(error)),
             Response::Signal(thread, signal) => kill(thread, signal).map_err(Into::into),
         };
     }
@@ -263,7 +263,7 @@ impl Supervisor {
             // reject it.
             Ok(None) => return Response::Continue,
             Err(error) => {
-                if kernel::is_waiting(&self.listener, call.id) {
+                if listener::is_waiting(&self.listener, call.id) {
                     self.dials.note(Dial::Unread(error.to_string()));
                 }
                 return Response::Continue;
@@ -271,7 +271,7 @@ impl Supervisor {
         };
         // The thread id may have been reused. If the call is still waiting, we have read the right
         // process's memory.
-        if !kernel::is_waiting(&self.listener, call.id) {
+        if !listener::is_waiting(&self.listener, call.id) {
             return Response::Continue;
         }
         if let Some(original) = self.rewritten.get(&destination.address) {
@@ -287,7 +287,7 @@ impl Supervisor {
             process_of(call.thread).and_then(|process| kernel::fetch(process, descriptor));
         let dialled = match fetched {
             // The caller is gone, so the socket may belong to another process.
-            Ok(_) if !kernel::is_waiting(&self.listener, call.id) => return Response::Continue,
+            Ok(_) if !listener::is_waiting(&self.listener, call.id) => return Response::Continue,
             Ok(socket) => dial(&socket, destination.same_form(to)),
             Err(error) if error.raw_os_error() == Some(libc::EBADF) => return Response::Continue,
             Err(_) => self.rewrite(call, destination, to).map(|()| (true, Response::Continue)),
@@ -300,7 +300,7 @@ impl Supervisor {
                 response
             }
             Err(error) => {
-                if kernel::is_waiting(&self.listener, call.id) {
+                if listener::is_waiting(&self.listener, call.id) {
                     self.dials.note(Dial::Refused(destination.address, error.to_string()));
                 }
                 Response::Answer(libc::ENETUNREACH)
@@ -322,7 +322,7 @@ impl Supervisor {
         };
         let memory = File::options().write(true).open(memory_of(call.thread))?;
         // Check that the opened memory still belongs to the caller.
-        if kernel::is_waiting(&self.listener, call.id) {
+        if listener::is_waiting(&self.listener, call.id) {
             for (at, bytes) in destination.changes(*proxy.ip(), proxy.port()) {
                 memory.write_all_at(&bytes, call.arguments[1] + at)?;
             }

@@ -47,6 +47,10 @@ pub(super) fn build(
     build: &BuildSection,
     here: &Path,
 ) -> Result<PathBuf, BuildError> {
+    // A deterministic run has been built before its tracer started.
+    if whitewater_processes::internal::is_traced() {
+        return Ok(here.join(&build.program));
+    }
     let words = [("here", here.display().to_string())];
     let words = build.command.fill(&Scope { words: &words, ..Scope::EMPTY });
     build_with(spawner, &words, &build.program, build.within, here)

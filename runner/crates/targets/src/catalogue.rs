@@ -1,8 +1,10 @@
 //! Finds target files: the built-in targets, the templates for `whitewater init`, and files given
 //! by path.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use super::description::{ClientSection, FileError, TargetFile, read, read_without_client};
 use super::third_party::{Programs, ThirdPartyTarget};
@@ -199,6 +201,18 @@ fn read_text(file: &str) -> Result<String, LoadError> {
     text_of(Path::new(file)).map_err(|error| LoadError::Read { file: file.to_owned(), error })
 }
 
+static VARIABLES_READ: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+/// The names of the environment variables that target files have looked up in this process.
+pub fn variables_read() -> BTreeSet<String> {
+    VARIABLES_READ.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+fn read_variable(name: &str) -> Option<String> {
+    VARIABLES_READ.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
+    std::env::var(name).ok()
+}
+
 fn parse_target_file(
     name: &str,
     text: &str,
@@ -206,7 +220,7 @@ fn parse_target_file(
     has_client: bool,
 ) -> Result<TargetFile, LoadError> {
     let read = if has_client { read_without_client } else { read };
-    let read = read(name, text, &|variable| std::env::var(variable).ok());
+    let read = read(name, text, &read_variable);
     let mut description = read?;
     match (&mut description.client, build.etcd_reads) {
         (Some(ClientSection::Etcd(own)), Some(reads)) => *own = reads,

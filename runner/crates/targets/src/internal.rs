@@ -1,4 +1,5 @@
 //! Items that only Whitewater's own crates use. They may change in any release.
 
 pub use crate::capabilities::Capabilities;
+pub use crate::catalogue::variables_read;
 pub use crate::description::known::known_entries;

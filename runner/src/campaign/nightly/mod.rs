@@ -488,7 +488,7 @@ impl Driver<'_> {
         self.agenda.examination((runs, known), &examined, spent)
     }
 
-    /// Replays a failure to measure its rate, shrinks its plan, and records the results.
+    /// Replays a failure to measure its rate, looks for a deterministic run of it, shrinks its plan, and records the results.
     async fn examine(&mut self, examination: Examination) -> anyhow::Result<Option<Exit>> {
         let Examination { at, replays: times, shrink: budget } = examination;
         let run = self.record.runs[at].ended.as_ref().and_then(|ended| ended.run.as_ref());
@@ -498,13 +498,22 @@ impl Driver<'_> {
         if let Some(exit) = replayed.interrupted() {
             return Ok(Some(exit));
         }
+        let searched_from = Instant::now();
+        let exact = FollowUp::from_result(
+            replay::find_exact(&folder, budget / 3).await,
+            "replay --deterministic",
+        );
+        if let Some(exit) = exact.interrupted() {
+            return Ok(Some(exit));
+        }
+        let budget = budget - searched_from.elapsed().min(budget / 3);
         let shrunk = shrink::after_run(&folder, budget, Verbosity::SILENT).await;
         let shrunk = FollowUp::from_result(shrunk, "shrink");
         if let Some(exit) = shrunk.interrupted() {
             return Ok(Some(exit));
         }
         let mut others = shrunk.others;
-        others.extend(replayed.others);
+        others.extend(exact.others.into_iter().chain(replayed.others));
         let others = others
             .into_iter()
             .map(|(signature, run)| format!("{signature}: {}", run.join(REPORT).display()));
@@ -512,7 +521,12 @@ impl Driver<'_> {
             replays: replays(&folder),
             shrunk: Shrunk::read(&folder),
             others: others.collect(),
-            missing: replayed.missing.into_iter().chain(shrunk.missing).collect(),
+            missing: replayed
+                .missing
+                .into_iter()
+                .chain(exact.missing)
+                .chain(shrunk.missing)
+                .collect(),
             took_ms: began.elapsed().as_millis() as u64,
         };
         self.share_plan(&folder.join(SHRUNK_PLAN), &folder)?;

@@ -38,6 +38,8 @@ use crate::sim::{self, Origin};
 /// The search stops after this many consecutive runs that could not be executed, which indicates a
 /// problem with the machine.
 const FAILED_MAX: u32 = 3;
+/// One failing seed is enough for a deterministic run, because it fails every time.
+const ANY_SEED: MinHits = MinHits { hits: 1, tries: 3 };
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -48,7 +50,7 @@ pub(crate) struct ShrinkArguments {
     /// Time limit for the search. Run the command again to continue
     #[arg(long, default_value = SHRINK_BUDGET, value_parser = duration, value_name = "DURATION")]
     budget: Duration,
-    /// Accept a plan if at least HITS of TRIES runs reproduce the violation [default: 2/3, or 1/1
+    /// Accept a plan if at least HITS of TRIES runs reproduce the violation [default: 2/3, 1/3 for deterministic runs, or 1/1
     /// for simulated runs]
     #[arg(long, value_name = "HITS/TRIES")]
     min_hits: Option<MinHits>,
@@ -100,7 +102,13 @@ pub(crate) async fn after_run(
 async fn shrink(arguments: &ShrinkArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
     let original = &OriginalRun::find(&arguments.store.open(), &arguments.run)?;
     let is_simulated = original.record.settings.is_simulated();
-    let usual = if is_simulated { MinHits::EXACT } else { MinHits::DEFAULT };
+    let usual = if is_simulated {
+        MinHits::EXACT
+    } else if original.is_deterministic() {
+        ANY_SEED
+    } else {
+        MinHits::DEFAULT
+    };
     let wanted = arguments.min_hits.unwrap_or(usual);
     let runs_dir = original.folder.join(SHRINK_RUNS);
     fs::create_dir_all(&runs_dir).with_context(|| format!("create {}", runs_dir.display()))?;
@@ -221,7 +229,10 @@ impl Search<'_> {
     /// signal arrived.
     async fn on_processes(&mut self) -> anyhow::Result<Option<Exit>> {
         while self.has_time() {
-            let Next::Try(plan, _) = self.steps.shrink.next() else { break };
+            let Next::Try(mut plan, attempt) = self.steps.shrink.next() else { break };
+            if self.original.is_deterministic() {
+                plan.seed = plan.seed.wrapping_add(attempt.into());
+            }
             self.original.folder.write_json(SHRINK_CANDIDATE, &*plan)?;
             let part = Part::Shrink { run: self.original.folder.id.clone() };
             let file = self.original.folder.join(SHRINK_CANDIDATE);
@@ -340,9 +351,17 @@ impl Search<'_> {
         let _ = left.map(fs::remove_dir_all);
     }
 
-    /// For a simulated plan, sets the first seed that shows the violation, so that executing the
+    /// For a simulated or deterministic plan, sets a seed that shows the violation, so that executing the
     /// plan reproduces it.
     fn with_failing_seed(&self, plan: Plan) -> anyhow::Result<Plan> {
+        if let Some(newest) =
+            self.steps.newest.as_ref().filter(|_| self.original.is_deterministic())
+        {
+            return Ok(Plan {
+                seed: RunRecord::read(newest)?.map_or(plan.seed, |it| it.seed),
+                ..plan
+            });
+        }
         if !self.original.record.settings.is_simulated() {
             return Ok(plan);
         }

@@ -23,7 +23,7 @@ use whitewater_history::{check_source, check_source_at};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{write_checked, write_history};
 
-use crate::cli::stored::archive::{self, OpenedRun};
+use crate::console::archive::{self, OpenedRun};
 use crate::console::exit::{Exit, SetupError, expected, usage};
 use crate::console::invocation;
 use crate::console::progress::{Verbosity, print, print_error, print_json};

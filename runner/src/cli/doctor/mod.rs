@@ -25,9 +25,9 @@ use crate::console::flags::StoreArguments;
 use crate::console::progress::{print, print_json};
 use crate::console::run_options::load_target;
 use crate::console::scratch::Scratch;
-use crate::engine::machine::environment;
 use crate::engine::machine::self_test::{SelfTest, SelfTestError, SelfTestResult};
 use crate::engine::machine::tier::Tier;
+use crate::engine::machine::{environment, tracer};
 use crate::engine::nemesis::{
     FAMILIES, Family, REPLACE, Requirement, Targeting, replacement_omitted_reason,
     unsupported_reason,
@@ -97,6 +97,14 @@ pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
             .into_iter()
             .map(|(family, finding)| (format!("fault {family}"), Some(family), finding)),
     );
+    let traced = tracer::self_test(folder.path());
+    let limited =
+        |error| Diagnosis::Limited(format!("{error}; only runs in real time are possible"));
+    findings.push((
+        "deterministic mode".to_owned(),
+        None,
+        traced.map_or_else(limited, Diagnosis::Works),
+    ));
     let mut is_able = true;
     for (name, family, finding) in findings {
         let (word, text, fix) = match finding {

@@ -14,18 +14,28 @@ use whitewater_checker::{Options, Verdict};
 use crate::campaign::{child_run, shrink};
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, expected};
-use crate::console::flags::RunArguments;
+use crate::console::flags::{self, RunArguments};
 use crate::console::progress::{self, Verbosity, print_error};
-use crate::console::run_options::run_config;
+use crate::console::run_options::{recipe_arguments, run_config};
 use crate::console::{invocation, terminal};
 use crate::engine::phases::{CancelReason, Ending};
+use crate::engine::run::deterministic::{self, Job, Stopped};
 use crate::engine::run::{self, Cancellation, FinishedRun, RunEvent, relative_to_cwd};
 use crate::sim::conformance;
 use display::Display;
 use interrupt::Interrupt;
 
 pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
-    let finished = execute(arguments)?;
+    let finished = match execute(arguments) {
+        Ok(finished) => finished,
+        Err(error) => {
+            return Ok(if error.downcast::<Stopped>()?.is_exact {
+                Exit::Pass
+            } else {
+                Exit::Undecided
+            });
+        }
+    };
     print_verdict(&finished, arguments.verbosity());
     report_to_ci(&finished, arguments.json);
     let FinishedRun { folder, record, ending, reports, .. } = finished;
@@ -51,6 +61,18 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
     Ok(child_run::block_on(shrinking)?.interrupted().unwrap_or(exit))
 }
 
+/// If this is the inner process of a deterministic run, executes that run and exits.
+pub(crate) fn continue_under_tracer() {
+    let is_inner = std::env::args_os().nth(1).is_some_and(|it| it == Job::COMMAND);
+    let Some(job) = is_inner.then(Job::current).flatten() else { return };
+    let words = recipe_arguments(&job.recipe, &std::env::temp_dir());
+    let config = words.and_then(|words| run_config(&flags::arguments(&words)?));
+    config
+        .and_then(|it| deterministic::run_traced(it, job, Cancellation::default()))
+        .unwrap_or_else(deterministic::report_failure);
+    std::process::exit(0)
+}
+
 fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
     arguments.tier.acquire_privileges()?;
     let mut config = run_config(arguments)?;
@@ -74,6 +96,7 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
     display.finish();
     if let (Err(error), Some(folder)) = (&result, &display.folder)
         && Exit::from_error(error) == Exit::Internal
+        && !error.is::<Stopped>()
     {
         let folder = folder.display().to_string();
         let check = invocation::command(["check", &folder]);

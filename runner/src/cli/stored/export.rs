@@ -15,13 +15,14 @@ use anyhow::Context;
 use clap::Args;
 use jiff::Timestamp;
 use regex::{Captures, Regex};
+use whitewater_checker::internal::{EXECUTION, TURNS};
 use whitewater_checker::store::run_folder::{
     EXPLANATION, Environment, FAULTS, JUNIT, LATEST, LOGS, PLAN, REPORT, RUN, RunRecord,
     SHRUNK_PLAN, SUMMARY, file_text, write_json, write_whole,
 };
 use whitewater_processes::OWN_PROGRAM;
 
-use crate::cli::stored::archive::{self, EXTENSION};
+use crate::console::archive::{self, EXTENSION};
 use crate::console::exit::{Exit, usage};
 use crate::console::flags::StoreArguments;
 use crate::console::invocation;
@@ -53,6 +54,7 @@ Examples:
 The file contains the plan, history, faults, status polls, traces, Raft events,
 logs, witness, verdict and report. It omits the nodes' data and journals, details of
 the machine, and user and host names. Absolute paths keep only their last part.
+The exception is the execution.json of a deterministic run, which `replay` needs.
 
 `check` and `show` accept the file in place of a run. To get its report, run
 `whitewater check FILE --report PAGE.html`.";
@@ -95,6 +97,12 @@ pub(crate) fn run(arguments: &ExportArguments) -> anyhow::Result<Exit> {
         bytes as f64 / 1e6,
         invocation::command(["check", &name])
     ));
+    if copy.join(EXECUTION).exists() {
+        print(&format!(
+            "replay it with: {}\nfor that, its {EXECUTION} has the server's full paths and variables such as PATH and HOME\n",
+            invocation::command(["replay", &name])
+        ));
+    }
     Ok(Exit::Pass)
 }
 
@@ -110,6 +118,12 @@ fn server_folders(record: &RunRecord) -> impl Iterator<Item = &Path> {
 fn copy_redacted(from: &Path, to: &Path, redactor: &Redactor) -> anyhow::Result<()> {
     let files = archive::files(from).with_context(|| format!("read {}", from.display()))?;
     for (path, plain) in files {
+        if [EXECUTION, TURNS].contains(&&*plain) {
+            // A replay needs them as they are.
+            fs::create_dir_all(to)?;
+            fs::copy(&path, to.join(&plain)).with_context(|| format!("copy {}", path.display()))?;
+            continue;
+        }
         // Plans and fault records contain no names, but one of their words could happen to match a
         // user or host name.
         let is_ours = [PLAN, SHRUNK_PLAN].contains(&&*plain) || plain == FAULTS.to_string();

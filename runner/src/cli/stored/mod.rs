@@ -1,6 +1,5 @@
 //! `whitewater ls` lists the stored runs, oldest first. `whitewater show` prints one of them.
 
-pub(crate) mod archive;
 pub(crate) mod export;
 pub(crate) mod prune;
 pub(crate) mod report;
@@ -15,6 +14,7 @@ use whitewater_checker::store::statistics::Statistics;
 use whitewater_reports::verdict_without_record;
 
 use crate::cli::check::checks;
+use crate::console::archive;
 use crate::console::exit::Exit;
 use crate::console::flags::StoreArguments;
 use crate::console::progress::{print, print_error, print_json};

@@ -41,6 +41,10 @@ pub(crate) struct RunArguments {
     /// Seed for all random choices [default: a random seed, which is printed]
     #[arg(long, env = "WHITEWATER_SEED", value_name = "N", help_heading = "Faults")]
     pub(crate) seed: Option<u64>,
+    /// Run one thread at a time on a virtual clock, so that the seed repeats the whole run exactly.
+    /// This lowers the default --rate to 200
+    #[arg(long, env = "WHITEWATER_DETERMINISTIC", help_heading = "Faults")]
+    pub(crate) deterministic: bool,
     /// Generate several plans, simulate them, and run the one that reaches the most cluster states
     /// not yet covered by the runs in --runs-dir
     #[arg(long, conflicts_with = "plan", help_heading = "Faults")]
@@ -72,6 +76,7 @@ pub(crate) struct RunArguments {
         long,
         env = "WHITEWATER_RATE",
         default_value_t = 1000,
+        default_value_if("deterministic", "true", "200"),
         value_name = "N",
         help_heading = "Workload"
     )]
@@ -293,8 +298,17 @@ pub(crate) const PLAN_FLAGS: [&str; 10] = [
     "operation_deadline",
 ];
 /// The flags that select and configure the server.
-pub(crate) const SERVER_FLAGS: [&str; 8] =
-    ["mutant", "target", "etcd_reads", "server", "other_server", "journal", "tier", "server_arg"];
+pub(crate) const SERVER_FLAGS: [&str; 9] = [
+    "mutant",
+    "target",
+    "etcd_reads",
+    "server",
+    "other_server",
+    "journal",
+    "tier",
+    "server_arg",
+    "deterministic",
+];
 pub(crate) static RUN: LazyLock<Vec<Flag>> = LazyLock::new(Flag::all::<RunArguments>);
 
 /// Parses arguments of `run`, ignoring the environment.

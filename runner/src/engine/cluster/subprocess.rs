@@ -12,6 +12,7 @@
 //!   parent-death signal. Its stdin is a pipe from the runner, so it notices the runner's exit, even
 //!   after SIGKILL.
 //! - `mount` mounts the emulated disks, and passes them to the parent over stdin.
+//! - `trace` is the tracer of a deterministic run.
 //! - `test-sync` and `test-connect` each make one system call, for the self-tests of the machine.
 
 use std::ffi::{OsStr, OsString};
@@ -58,6 +59,7 @@ fn perform_role() {
             let mounted = whitewater_disk::mount_over(&folders, io::stdin());
             mounted.map_err(|error| anyhow::anyhow!("{error}"))
         }
+        (b"trace", []) => crate::engine::machine::tracer::serve(),
         (b"test-sync", [path]) => {
             File::create(path).and_then(|file| file.sync_all()).context("sync a file")
         }

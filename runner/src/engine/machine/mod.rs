@@ -4,3 +4,4 @@ pub(crate) mod environment;
 pub(crate) mod self_test;
 pub(crate) mod starvation;
 pub(crate) mod tier;
+pub(crate) mod tracer;

@@ -64,6 +64,10 @@ pub(crate) struct MonitorResult {
 
 impl StarvationMonitor {
     pub(crate) fn start(recorder: Recorder) -> io::Result<StarvationMonitor> {
+        // Load cannot delay a virtual clock.
+        if whitewater_processes::internal::is_traced() {
+            return Ok(StarvationMonitor { asleep: None, thread: None });
+        }
         let (asleep, woken) = mpsc::channel();
         let work = move || {
             let mut gauge = Detector::new(monotonic_ns(), waited_us());

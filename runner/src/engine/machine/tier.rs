@@ -10,7 +10,7 @@ use whitewater_processes::{ensure_namespace_rights, enter_new_network};
 
 use whitewater_processes::SetupError;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub(crate) enum Tier {
     /// Use `redirect` if it works, otherwise `proxy`

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::run::strength::PhaseMinimum;
+use whitewater_checker::store::run_folder::FinalStatus;
 
 use crate::engine::observe::ClusterView;
 use crate::engine::plan::Plan;
@@ -30,7 +31,7 @@ const EARLY_HEAL_DEADLINE_NS: u64 = 5 * SECOND;
 const STOP_LOAD_GRACE_NS: u64 = 2 * SECOND;
 
 /// How the execution of a run ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Ending {
     Complete,
     /// The run stopped early, because a violation with this signature was certain.
@@ -42,7 +43,7 @@ pub(crate) enum Ending {
 }
 
 /// Why a run was cancelled.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum CancelReason {
     /// SIGINT.
     Interrupted,
@@ -63,11 +64,11 @@ impl Ending {
     }
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct PhaseLog {
     /// Each phase and its start time.
     pub(crate) phases: Vec<(String, u64)>,
-    pub(crate) final_status: BTreeMap<u32, NodeStatus>,
+    pub(crate) final_status: BTreeMap<u32, FinalStatus>,
     pub(crate) server_version: String,
     /// Descriptions of faults that could not be undone.
     pub(crate) unhealed: Vec<String>,
@@ -78,6 +79,12 @@ pub(crate) struct PhaseLog {
 }
 
 impl PhaseLog {
+    pub(crate) fn add_final_status(&mut self, node: u32, status: NodeStatus) {
+        let NodeStatus { role, term, applied, state_hash, chain, .. } = status;
+        let [state_hash, chain] = [state_hash, chain].map(Option::unwrap_or_default);
+        self.final_status.insert(node, FinalStatus { role, term, applied, state_hash, chain });
+    }
+
     /// Records the start of a phase, here and in the history.
     pub(crate) fn begin(
         &mut self,

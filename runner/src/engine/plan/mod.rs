@@ -111,6 +111,9 @@ pub(crate) struct Plan {
     /// Whether the faults that are scheduled later must leave the load as it is.
     #[serde(skip)]
     pub(crate) has_steady_load: bool,
+    /// The longest stall that the tracer of a deterministic run adds.
+    #[serde(skip)]
+    pub(crate) stall_max_ms: Option<u64>,
 }
 
 /// The data with which a plan is completed once the opening has measured the server.
@@ -235,6 +238,7 @@ impl Plan {
             server_settings: None,
             target: None,
             bounds: None,
+            stall_max_ms: None,
             objectives: Vec::new(),
             known: Vec::new(),
             is_calm: false,
@@ -389,6 +393,22 @@ impl Plan {
     /// Sets the timing guarantees to check.
     pub(crate) fn with_bounds(self, bounds: Option<LivenessBounds>) -> Self {
         Self { bounds, ..self }
+    }
+
+    /// Extends the liveness bounds by the time for which the tracer can stall a node within them.
+    pub(crate) fn allow_for_stalls(&mut self) {
+        let Some((it, longest)) = self.bounds.as_mut().zip(self.stall_max_ms) else { return };
+        let limits = [
+            &mut it.leader_within_ms,
+            &mut it.service_within_ms,
+            &mut it.in_office_within_ms,
+            &mut it.stands_within_ms,
+            &mut it.service_expected_ms,
+        ];
+        limits
+            .into_iter()
+            .flatten()
+            .for_each(|ms| *ms += *ms / whitewater_tracer::STALL_SPACING + longest);
     }
 
     /// Adjusts the server's default timing guarantees for this plan's server settings.

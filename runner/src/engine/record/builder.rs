@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::run_folder::{
-    Environment, FinalStatus, Part, RunRecord, SCHEMA_VERSION, Settings,
+    Environment, Part, RunRecord, SCHEMA_VERSION, Settings,
 };
 use whitewater_checker::{Options, objectives_of_run};
 use whitewater_history::analysis::Analysis;
@@ -16,7 +16,6 @@ use crate::engine::nemesis::{FAMILIES, Family, Fault, find};
 use crate::engine::phases::{Ending, PhaseLog};
 use crate::engine::plan::Plan;
 use crate::engine::store::RunFolder;
-use whitewater_target::NodeStatus;
 
 /// Everything that goes into a run's record, except the check results.
 pub(crate) struct RecordInputs<'a> {
@@ -84,7 +83,7 @@ impl RecordInputs<'_> {
             duration_ms: (to_ns - from_ns) / 1_000_000,
             phases: self.log.phases,
             interrupted: self.ending.signal().map(str::to_owned),
-            final_status: statuses.map(|(node, it)| (node_name(*node), final_status(it))).collect(),
+            final_status: statuses.map(|(node, it)| (node_name(*node), it.clone())).collect(),
             signature: ranking::signature(&analysis),
             analysis,
             judged: Some(environment::checker_info(self.options)),
@@ -112,16 +111,6 @@ fn unused_families(
     };
     let missing = FAMILIES.iter().filter(|family| !is_planned(family));
     missing.map(|family| (family.name.to_owned(), why(family))).collect()
-}
-
-fn final_status(status: &NodeStatus) -> FinalStatus {
-    FinalStatus {
-        role: status.role.clone(),
-        term: status.term,
-        applied: status.applied,
-        state_hash: status.state_hash.clone().unwrap_or_default(),
-        chain: status.chain.clone().unwrap_or_default(),
-    }
 }
 
 #[cfg(test)]

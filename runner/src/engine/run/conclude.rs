@@ -3,6 +3,7 @@
 //! Reports matter most when something went wrong, so each step is attempted even if earlier ones
 //! failed.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_checker::recording::fault::Scope;
-use whitewater_checker::store::run_folder::{DATA, REPORT, RunRecord};
+use whitewater_checker::store::run_folder::{DATA, Environment, REPORT, RunRecord};
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_checker::{Options, Verdict, check_run};
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
@@ -18,13 +19,14 @@ use whitewater_processes::monotonic_ns;
 use whitewater_reports::TerminalStyle;
 
 use super::options::{ExtraCheck, KeepData, RunConfig};
-use super::progress::RunEvent;
+use super::progress::{Progress, RunEvent};
 use super::relative_to_cwd;
 use super::setup::RunContext;
 use crate::engine::nemesis::{
-    Family, REPLACE, Requirement, replacement_omitted_reason, unsupported_reason,
+    FAMILIES, Family, REPLACE, Requirement, replacement_omitted_reason, unsupported_reason,
 };
 use crate::engine::phases::{Ending, PhaseLog};
+use crate::engine::plan::Plan;
 use crate::engine::record::builder::RecordInputs;
 use crate::engine::store::{RunFolder, Store, retention};
 
@@ -52,43 +54,86 @@ impl FinishedRun {
 /// The check budget after an interrupt, when the user is waiting for the terminal.
 const INTERRUPTED_BUDGET: Duration = Duration::from_secs(5);
 
-/// Checks the run folder, and writes the record and the reports. `noted` is the
-/// result of flushing the history.
+/// What the record needs to know about an executed run, besides the files in its folder.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(super) struct Executed {
+    /// The plan as it was completed during the run.
+    plan: Plan,
+    pub(super) ending: Ending,
+    log: PhaseLog,
+    /// The reason why the history is incomplete.
+    unrecorded: Option<String>,
+    pub(super) environment: Environment,
+    pub(super) time_ns: (u64, u64),
+    /// The fault families that the run could not use, each with the reason.
+    unavailable: BTreeMap<String, String>,
+    warnings: Vec<String>,
+}
+
+impl Executed {
+    /// Flushes the history of a run whose nodes have stopped.
+    pub(super) fn new(
+        config: &RunConfig,
+        context: &RunContext,
+        ending: Ending,
+        log: PhaseLog,
+    ) -> Self {
+        let reason = |family: &Family| {
+            Some((family.name.to_owned(), unavailable_reason(config, context, family)?))
+        };
+        Self {
+            plan: config.plan.clone(),
+            ending,
+            log,
+            unrecorded: context.recorder.flush().err().map(|error| error.to_string()),
+            environment: context.environment.clone(),
+            time_ns: (context.origin_ns, monotonic_ns()),
+            unavailable: FAMILIES.into_iter().filter_map(reason).collect(),
+            warnings: context.target.warnings(),
+        }
+    }
+}
+
+/// Checks the run folder, and writes the record and the reports. `save_data` is called if the nodes' data is to be kept.
 pub(super) async fn conclude(
     mut config: RunConfig,
-    context: &RunContext,
-    ending: Ending,
-    log: PhaseLog,
-    noted: io::Result<()>,
+    (folder, started): (RunFolder, jiff::Timestamp),
+    executed: Executed,
+    progress: &Progress,
+    save_data: impl FnOnce() -> io::Result<()>,
 ) -> anyhow::Result<FinishedRun> {
+    progress.report(RunEvent::Checking);
+    let Executed { plan, ending, log, unrecorded, environment, time_ns, unavailable, warnings } =
+        executed;
+    config.plan = plan;
     let extra_check = config.extra_check.take();
     let config = &config;
     let options = options(config, &ending);
-    let analysis = match noted {
-        Ok(()) => check_folder(extra_check, context, &ending, options.clone()).await?,
+    let analysis = match unrecorded {
+        None => check_folder(extra_check, &folder, &ending, options.clone()).await?,
         // The history is incomplete, so it cannot be checked. Report only the reason.
-        Err(error) => {
+        Some(error) => {
             let reason = match &ending {
                 Ending::Environment(reason) => reason.clone(),
-                _ => error.to_string(),
+                _ => error,
             };
             Analysis::from_checks(vec![error_check("run", "the run was recorded", reason)])
         }
     };
     let inputs = RecordInputs {
-        folder: &context.folder,
+        folder: &folder,
         plan: &config.plan,
-        target: context.target.name().into(),
+        target: config.target.name().into(),
         is_simulated: false,
         server: config.build.program.clone(),
         mutant: config.options.mutant.clone(),
-        unavailable_reason: &|family| unavailable_reason(config, context, family),
+        unavailable_reason: &|family| unavailable.get(family.name).cloned(),
         command: &config.command,
         setup: config.setup.clone(),
         part: config.options.part.clone(),
-        environment: context.environment.clone(),
-        started: context.started,
-        time_ns: (context.origin_ns, monotonic_ns()),
+        environment,
+        started,
+        time_ns,
         log,
         ending: &ending,
         options: &options,
@@ -96,18 +141,21 @@ pub(super) async fn conclude(
     let mut record = inputs.into_record(analysis);
     record.settings.families_left_out.extend(omitted_fault(config));
     let store = Store::new(config.options.runs_dir.clone());
-    store.complete(&context.folder, &record)?;
-    drop_data(config, context, record.verdict);
-    let reports = whitewater_reports::write_all(&context.folder.path)
+    store.complete(&folder, &record)?;
+    let warn = |line: &str| progress.report(RunEvent::Notice(line));
+    if !keeps_data(config, record.verdict) {
+        let _ = fs::remove_dir_all(folder.join(DATA));
+    } else if let Err(error) = save_data() {
+        warn(&format!("warning: the nodes' data could not be saved: {error}"));
+    }
+    let reports = whitewater_reports::write_all(&folder.path)
         .context("write the reports")
         .and_then(|()| whitewater_reports::write_index(store.root()).context("write the index"));
-    let statistics = Statistics::of_run(&context.folder.path).unwrap_or_default();
-    let warn = |line: &str| context.progress.report(RunEvent::Notice(line));
-    retention::compress_run(&context.folder, warn);
+    let statistics = Statistics::of_run(&folder.path).unwrap_or_default();
+    retention::compress_run(&folder, warn);
     if config.options.keep_data != KeepData::Always {
-        retention::trim_data(&context.folder, warn);
+        retention::trim_data(&folder, warn);
     }
-    let (folder, warnings) = (context.folder.clone(), context.target.warnings());
     Ok(FinishedRun { folder, record, statistics, ending, warnings, reports: reports.map(drop) })
 }
 
@@ -153,11 +201,11 @@ fn options(config: &RunConfig, ending: &Ending) -> Options {
 
 async fn check_folder(
     extra_check: Option<ExtraCheck>,
-    context: &RunContext,
+    folder: &RunFolder,
     ending: &Ending,
     options: Options,
 ) -> anyhow::Result<Analysis> {
-    let path = context.folder.path.clone();
+    let path = folder.path.clone();
     let check = move || {
         extra_check.map_or(Ok(()), |check| check(&path, &options))?;
         anyhow::Ok(check_run(&path, &options)?)
@@ -194,20 +242,22 @@ fn error_check(name: &str, title: &str, explanation: String) -> CheckResult {
     }
 }
 
-/// Removes the nodes' data unless it is to be kept. Errors are ignored.
-fn drop_data(config: &RunConfig, context: &RunContext, verdict: Verdict) {
-    let keeps = match config.options.keep_data {
+fn keeps_data(config: &RunConfig, verdict: Verdict) -> bool {
+    match config.options.keep_data {
         KeepData::Always => true,
         KeepData::Never => false,
         KeepData::Failed => verdict != Verdict::Pass,
-    };
-    if !keeps {
-        let _ = fs::remove_dir_all(context.folder.join(DATA));
     }
 }
 
 /// The lines below the verdict: the seed and the path of the report.
 pub(crate) fn footer(record: &RunRecord, report: &Path) -> String {
     let seed = record.known_seed().map(|seed| format!("  seed    {seed}\n")).unwrap_or_default();
-    format!("{seed}  report  {}\n", relative_to_cwd(report).display())
+    let replay =
+        report.parent().and_then(|folder| whitewater_reports::exact_replay(record, folder));
+    let replay = replay
+        .filter(|_| record.verdict != Verdict::Pass)
+        .map(|it| format!("  replay  {it}\n"))
+        .unwrap_or_default();
+    format!("{seed}{replay}  report  {}\n", relative_to_cwd(report).display())
 }

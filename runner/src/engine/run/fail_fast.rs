@@ -3,14 +3,15 @@
 //! The check reads the run folder, and [`Certainty`] decides what a partial history proves. The
 //! final verdict still comes from the complete history.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::run::certainty::{Certainty, Look};
 use whitewater_checker::{Options, check_run};
 
-use super::options::ANY;
+use super::options::{ANY, RunConfig};
 
 /// The minimum time between two checks, which lets the nodes' traces catch up with each other.
 const PAUSE_LEAST: Duration = Duration::from_secs(1);
@@ -21,42 +22,64 @@ const PAUSE_TIMES: u32 = 9;
 const SEARCH: Duration = Duration::from_secs(2);
 const MEMORY_BYTES: u64 = 512 << 20;
 
-/// Checks the run folder repeatedly until a violation with the signature `enough` (or [`ANY`]) is
-/// certain, and stores its signature. Stops if a check panics.
-pub(super) async fn check_continuously(
+/// The interim checks of one run.
+pub(super) struct InterimChecks {
     folder: PathBuf,
+    /// The signature that ends the run, or [`ANY`].
     enough: String,
-    mut certainty: Certainty,
-    certain: Arc<OnceLock<String>>,
-) {
-    let mut pause = PAUSE_LEAST;
-    loop {
-        tokio::time::sleep(pause).await;
-        let begun = Instant::now();
+    certainty: Certainty,
+}
+
+impl InterimChecks {
+    /// Returns `None` if the run is not to end early.
+    pub(super) fn for_run(config: &RunConfig, folder: &Path) -> Option<Self> {
+        let certainty =
+            Certainty::new(config.plan.may_have(|family| family.scope == Scope::Members));
+        Some(Self {
+            folder: folder.to_owned(),
+            enough: config.options.fail_fast.clone()?,
+            certainty,
+        })
+    }
+
+    /// Checks the run folder once. Only the violation that the user is looking for counts as certain.
+    pub(super) fn look(&mut self) -> Look {
         let options = Options {
             budget: SEARCH,
             memory_bytes: MEMORY_BYTES,
             threads: 1,
             ..Options::default()
         };
-        let path = folder.clone();
-        let checked = tokio::task::spawn_blocking(move || check_run(&path, &options)).await;
-        let Ok(checked) = checked else { return };
         // A file that is just being created may be unreadable; the next check will read it.
-        let look = checked.map_or(Look::Nothing, |analysis| certainty.look(&analysis));
-        pause = pause_after(&look, begun.elapsed());
-        // Stop only for a violation that the rest of the history cannot explain away, and only for
-        // the one that the user is looking for.
-        if let Look::Certain(signature) = look
-            && (enough == ANY || enough == signature)
+        match check_run(&self.folder, &options).map_or(Look::Nothing, |it| self.certainty.look(&it))
         {
-            return drop(certain.set(signature));
+            Look::Certain(signature) if self.enough != ANY && self.enough != signature => {
+                Look::Nothing
+            }
+            look => look,
+        }
+    }
+
+    /// Checks until a violation is certain, and stores its signature. Stops if a check panics.
+    pub(super) async fn repeat(mut self, certain: Arc<OnceLock<String>>) {
+        let mut pause = PAUSE_LEAST;
+        loop {
+            tokio::time::sleep(pause).await;
+            let begun = Instant::now();
+            let Ok((look, checks)) = tokio::task::spawn_blocking(move || (self.look(), self)).await
+            else {
+                return;
+            };
+            (self, pause) = (checks, pause_after(&look, begun.elapsed()));
+            if let Look::Certain(signature) = look {
+                return drop(certain.set(signature));
+            }
         }
     }
 }
 
 /// The pause after a check that lasted `took`.
-fn pause_after(look: &Look, took: Duration) -> Duration {
+pub(super) fn pause_after(look: &Look, took: Duration) -> Duration {
     match look {
         // A violation is likely, so confirm it soon.
         Look::Perhaps => PAUSE_LEAST,

@@ -75,6 +75,7 @@ impl FaultPhase {
         let mut plan = self.plan.clone().completed(&injector.executed, now_ms, timing);
         if plan.target.is_some() {
             plan.bounds = Some(limits.liveness_bounds(self.target.liveness_limit()));
+            plan.allow_for_stalls();
         }
         let summary = describe(&injector.samples, timing, now_ms, plan.time_ms);
         Measured { plan, limits, summary }

@@ -9,11 +9,8 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use whitewater_checker::recording::fault::Scope;
-use whitewater_checker::run::certainty::Certainty;
 use whitewater_processes::monotonic_ns;
 
-use super::fail_fast::check_continuously;
 use super::fault_phase::FaultPhase;
 use super::progress::{HEARTBEAT_EVERY, Progress, ProgressSnapshot, RunEvent};
 use super::setup::RunContext;
@@ -65,25 +62,17 @@ pub(crate) enum StartError {
     TargetFile(String),
 }
 
-/// Drives the run to its end, or until a violation with the signature `enough` is certain. If this
+/// Drives the run to its end, or until `certain` holds the signature of a violation. If this
 /// future is cancelled, faults stay active.
 pub(super) async fn live(
     plan: &Plan,
     context: &RunContext,
-    enough: Option<&str>,
+    certain: Arc<OnceLock<String>>,
     phases: &mut Phases<'_>,
 ) -> Ending {
     let (updates, inbox) = mpsc::unbounded_channel();
     let clients = context.clients(plan);
     let nemesis = JoinSet::new();
-    let certain = Arc::<OnceLock<String>>::default();
-    let mut sentinel = JoinSet::new();
-    if let Some(enough) = enough {
-        let certainty = Certainty::new(plan.may_have(|family| family.scope == Scope::Members));
-        let folder = context.folder.path.clone();
-        let enough = enough.to_owned();
-        sentinel.spawn(check_continuously(folder, enough, certainty, certain.clone()));
-    }
     let healed = None;
     let supervisor = JoinSet::new();
     let progress = &context.progress;
@@ -299,15 +288,16 @@ impl Run<'_> {
                 self.supervisor.shutdown().await;
                 let keys = self.clients.with_shared(|shared| shared.generator.readable_keys());
                 let within_ms = Timing::for_target(&*context.target).settles_within_ms();
-                log.final_status =
+                let statuses =
                     context.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
                 let reports_state =
                     context.profile.traces || context.target.capabilities().has_state_request;
-                if reports_state && log.final_status.values().all(|it| it.state_hash.is_none()) {
+                if reports_state && statuses.values().all(|it| it.state_hash.is_none()) {
                     let reason = "no node reported a state hash at the end, so the final states were not \
                          compared";
                     log.incomplete.push(reason.to_owned());
                 }
+                statuses.into_iter().for_each(|(node, it)| log.add_final_status(node, it));
             }
         }
         Ok(())

@@ -6,6 +6,7 @@
 //! [`live`]: faults are still healed, servers are stopped, and the recorded part is checked.
 
 mod conclude;
+pub(crate) mod deterministic;
 mod fail_fast;
 mod fault_phase;
 mod live;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use whitewater_checker::internal::{FaultCoverage, MILLISECOND};
 use whitewater_checker::recording::starvation::Starvation;
 use whitewater_checker::store::run_folder::{LOGS, RUNNER_LOG};
@@ -36,7 +38,9 @@ use crate::engine::phases::{CancelReason, Ending, Phases};
 use crate::engine::plan::Plan;
 use crate::engine::plan::timing::Timing;
 use crate::engine::workload;
+use conclude::Executed;
 pub(crate) use conclude::{FinishedRun, footer};
+use fail_fast::InterimChecks;
 pub(crate) use options::*;
 pub(crate) use progress::{ProgressSink, RunEvent};
 use setup::RunContext;
@@ -56,6 +60,10 @@ pub(crate) struct Cancellation(watch::Sender<Option<CancelReason>>);
 impl Cancellation {
     pub(crate) fn cancel(&self, reason: CancelReason) {
         self.0.send_replace(Some(reason));
+    }
+
+    fn reason(&self) -> Option<CancelReason> {
+        *self.0.borrow()
     }
 
     pub(crate) async fn wait(&self) -> CancelReason {
@@ -78,6 +86,9 @@ pub(crate) fn execute(
     sink: ProgressSink,
     cancellation: Cancellation,
 ) -> anyhow::Result<FinishedRun> {
+    if let Some(recipe) = config.deterministic.clone() {
+        return on_own_thread(move || deterministic::execute(config, recipe, sink, &cancellation));
+    }
     let limit = limit(&config);
     let cluster = Arc::<OnceLock<Weak<Cluster>>>::default();
     let (finished, result) = mpsc::channel();
@@ -102,6 +113,17 @@ pub(crate) fn execute(
     })
 }
 
+/// Runs `work` on a thread with a large stack and without an async runtime.
+fn on_own_thread<T: Send + 'static>(
+    work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    let thread = thread::Builder::new().name("run".into()).stack_size(STACK_BYTES).spawn(work);
+    thread
+        .context("start a thread")?
+        .join()
+        .unwrap_or_else(|_| Err(anyhow::anyhow!("whitewater panicked")))
+}
+
 /// `cluster` is set as soon as there is one, so that a run that hangs can be aborted.
 async fn run_phases(
     mut config: RunConfig,
@@ -111,11 +133,28 @@ async fn run_phases(
 ) -> anyhow::Result<FinishedRun> {
     let mut context = RunContext::create(&mut config, sink).await?;
     cluster.get_or_init(|| Arc::downgrade(&context.cluster));
+    let (certain, mut interim) = (Arc::<OnceLock<String>>::default(), JoinSet::new());
+    if let Some(checks) = InterimChecks::for_run(&config, &context.folder.path) {
+        interim.spawn(checks.repeat(certain.clone()));
+    }
+    let executed = drive(&mut config, &mut context, cancellation, certain).await?;
+    drop(interim);
+    let run = (context.folder.clone(), context.started);
+    conclude::conclude(config, run, executed, &context.progress, || Ok(())).await
+}
+
+/// Executes the plan, and stops the nodes. Ends early once `certain` holds the signature of a violation.
+async fn drive(
+    config: &mut RunConfig,
+    context: &mut RunContext,
+    cancellation: &Cancellation,
+    certain: Arc<OnceLock<String>>,
+) -> anyhow::Result<Executed> {
     let progress = &context.progress;
     progress
         .log_to(&context.folder.join(RUNNER_LOG))
         .with_context(|| format!("create {RUNNER_LOG}"))?;
-    announce(&config.plan, &context);
+    announce(&config.plan, context);
     let timing = Timing::for_target(&*config.target);
     let rest_ms = match context.profile.promised.reads {
         Reads::Stale => timing.settles_within_ms(),
@@ -126,9 +165,8 @@ async fn run_phases(
     let mut phases = Phases::new(&config.plan, logs, reported, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
     phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name);
-    let enough = config.options.fail_fast.as_deref();
     let ending = tokio::select! {
-        ending = live::live(&config.plan, &context, enough, &mut phases) => ending,
+        ending = live::live(&config.plan, context, certain, &mut phases) => ending,
         reason = cancellation.wait() => Ending::Interrupted(reason),
         failure = context.recorder.failed() => Ending::Environment(failure),
     };
@@ -136,7 +174,7 @@ async fn run_phases(
     if let Some(measured) = context.measured.get() {
         config.plan = measured.plan.clone();
     }
-    live::tear_down(&context, &mut log).await;
+    live::tear_down(context, &mut log).await;
     let watched = context.starvation_monitor.stop();
     context.environment.pace_ns = watched.pace_ns;
     let starvation = Starvation::from_events(&watched.events);
@@ -155,12 +193,10 @@ async fn run_phases(
     log.notes.extend(workload::adaptation_note(&config.plan.workload));
     log.notes.extend(context.target.warnings());
     log.notes.extend(context.router.iter().flat_map(|router| router.notes()));
-    log.notes.extend(save_coverage(&config.plan, &context).err().map(|error| format!("{error:#}")));
+    log.notes.extend(save_coverage(&config.plan, context).err().map(|error| format!("{error:#}")));
     log.note(&ending, &mut context.recorder.clone());
-    let noted = context.recorder.flush();
     weakness.iter().for_each(|weakness| progress.info(weakness));
-    progress.report(RunEvent::Checking);
-    conclude::conclude(config, &context, ending, log, noted).await
+    Ok(Executed::new(config, context, ending, log))
 }
 
 /// Stores the sequences and durability steps that the run has covered, and those that it has not.

@@ -1,5 +1,6 @@
 //! The inputs of a run.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,28 @@ pub(crate) struct RunConfig {
     /// The source of operations, if a test defines them.
     pub(crate) custom_workload: Option<Arc<dyn CustomWorkload>>,
     pub(crate) extra_check: Option<ExtraCheck>,
+    /// Set for a deterministic run.
+    pub(crate) deterministic: Option<Recipe>,
+}
+
+/// How a process under the tracer builds the same [`RunConfig`] again.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Recipe {
+    Command {
+        /// The flags of `run` that affect the execution.
+        flags: Vec<String>,
+        /// The contents of the files that other flags name, by flag.
+        files: BTreeMap<String, String>,
+    },
+    Test {
+        name: String,
+        /// The number of runs that the test has started before this one.
+        number: usize,
+        /// Their results, which the process under the tracer returns without running them.
+        #[serde(skip)]
+        earlier: serde_json::Value,
+    },
 }
 
 /// A check that needs code which the checker does not have, such as a user's model. It is called

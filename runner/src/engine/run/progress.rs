@@ -44,7 +44,7 @@ pub(crate) enum RunEvent<'a> {
     Checking,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub(crate) struct ProgressSnapshot {
     pub(crate) counts: Counts,
     /// The leader and its term.

@@ -65,11 +65,10 @@ pub(super) struct RunContext {
     custom_workload: Option<Arc<dyn CustomWorkload>>,
     nodes: Vec<u32>,
     /// The families that were dropped from the plan because of this machine, with the reasons.
-    pub(super) dropped: BTreeMap<&'static str, String>,
+    pub(super) dropped: BTreeMap<String, String>,
     /// Set once the opening faults have measured a server of unknown speed.
     pub(super) measured: Arc<OnceLock<Measured>>,
     _reservation: Reservation,
-    /// A lock that shows other processes that the run is in progress.
     _held: Option<File>,
 }
 
@@ -128,7 +127,7 @@ fn require_interception(
 async fn check_optional_faults(
     plan: &mut Plan,
     self_test: &SelfTest<'_>,
-) -> Result<BTreeMap<&'static str, String>, SetupError> {
+) -> Result<BTreeMap<String, String>, SetupError> {
     let mut dropped = BTreeMap::new();
     for family in FAMILIES
         .into_iter()
@@ -155,7 +154,7 @@ async fn check_optional_faults(
             )));
         }
         *plan = plan.clone().without_extras(|extra| extra == name);
-        dropped.insert(name, why);
+        dropped.insert(name.to_owned(), why);
     }
     Ok(dropped)
 }
@@ -196,15 +195,20 @@ async fn tier(
     Ok(Some(chosen))
 }
 
-/// Tests the machine's capabilities before the run folder is created. Returns the families that were
-/// dropped, each with the reason, and the selected tier.
-async fn check_machine(
-    config: &mut RunConfig,
-) -> anyhow::Result<(BTreeMap<&'static str, String>, Option<SelectedTier>)> {
+/// What the machine can do for a run.
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+pub(super) struct MachineSupport {
+    /// The families that were dropped from the plan, each with the reason.
+    pub(super) dropped: BTreeMap<String, String>,
+    tier: Option<SelectedTier>,
+}
+
+/// Tests the machine's capabilities before the run folder is created.
+pub(super) async fn check_machine(config: &mut RunConfig) -> anyhow::Result<MachineSupport> {
     let scratch = tempfile::tempdir().context("create a temporary folder")?;
     let self_test = SelfTest::new(scratch.path()).map_err(SetupError::from)?;
     let dropped = check_optional_faults(&mut config.plan, &self_test).await?;
-    Ok((dropped, tier(config, &self_test).await?))
+    Ok(MachineSupport { dropped, tier: tier(config, &self_test).await? })
 }
 
 /// Mounts emulated disks for the nodes' data under `folder`, if the plan has power faults.
@@ -266,6 +270,15 @@ fn journals(config: &RunConfig, folder: &RunFolder) -> anyhow::Result<BTreeMap<u
     Ok((1..=config.plan.nodes).map(path).collect())
 }
 
+/// Creates the run folder, with a lock that shows other processes that the run is in progress.
+pub(super) fn create_folder(
+    config: &RunConfig,
+    started: jiff::Timestamp,
+) -> anyhow::Result<(Option<File>, RunFolder)> {
+    let folder = Store::new(config.options.runs_dir.clone()).create(started, config.plan.nodes)?;
+    Ok((folder.lock_running(), folder))
+}
+
 impl Drop for RunContext {
     fn drop(&mut self) {
         self.cluster.abort();
@@ -274,8 +287,18 @@ impl Drop for RunContext {
 
 impl RunContext {
     pub(super) async fn create(config: &mut RunConfig, sink: ProgressSink) -> anyhow::Result<Self> {
-        let (dropped, tier) = check_machine(config).await?;
-        let (config, plan) = (&*config, &config.plan);
+        let support = check_machine(config).await?;
+        Self::create_in(None, config, support, sink).await
+    }
+
+    /// Uses `folder` if another process has created and locked it.
+    pub(super) async fn create_in(
+        folder: Option<RunFolder>,
+        config: &RunConfig,
+        support: MachineSupport,
+        sink: ProgressSink,
+    ) -> anyhow::Result<Self> {
+        let (MachineSupport { dropped, tier }, plan) = (support, &config.plan);
         // Each proxied connection needs two file descriptors.
         whitewater_processes::internal::raise_file_limit();
         let started = jiff::Timestamp::now();
@@ -283,8 +306,10 @@ impl RunContext {
         let target = config.target.clone();
         let profile = target.profile();
         let reservation = reserve(config, &profile)?;
-        let folder = Store::new(config.options.runs_dir.clone()).create(started, plan.nodes)?;
-        let held = folder.lock_running();
+        let (held, folder) = match folder {
+            Some(folder) => (None, folder),
+            None => create_folder(config, started)?,
+        };
         folder.write_json(PLAN, plan)?;
         let (recorder, starvation_monitor) = recording(&folder, config.options.is_canary())?;
         let nodes: Vec<u32> = (1..=plan.nodes).collect();

@@ -9,7 +9,7 @@ pub(crate) struct Tally {
     pub(crate) counts: BTreeMap<&'static str, Counts>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Counts {
     /// Successful operations.
     pub(crate) ok: u64,

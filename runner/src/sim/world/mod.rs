@@ -210,7 +210,7 @@ impl<'a> World<'a> {
                             &status,
                             true,
                         ));
-                        log.final_status.insert(node, status);
+                        log.add_final_status(node, status);
                     }
                 }
             }

@@ -181,7 +181,7 @@ const TRIES_MAX: u32 = 100;
 /// the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MinHits {
-    hits: u32,
+    pub(crate) hits: u32,
     pub(crate) tries: u32,
 }
 

@@ -1,9 +1,10 @@
 //! `whitewater replay`: repeats a failed run and measures how often its violation recurs. `shrink`
 //! starts from the same [`OriginalRun`].
 //!
-//! A real run repeats the plan but not the interleaving, because real processes are not
-//! deterministic. A simulated run is deterministic, so it is repeated once and must match bit for
-//! bit.
+//! A run in real time repeats the plan but not the interleaving. A deterministic run ([`exact`]) or a simulated one is
+//! repeated once, and must be identical.
+
+mod exact;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -28,6 +29,7 @@ use whitewater_server::AnyMutant;
 
 use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
 use crate::campaign::shrink::search::from_witness;
+use crate::console::archive::OpenedRun;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::StoreArguments;
 use crate::console::invocation;
@@ -36,6 +38,7 @@ use crate::console::progress::Verbosity;
 use crate::console::stored_runs::record_or_reconstruction;
 use crate::engine::machine::environment;
 use crate::engine::plan::Plan;
+use crate::engine::run::deterministic::{Execution, StopAt};
 use crate::engine::run::relative_to_cwd;
 use crate::engine::store::{RunFolder, Store};
 use crate::sim::{self, SeedOutcome};
@@ -43,12 +46,28 @@ use crate::sim::{self, SeedOutcome};
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct ReplayArguments {
-    /// A run with a violation: a folder, an id prefix, `latest` or `last-failed`
+    /// A run with a violation, or any deterministic run: a folder, an id prefix, `latest`, `last-failed`, or the
+    /// exported file of a deterministic run
     #[arg(default_value = LAST_FAILED)]
     run: String,
-    /// Number of repeats. A simulated run is deterministic and is repeated only once
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N")]
-    times: u32,
+    /// Number of repeats [default: 10, or 1 for a deterministic or simulated run]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N")]
+    times: Option<u32>,
+    /// Look for a deterministic run that fails like this real-time run, with up to --times seeds
+    #[arg(long, conflicts_with_all = ["witness", "keep_going"])]
+    deterministic: bool,
+    /// Freeze a deterministic run at a time such as 12.5s, or at its `violation`, and print how to attach gdb
+    #[arg(long, value_parser = |text: &str| text.parse::<StopAt>().map(|_| text.to_owned()), value_name = "TIME|violation", conflicts_with = "times")]
+    stop_at: Option<String>,
+    /// Write a core file of each node at that time, or at the violation, and exit. This needs gdb
+    #[arg(long, conflicts_with = "times")]
+    core: bool,
+    /// The target file of a deterministic run, if it has moved
+    #[arg(long, value_name = "FILE")]
+    target: Option<PathBuf>,
+    /// The server executable of a deterministic run, if it has moved
+    #[arg(long, value_name = "PATH")]
+    server: Option<PathBuf>,
     /// Use only the clients and the key that appear in the violation's witness
     #[arg(long)]
     witness: bool,
@@ -62,8 +81,18 @@ pub(crate) struct ReplayArguments {
     json: bool,
 }
 
+impl ReplayArguments {
+    fn stops(&self) -> bool {
+        self.stop_at.is_some() || self.core
+    }
+}
+
+/// The default number of repeats of a run in real time.
+const TIMES: u32 = 10;
+
 const EXAMPLES: &str = "\
 Exit codes:
+  0  A deterministic run was identical, and had no violation or was stopped
   1  The same violation occurred at least once
   3  The violation was not reproduced
 
@@ -71,7 +100,9 @@ Examples:
   # Repeat the newest run with a violation ten times
   whitewater replay
   # Repeat a specific run three times
-  whitewater replay 7f3a --times 3";
+  whitewater replay 7f3a --times 3
+  # Freeze a deterministic run at its violation, to attach a debugger
+  whitewater replay --stop-at violation";
 
 pub(crate) fn run(arguments: &ReplayArguments) -> anyhow::Result<Exit> {
     Ok(child_run::block_on(replay(arguments, Verbosity::new(arguments.json)))?.exit)
@@ -81,7 +112,12 @@ pub(crate) fn run(arguments: &ReplayArguments) -> anyhow::Result<Exit> {
 pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<FollowUp> {
     let arguments = ReplayArguments {
         run: folder.display().to_string(),
-        times,
+        times: Execution::read(folder)?.is_none().then_some(times),
+        deterministic: false,
+        stop_at: None,
+        core: false,
+        target: None,
+        server: None,
         witness: false,
         keep_going: false,
         store: StoreArguments::containing(folder),
@@ -90,7 +126,31 @@ pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<Follo
     replay(&arguments, Verbosity::SILENT).await
 }
 
+/// Looks for a deterministic run that fails like the run in `folder`, unless that is deterministic itself.
+pub(crate) async fn find_exact(folder: &Path, budget: Duration) -> anyhow::Result<FollowUp> {
+    let original =
+        OriginalRun::find(&StoreArguments::containing(folder).open(), &folder.to_string_lossy())?;
+    if original.is_deterministic() || original.record.settings.is_simulated() {
+        return Ok(FollowUp::new(Exit::Violation, None));
+    }
+    exact::search(&original, TIMES, budget, Verbosity::SILENT).await
+}
+
 async fn replay(arguments: &ReplayArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
+    let run = OpenedRun::open(&arguments.store.open(), &arguments.run)?;
+    if let Some(execution) = Execution::read(&run.folder.path)? {
+        return exact::replay(arguments, &run, &execution, verbosity).await;
+    } else if arguments.stops()
+        || arguments.target.is_some()
+        || arguments.server.is_some()
+        || run.archive().is_some()
+    {
+        return Err(usage(format!(
+            "{} is not a deterministic run, which --stop-at, --core, --target, --server and exported files need; to look for one with the same failure, run `{}`",
+            run.folder.id,
+            invocation::command(["replay", &run.folder.id, "--deterministic"])
+        )));
+    }
     let original = OriginalRun::find(&arguments.store.open(), &arguments.run)?;
     verbosity.info(&format!(
         "{}: {}, {}",
@@ -100,6 +160,15 @@ async fn replay(arguments: &ReplayArguments, verbosity: Verbosity) -> anyhow::Re
     ));
     if original.record.settings.is_simulated() {
         return in_simulator(arguments, &original, verbosity);
+    }
+    if arguments.deterministic {
+        return exact::search(
+            &original,
+            arguments.times.unwrap_or(TIMES),
+            Duration::MAX,
+            verbosity,
+        )
+        .await;
     }
     // Save the rate only if both the plan and the server are unchanged. Otherwise it does not
     // describe the original run.
@@ -144,7 +213,8 @@ async fn on_processes(
     let mut interrupted = None;
     let mut missing = None;
     let mut others = BTreeMap::new();
-    for number in 1..=arguments.times {
+    let times = arguments.times.unwrap_or(TIMES);
+    for number in 1..=times {
         let ended = child_run::execute(&wanted).await?;
         interrupted = ended.interrupted;
         if interrupted.is_some() {
@@ -158,7 +228,7 @@ async fn on_processes(
             );
             saves_rate = false;
         }
-        report_run((number, arguments.times), &shown, &ended, verbosity);
+        report_run((number, times), &shown, &ended, verbosity);
         match (shown, ended.folder) {
             (Reproduction::Failed(why), _) => {
                 failed += 1;
@@ -189,7 +259,7 @@ async fn on_processes(
         failed => format!("; {failed} more could not be executed"),
     };
     verbosity.info(&format!("reproduced in {rate}{failed_too}"));
-    verbosity.event(&summary(original, rate, failed));
+    verbosity.event(&summary(&original.folder, Some(&original.signature), rate, failed));
     let exit = interrupted.unwrap_or(match (rate.hits, rate.runs) {
         (0, 0) => Exit::Environment,
         (0, _) => Exit::Undecided,
@@ -219,10 +289,10 @@ fn report_run(
     }));
 }
 
-fn summary(original: &OriginalRun, rate: Rate, failed: u32) -> Value {
+fn summary(folder: &RunFolder, signature: Option<&str>, rate: Rate, failed: u32) -> Value {
     let (low, high) = rate.interval();
     json!({
-        "event": "summary", "run": original.folder.path, "signature": original.signature,
+        "event": "summary", "run": folder.path, "signature": signature,
         "hits": rate.hits, "runs": rate.runs, "low": low, "high": high, "failed": failed,
     })
 }
@@ -260,7 +330,7 @@ fn in_simulator(
         "other": shown.other(), "duration_ms": outcome.simulated.as_millis() as u64,
     }));
     let rate = Rate { hits: u64::from(shown == Reproduction::Same), runs: 1 };
-    verbosity.event(&summary(original, rate, 0));
+    verbosity.event(&summary(&original.folder, Some(&original.signature), rate, 0));
     Ok(FollowUp::new(if rate.hits > 0 { Exit::Violation } else { Exit::Undecided }, None))
 }
 
@@ -298,6 +368,10 @@ impl OriginalRun {
         };
         let plan = read_plan(&folder.join(PLAN))?;
         Ok(Self { _shield: folder.lock_in_use(), folder, record, plan, signature })
+    }
+
+    pub(crate) fn is_deterministic(&self) -> bool {
+        self.record.settings.setup.iter().any(|it| it == "--deterministic")
     }
 
     pub(crate) fn finding(&self) -> Option<&Finding> {

@@ -15,7 +15,7 @@ use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
-use whitewater_checker::internal::FaultCoverage;
+use whitewater_checker::internal::{EXECUTION, FaultCoverage, TURNS};
 use whitewater_checker::store::run_folder::{
     BACKGROUND_FAULTS, CONFORMANCE, EVENT_SOURCES, EVENTS, EXPLANATION, FAULTS, FIGURES, HISTORY,
     JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY,
@@ -88,6 +88,8 @@ pub(crate) fn is_listed(name: &str) -> bool {
         TEST,
         EVENT_SOURCES,
         FaultCoverage::FILE,
+        EXECUTION,
+        TURNS,
     ];
     others.contains(&name) || streams.iter().any(|stream| stream == name) || node_of(name).is_some()
 }

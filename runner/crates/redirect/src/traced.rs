@@ -1,0 +1,55 @@
+//! How a process in a deterministic run talks to its tracer (`whitewater-tracer`).
+//!
+//! A request is a `prctl` with an option that Linux does not have, so it fails harmlessly if there is no tracer.
+
+use std::io;
+use std::sync::LazyLock;
+
+use crate::kernel;
+
+/// The option of `prctl`. The other arguments are the kind of request, a buffer, its length and its capacity.
+pub const CONTROL: i32 = 0x5757_5452;
+const PING: u64 = 0;
+/// Sends a message to the process that started the tracer, and returns its answer.
+pub const ASK_HOST: u64 = 1;
+/// Returns a line with the address and the inode of each listening TCP socket.
+pub const LIST_LISTENERS: u64 = 2;
+/// Passes the socket on which the tracer is to send the caller's [`SUPERVISED`] calls.
+pub const SET_SUPERVISOR: u64 = 3;
+/// Changes the clocks of a process.
+pub const CHANGE_CLOCKS: u64 = 4;
+
+/// The data with which a filter marks a call for the supervisor. The tracer sends it as the thread, the number and six
+/// arguments. The answer is the thread, and an error number or [`CONTINUE`].
+pub const SUPERVISED: u32 = 1;
+/// The answer that lets a call be executed.
+pub const CONTINUE: i64 = -1;
+
+const REPLY_BYTES_MAX: usize = 64 << 10;
+
+/// Whether this process is part of a deterministic run.
+pub fn is_traced() -> bool {
+    static IS_TRACED: LazyLock<bool> = LazyLock::new(|| request(PING, &[]).is_ok());
+    *IS_TRACED
+}
+
+/// Sends a request to the tracer, and returns its reply.
+pub fn request(kind: u64, body: &[u8]) -> io::Result<Vec<u8>> {
+    let mut buffer = vec![0; body.len().max(REPLY_BYTES_MAX)];
+    buffer[..body.len()].copy_from_slice(body);
+    let length = kernel::ask_tracer::<CONTROL>(kind, &mut buffer, body.len())?;
+    buffer.truncate(length);
+    Ok(buffer)
+}
+
+/// Encodes a message that consists of numbers.
+pub fn encode(words: &[i64]) -> Vec<u8> {
+    words.iter().flat_map(|word| word.to_ne_bytes()).collect()
+}
+
+/// The inverse of [`encode`]. Missing numbers are 0.
+pub fn decode<const N: usize>(bytes: &[u8]) -> [i64; N] {
+    std::array::from_fn(|index| {
+        bytes.as_chunks().0.get(index).map_or(0, |it| i64::from_ne_bytes(*it))
+    })
+}

@@ -1,0 +1,126 @@
+//! The inputs and results of a traced execution.
+
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// The path at which traced processes see [`Settings::folder`].
+pub const FOLDER: &str = "/dev/shm/run";
+/// An empty folder for temporary files.
+pub const TEMPORARY: &str = "/dev/shm/tmp";
+/// The first reading of the virtual monotonic clock.
+pub const START_NS: u64 = 1_000_000_000_000;
+/// After the start of a stall, its process has no other for this many times its length.
+pub const STALL_SPACING: u64 = 20;
+
+/// Everything that defines an execution, besides its command.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Settings {
+    /// The seed for the schedule, the delays and all random bytes.
+    pub seed: u64,
+    /// The longest stall of a thread or a process.
+    pub stall_max_ns: u64,
+    /// The CPU time without an intercepted call after which a thread counts as spinning.
+    pub spin_limit_ms: u64,
+    /// The folder that is mounted at [`FOLDER`].
+    pub folder: PathBuf,
+    /// A subfolder that is kept in memory, where inode numbers and the order of entries are predictable.
+    pub data: PathBuf,
+    /// The file that receives one character for each turn of a thread.
+    pub turns: PathBuf,
+    /// That file of an earlier execution, to compare with.
+    pub expected_turns: Option<PathBuf>,
+    /// The virtual time at which to freeze all processes.
+    pub stop_at_ns: Option<u64>,
+    /// A file that receives one line for each intercepted call.
+    pub call_log: Option<PathBuf>,
+}
+
+/// The world outside the execution. Virtual time stands still during its methods.
+pub trait Host {
+    /// Receives [`Settings::data`], which stays readable for as long as this file is open.
+    fn started(&mut self, data: File) -> io::Result<()>;
+    /// Answers a message of a traced process.
+    fn answer(&mut self, message: &[u8]) -> io::Result<Vec<u8>>;
+    /// Reports that the processes are stopped and that a debugger can attach. They stay so until the tracer is killed.
+    fn frozen(&mut self, frozen: Frozen) -> io::Result<()>;
+}
+
+/// A process at one instant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Moment {
+    /// The virtual time.
+    pub at_ns: u64,
+    /// The name of its log file without the extension, or else of its program.
+    pub label: String,
+    /// The process id inside the execution.
+    pub pid: i32,
+}
+
+/// The result of an execution whose root has exited.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// A hash of the thread, number and time of all intercepted calls.
+    pub digest: String,
+    /// The number of those calls.
+    pub calls: u64,
+    /// The processes that crashed or exited with an error, at the last instant at which they existed.
+    pub crashes: Vec<Moment>,
+    /// The first turn that differed from [`Settings::expected_turns`].
+    pub divergence: Option<Moment>,
+}
+
+/// An execution that has reached [`Settings::stop_at_ns`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Frozen {
+    /// The PID namespace, as `/proc/PID/ns/pid` names it.
+    pub namespace: PathBuf,
+    /// All processes but the root.
+    pub processes: Vec<Moment>,
+    /// See [`Summary::divergence`].
+    pub divergence: Option<Moment>,
+}
+
+/// Why an execution could not be started or completed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The CPU is not supported.
+    #[error("it needs x86-64, but this machine is {}", std::env::consts::ARCH)]
+    Architecture,
+    /// The kernel or a container refused a step of the setup.
+    #[error("could not {0}: {1}")]
+    Setup(&'static str, io::Error),
+    /// A process did something that the tracer cannot control.
+    #[error("{} {what} after {:.3} s", .moment.label, (.moment.at_ns - START_NS) as f64 / 1e9)]
+    Uncontrolled {
+        /// The process.
+        moment: Moment,
+        /// A phrase such as "used a POSIX timer".
+        what: String,
+    },
+    /// No thread can ever run again.
+    #[error("all threads wait for each other")]
+    Deadlock,
+    /// An operation of the tracer itself failed.
+    #[error("the tracer failed: {0}")]
+    Io(#[from] io::Error),
+}
+
+impl From<nix::Error> for Error {
+    fn from(error: nix::Error) -> Self {
+        Self::Io(error.into())
+    }
+}
+
+impl Error {
+    pub(crate) fn setup<E: Into<io::Error>>(step: &'static str) -> impl FnOnce(E) -> Self {
+        move |error| Self::Setup(step, error.into())
+    }
+
+    pub(crate) fn errno(&self) -> Option<i32> {
+        if let Self::Io(error) = self { error.raw_os_error() } else { None }
+    }
+}

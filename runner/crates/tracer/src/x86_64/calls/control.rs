@@ -1,0 +1,126 @@
+//! The tracer's side of `whitewater_redirect::traced`: the root's requests, and the calls that its supervisors decide on.
+
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::AsRawFd;
+use std::rc::Rc;
+
+use nix::errno::Errno;
+use nix::sys::socket::{MsgFlags, recv};
+use nix::unistd::Pid;
+use whitewater_processes::ClockChange;
+use whitewater_redirect::traced::{self, CONTINUE, decode, encode};
+
+use crate::Error;
+use crate::x86_64::delays::{MILLISECOND, NEVER};
+use crate::x86_64::kernel::WALL_OFFSET;
+use crate::x86_64::state::{Handled, Step, Tracer};
+use crate::x86_64::thread::{Awaited, Call, Thread};
+
+pub(super) fn ask_supervisor(thread: &mut Thread) -> Handled {
+    let call = [
+        &[thread.id.as_raw().into(), thread.number()][..],
+        &thread.arguments().map(u64::cast_signed),
+    ]
+    .concat();
+    let supervisor = thread.process.supervisor.borrow().clone();
+    if supervisor.is_none_or(|it| (&*it).write_all(&encode(&call)).is_err()) {
+        return Ok(Step::fail(libc::ENOSYS));
+    }
+    (thread.call.is_supervised, thread.awaits) = (false, Some(Awaited::Supervisor));
+    Ok(Step::Delay(NEVER))
+}
+
+impl Tracer<'_> {
+    pub(super) fn control(&mut self, thread: &Thread) -> Handled {
+        let [_, kind, buffer, length, capacity, _] = thread.arguments();
+        let request = thread.read(buffer, length as usize)?;
+        let reply = match kind {
+            traced::ASK_HOST => self.host.answer(&request)?,
+            traced::LIST_LISTENERS => self.network.list_listeners()?.into_bytes(),
+            traced::SET_SUPERVISOR => {
+                let [socket] = decode(&request);
+                thread
+                    .process
+                    .supervisor
+                    .replace(Some(Rc::new(thread.process.duplicate(socket as u64)?.into())));
+                Vec::new()
+            }
+            traced::CHANGE_CLOCKS => {
+                let [process, kind, amount] = decode(&request);
+                self.change_clocks(
+                    Pid::from_raw(process as i32),
+                    ClockChange::from_words([kind, amount]),
+                )
+            }
+            _ => Vec::new(),
+        };
+        if reply.len() as u64 > capacity {
+            return Ok(Step::fail(libc::EMSGSIZE));
+        }
+        thread.write(buffer, &reply)?;
+        Ok(Step::Return(reply.len() as i64))
+    }
+
+    /// Returns how far the changed clock is ahead after a short time, and that time. Returns nothing if it is unchanged.
+    fn change_clocks(&mut self, id: Pid, change: ClockChange) -> Vec<u8> {
+        const SAMPLE_NS: i64 = 2 * MILLISECOND;
+        let Some(process) = self.processes.get(&id) else { return Vec::new() };
+        if change == ClockChange::Right && process.clocks.get() == Default::default() {
+            return Vec::new();
+        }
+        let wall = self.now + WALL_OFFSET;
+        process.clocks.update(|clocks| clocks.after(change, wall));
+        // Absolute deadlines have moved.
+        self.threads
+            .iter_mut()
+            .filter(|it| it.process.id == id && it.is_waiting)
+            .for_each(|it| it.due = 0);
+        let later = wall + SAMPLE_NS;
+        encode(&[process.clocks.get().affected_by(change).at(later) - later, SAMPLE_NS])
+    }
+
+    /// Completes the calls on which a supervisor has decided, and returns whether there were any.
+    pub(in crate::x86_64) fn apply_supervisor_answers(&mut self) -> Result<bool, Error> {
+        let asking = self.threads.iter().filter(|it| it.awaits == Some(Awaited::Supervisor));
+        let supervisors: Vec<Rc<File>> =
+            asking.filter_map(|it| it.process.supervisor.borrow().clone()).collect();
+        let (mut bytes, mut has_any) = ([0; 16], false);
+        for supervisor in supervisors {
+            while recv(supervisor.as_raw_fd(), &mut bytes, MsgFlags::MSG_DONTWAIT)
+                == Ok(bytes.len())
+            {
+                let [id, answer] = decode(&bytes);
+                let Some(index) =
+                    self.threads.iter().position(|it| i64::from(it.id.as_raw()) == id)
+                else {
+                    continue;
+                };
+                let mut thread = self.threads.remove(index);
+                let (applied, process) =
+                    (self.apply_answer(&mut thread, answer), thread.process.clone());
+                self.threads.push(thread);
+                match applied {
+                    Err(error) if error.errno() == Some(Errno::ESRCH as i32) => {
+                        self.reap(&process)?
+                    }
+                    applied => applied?,
+                }
+                has_any = true;
+            }
+        }
+        Ok(has_any)
+    }
+
+    fn apply_answer(&mut self, thread: &mut Thread, answer: i64) -> Result<(), Error> {
+        thread.wake();
+        self.vdso.publish(self.now, &thread.process);
+        match answer {
+            CONTINUE if thread.number() == libc::SYS_connect => return Ok(()),
+            CONTINUE => drop(self.execute(thread)?),
+            errno => thread.set_result(-errno)?,
+        }
+        (thread.is_in_call, *thread.call) = (false, Call::default());
+        self.serve_fuse().map(|_| self.file_times.update(self.now))
+    }
+}

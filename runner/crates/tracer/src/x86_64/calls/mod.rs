@@ -1,0 +1,101 @@
+//! The handlers of intercepted system calls. A handler never lets the kernel execute a call that would block.
+#![expect(non_upper_case_globals, reason = "patterns use libc's names for system calls")]
+
+mod control;
+mod descriptors;
+mod futex;
+mod machine;
+mod signals;
+mod sockets;
+mod time;
+
+use libc::*;
+
+use super::kernel::LOAD_FAILED;
+use super::procfs;
+use super::state::{Handled, Step, Tracer};
+use super::thread::Thread;
+
+/// Whether a new call takes virtual time and can end a turn. Reads of files do not, so an execution does not depend on
+/// the length of a file such as `/etc/hosts`. Nor does `execve`, which is tried in each folder of `PATH`.
+pub(super) fn is_scheduling_point(thread: &mut Thread) -> bool {
+    if !matches!(thread.number(), SYS_read | SYS_readv) {
+        return thread.number() != SYS_execve;
+    }
+    let descriptor = thread.arguments()[0];
+    let file = thread.process.describe(descriptor);
+    let can_block = !file.starts_with('/')
+        || !file.starts_with("/proc/") && procfs::can_block(&thread.process, descriptor);
+    if !can_block {
+        thread.call.file = file;
+    }
+    can_block
+}
+
+impl Tracer<'_> {
+    pub(super) fn handle(&mut self, thread: &mut Thread) -> Handled {
+        match self.dispatch(thread) {
+            // The kernel then ends the wait at once, and restarts the call if the handler asks for that.
+            Ok(Step::Wait(_)) if signals::is_interrupted(thread) => Ok(Step::Execute),
+            Err(error) => match error.errno() {
+                Some(errno @ (EFAULT | EBADF)) => Ok(Step::fail(errno)),
+                _ => Err(error),
+            },
+            step => step,
+        }
+    }
+
+    fn dispatch(&mut self, thread: &mut Thread) -> Handled {
+        let is_main = thread.id == thread.process.id;
+        let unsupported = match thread.number() {
+            SYS_timer_settime => "used a POSIX timer",
+            SYS_signalfd | SYS_signalfd4 => "used signalfd",
+            SYS_io_submit => "used Linux AIO",
+            SYS_semtimedop => "used a System V semaphore",
+            SYS_mq_timedsend | SYS_mq_timedreceive => "used a POSIX message queue",
+            SYS_ptrace => "used ptrace",
+            SYS_execve | SYS_execveat if !is_main => "called exec outside its main thread",
+            SYS_exit if is_main && self.threads.iter().any(|it| it.process.id == thread.id) => {
+                "ended its main thread before the others"
+            }
+            LOAD_FAILED => "started a program that cannot open the virtual clock in /dev/shm",
+            _ => return self.dispatch_supported(thread),
+        };
+        Err(self.uncontrolled(&thread.process, unsupported))
+    }
+
+    fn dispatch_supported(&mut self, thread: &mut Thread) -> Handled {
+        match thread.number() {
+            SYS_fsync | SYS_fdatasync if !thread.call.is_repeated && !thread.process.is_root() => {
+                Ok(Step::Delay(self.now + self.delays.sync()))
+            }
+            _ if thread.call.is_supervised => control::ask_supervisor(thread),
+            _ if thread.call.write.is_some() => self.finish_write(thread),
+            SYS_futex => self.futex(thread),
+            SYS_read | SYS_readv if !thread.call.file.is_empty() => self.read_file(thread),
+            SYS_read | SYS_readv | SYS_recvfrom | SYS_recvmsg | SYS_recvmmsg => {
+                self.receive(thread)
+            }
+            SYS_epoll_wait | SYS_epoll_pwait | SYS_epoll_pwait2 => self.epoll(thread),
+            SYS_poll | SYS_ppoll => self.poll(thread),
+            SYS_select | SYS_pselect6 => self.select(thread),
+            SYS_nanosleep | SYS_clock_nanosleep => self.sleep(thread),
+            SYS_sched_yield => Ok(self.yield_turn(thread)),
+            SYS_timerfd_create | SYS_timerfd_settime | SYS_timerfd_gettime => self.timerfd(thread),
+            SYS_alarm | SYS_setitimer | SYS_getitimer => self.alarm(thread),
+            SYS_socket => self.create_socket(thread),
+            SYS_bind | SYS_listen | SYS_connect | SYS_accept | SYS_accept4 | SYS_getsockname
+            | SYS_getpeername | SYS_getsockopt | SYS_setsockopt => self.socket_call(thread),
+            SYS_kill => self.kill(thread),
+            SYS_tkill
+            | SYS_tgkill
+            | SYS_rt_sigqueueinfo
+            | SYS_rt_tgsigqueueinfo
+            | SYS_pidfd_send_signal => self.send_signal(thread),
+            SYS_pause | SYS_rt_sigsuspend | SYS_rt_sigtimedwait => self.await_signal(thread),
+            SYS_wait4 | SYS_waitid => self.await_child(thread),
+            SYS_prctl => self.control(thread),
+            _ => machine::answer(thread, self.now),
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Safe wrappers for what no crate wraps. This is the crate's only `unsafe` code.
+//!
+//! Each pointer passed to the kernel refers to a live value of the documented type, and the kernel does not keep it.
+#![expect(
+    unsafe_code,
+    reason = "there is no safe interface for fork, shared memory or these calls"
+)]
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::sync::atomic::AtomicI64;
+
+use libc::{c_int, c_long};
+use nix::errno::Errno;
+use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
+use nix::unistd::{ForkResult, Pid};
+
+/// A bit for each clock id that follows the wall clock.
+pub(super) const WALL_CLOCKS: u32 = 0x921;
+/// The virtual wall clock minus the monotonic clock. An execution starts at 2027-01-15T08:00:00Z.
+pub(super) const WALL_OFFSET: i64 = 1_800_000_000_000_000_000 - crate::START_NS as i64;
+/// A call that Linux does not implement. The loader makes it if it cannot map the clock.
+pub(super) const LOAD_FAILED: i64 = libc::SYS_tuxcall;
+
+std::arch::global_asm!(
+    include_str!("vdso.s"),
+    wall_clocks = const WALL_CLOCKS,
+    wall_offset = const WALL_OFFSET,
+    load_failed = const LOAD_FAILED,
+    options(att_syntax),
+);
+
+// SAFETY: vdso.s defines this many read-only bytes.
+unsafe extern "C" {
+    #[link_name = "whitewater_vdso"]
+    pub(super) safe static VDSO_CODE: [u8; 896];
+}
+
+/// Returns the child's id in the parent, and `None` in the child. Fails if the process has other threads.
+pub(super) fn fork() -> io::Result<Option<Pid>> {
+    if fs::read_dir("/proc/self/task")?.count() != 1 {
+        return Err(io::Error::other("the process has several threads"));
+    }
+    // SAFETY: there is no other thread that could hold a lock.
+    Ok(match unsafe { nix::unistd::fork() }? {
+        ForkResult::Parent { child } => Some(child),
+        ForkResult::Child => None,
+    })
+}
+
+/// Maps the words at `offset` of a file for the rest of the process's life. The file must not shrink.
+pub(super) fn share<const N: usize>(
+    file: &File,
+    offset: usize,
+) -> io::Result<&'static [AtomicI64; N]> {
+    let (access, file) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+    // SAFETY: the kernel chooses an unused address.
+    let address = unsafe {
+        libc::mmap(std::ptr::null_mut(), 8 * N, access, libc::MAP_SHARED, file, offset as i64)
+    };
+    if address == libc::MAP_FAILED {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: the mapping is aligned and is never removed, and atomics may be changed by others.
+    Ok(unsafe { &*address.cast() })
+}
+
+/// Makes blocking calls of this process fail with EINTR at this interval.
+pub(super) fn interrupt_every(microseconds: i64) -> nix::Result<()> {
+    extern "C" fn ignore(_: c_int) {}
+    let action = SigAction::new(SigHandler::Handler(ignore), SaFlags::empty(), SigSet::empty());
+    // SAFETY: the handler does nothing.
+    unsafe { sigaction(Signal::SIGALRM, &action) }?;
+    let every = libc::timeval { tv_sec: 0, tv_usec: microseconds };
+    let timer = libc::itimerval { it_interval: every, it_value: every };
+    // SAFETY: `timer` is only read, and the old value is not requested.
+    Errno::result(unsafe {
+        libc::syscall(libc::SYS_setitimer, libc::ITIMER_REAL, &raw const timer, 0_usize)
+    })
+    .map(drop)
+}
+
+/// Drops the ignored signals that a shell passed down, and marks inherited descriptors close-on-exec.
+pub(super) fn forget_inherited_state() {
+    for signal in 1..=libc::SIGRTMAX() {
+        // SAFETY: the default action runs no code of ours.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
+    // SAFETY: the call takes no pointers, and closes nothing with this flag.
+    unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) };
+}
+
+/// Fixes the memory layout, keeps the kernel from writing real time into timeouts, traps `rdtsc`, and installs the
+/// filter. All four are inherited.
+pub(super) fn confine(filter: &[libc::sock_filter]) -> nix::Result<()> {
+    // SAFETY: the call takes no pointers.
+    Errno::result(unsafe {
+        libc::personality((libc::ADDR_NO_RANDOMIZE | libc::STICKY_TIMEOUTS) as u64)
+    })?;
+    // SAFETY: the call takes no pointers.
+    Errno::result(unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV as u64) })?;
+    nix::sys::prctl::set_no_new_privs()?;
+    let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_ptr().cast_mut() };
+    let (mode, flags) = (libc::SECCOMP_SET_MODE_FILTER, libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW);
+    // SAFETY: `program` holds at most the length of `filter`, and both are only read.
+    Errno::result(unsafe { libc::syscall(libc::SYS_seccomp, mode, flags, &raw const program) })
+        .map(drop)
+}
+
+pub(super) fn open_process(pid: Pid) -> nix::Result<OwnedFd> {
+    // SAFETY: the call takes no pointers.
+    let new = Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.as_raw(), 0) })?;
+    // SAFETY: the descriptor is new.
+    Ok(unsafe { OwnedFd::from_raw_fd(new as RawFd) })
+}
+
+/// Duplicates a descriptor of another process.
+pub(super) fn duplicate(process: &OwnedFd, theirs: RawFd) -> nix::Result<OwnedFd> {
+    // SAFETY: the call takes no pointers.
+    let new = Errno::result(unsafe {
+        libc::syscall(libc::SYS_pidfd_getfd, process.as_raw_fd(), theirs, 0)
+    })?;
+    // SAFETY: the descriptor is new.
+    Ok(unsafe { OwnedFd::from_raw_fd(new as RawFd) })
+}
+
+/// Makes a timerfd readable, as if it had expired this often.
+pub(super) fn expire_timer(timer: &OwnedFd, times: u64) -> nix::Result<()> {
+    const TFD_IOC_SET_TICKS: c_long = 0x4008_5400;
+    // SAFETY: the request reads eight bytes.
+    Errno::result(unsafe {
+        libc::syscall(libc::SYS_ioctl, timer.as_raw_fd(), TFD_IOC_SET_TICKS, &raw const times)
+    })
+    .map(drop)
+}

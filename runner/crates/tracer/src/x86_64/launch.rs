@@ -1,0 +1,109 @@
+//! Starts the root process under the tracer.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::rc::Rc;
+
+use nix::sys::ptrace::{self, Options};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::signal::{SigSet, Signal};
+use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::stat::{Mode, umask};
+use nix::unistd::Pid;
+use whitewater_processes::internal::raise_file_limit;
+use whitewater_redirect::wait_event;
+
+use super::delays::Delays;
+use super::digest::Digest;
+use super::file_times::FileTimes;
+use super::network::Network;
+use super::state::Tracer;
+use super::stops::{ANY_EVENT, TICK_MICROSECONDS};
+use super::thread::{Process, Thread};
+use super::vdso::Vdso;
+use super::{filter, kernel, sandbox};
+use crate::{Error, Host, START_NS, Settings, Summary};
+
+/// Executes `command` until it exits. The calling process must have one thread, and must exit afterwards: this returns
+/// in a forked copy of it, whose exit kills the remaining processes.
+pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Result<Summary, Error> {
+    let digest =
+        Digest::open(settings).map_err(Error::setup("open the record of the execution"))?;
+    let _core = sandbox::pin()?;
+    kernel::forget_inherited_state();
+    umask(Mode::from_bits_truncate(0o022));
+    let data = sandbox::enter(settings)?;
+    let file_times = FileTimes::watch(&data, START_NS as i64)
+        .map_err(Error::setup("watch the data folder with inotify"))?;
+    host.started(data)?;
+    let vdso = Vdso::create().map_err(Error::setup("replace the vDSO"))?;
+    let root = start_root(command)?;
+    raise_file_limit();
+    let process = Rc::new(Process::open(root, None).map_err(Error::setup("use pidfd_open"))?);
+    process.duplicate(0).map_err(Error::setup("use pidfd_getfd"))?;
+    let signals = SigSet::from(Signal::SIGCHLD);
+    signals.thread_set_mask()?;
+    kernel::interrupt_every(TICK_MICROSECONDS)?;
+    let mut tracer = Tracer {
+        settings,
+        host,
+        now: START_NS as i64,
+        root,
+        threads: vec![Thread::new(root, process.clone(), !settings.seed)?],
+        fuse_threads: Vec::new(),
+        processes: BTreeMap::from([(root, process)]),
+        zombies: Vec::new(),
+        early_events: BTreeMap::new(),
+        child_signals: SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK)?,
+        timers: BTreeMap::new(),
+        network: Network::new()?,
+        file_times,
+        vdso,
+        delays: Delays::new(settings.seed, settings.stall_max_ns as i64),
+        digest,
+    };
+    tracer.run()?;
+    Ok(tracer.digest.finish()?)
+}
+
+/// Returns the root, which is traced and stopped before its `exec`.
+fn start_root(mut command: Command) -> Result<Pid, Error> {
+    let (mut gate, opener) = io::pipe()?;
+    let Some(root) = kernel::fork()? else {
+        drop(opener);
+        let prepared = gate.read_to_end(&mut Vec::new()).and_then(|_| Ok(prepare_root()?));
+        let error = prepared.err().unwrap_or_else(|| command.exec());
+        eprintln!("could not start {} under the tracer: {error}", command.get_program().display());
+        std::process::exit(1);
+    };
+    let options = Options::PTRACE_O_TRACESECCOMP
+        | Options::PTRACE_O_TRACECLONE
+        | Options::PTRACE_O_TRACEFORK
+        | Options::PTRACE_O_TRACEVFORK
+        | Options::PTRACE_O_TRACEEXEC
+        | Options::PTRACE_O_TRACESYSGOOD
+        | Options::PTRACE_O_EXITKILL;
+    ptrace::seize(root, options).map_err(Error::setup(
+        "use ptrace, which a debugger, a container or kernel.yama.ptrace_scope can prevent",
+    ))?;
+    ptrace::interrupt(root)?;
+    wait_event(Some(root.as_raw()), ANY_EVENT)?;
+    Ok(root)
+}
+
+/// Replaces the settings that differ between shells.
+fn prepare_root() -> nix::Result<()> {
+    SigSet::empty().thread_set_mask()?;
+    let limits = [
+        (Resource::RLIMIT_NOFILE, 4_096, 16_384),
+        (Resource::RLIMIT_STACK, 8 << 20, u64::MAX),
+        (Resource::RLIMIT_CORE, 0, 0),
+    ];
+    for (resource, soft, hard) in limits {
+        let (_, most) = getrlimit(resource)?;
+        setrlimit(resource, most.min(soft), most.min(hard))?;
+    }
+    kernel::confine(&filter::program())
+}

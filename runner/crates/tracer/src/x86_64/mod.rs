@@ -1,0 +1,21 @@
+//! The tracer for x86-64 Linux.
+
+mod calls;
+mod delays;
+mod digest;
+mod file_times;
+mod filter;
+mod instructions;
+mod kernel;
+mod launch;
+mod lifecycle;
+mod network;
+mod procfs;
+mod sandbox;
+mod scheduler;
+mod state;
+mod stops;
+mod thread;
+mod vdso;
+
+pub use launch::trace;

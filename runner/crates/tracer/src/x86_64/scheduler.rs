@@ -1,0 +1,245 @@
+//! Chooses the next thread, and runs it until it waits or is preempted.
+
+use std::os::fd::AsFd;
+
+use nix::poll::{PollFd, PollFlags};
+use nix::sys::ptrace;
+use whitewater_redirect::traced::SUPERVISED;
+use whitewater_redirect::{WaitEvent, resume_traced};
+
+use super::delays::{CALL_NS, NEVER, Preemption, TIMER_SLACK_NS};
+use super::state::{Step, Tracer};
+use super::thread::{Awaited, Call, Thread, poll_now};
+use super::{calls, instructions};
+use crate::{Error, STALL_SPACING};
+
+/// While threads can run, descriptors and timers are checked at this interval.
+const POLL_EVERY_NS: i64 = 20 * CALL_NS;
+/// The longest turn, for a thread that polls and never waits.
+const TURN_MAX_NS: i64 = 1_000 * CALL_NS;
+const INSTRUCTION_NS: i64 = 200;
+
+/// How a turn ended.
+enum TurnEnd {
+    Stopped,
+    AwaitsRequest,
+    ThreadExited,
+    ProcessDied,
+}
+
+impl Tracer<'_> {
+    pub(super) fn run(&mut self) -> Result<(), Error> {
+        let mut next_poll = 0;
+        while self.processes.contains_key(&self.root) {
+            if self.now >= self.stop_at() {
+                return self.freeze();
+            }
+            let index = if self.now < next_poll { self.pick().ok() } else { None };
+            let index = match index {
+                Some(index) => index,
+                None => {
+                    let Some(index) = self.advance()? else { continue };
+                    next_poll = self.now + POLL_EVERY_NS;
+                    index
+                }
+            };
+            let thread = self.threads.remove(index);
+            self.take_turn(thread)?;
+        }
+        Ok(())
+    }
+
+    fn stop_at(&self) -> i64 {
+        self.settings.stop_at_ns.map_or(NEVER, |it| it.try_into().unwrap_or(NEVER))
+    }
+
+    /// Wakes the threads whose wait is over, and picks one. If none can run, moves the clock to the next deadline.
+    fn advance(&mut self) -> Result<Option<usize>, Error> {
+        let timer = self.fire_timers()?.min(self.network.retransmit(self.now)?).min(self.stop_at());
+        self.wake_ready()?;
+        match self.pick() {
+            Ok(index) => Ok(Some(index)),
+            Err(NEVER) if timer == NEVER => Err(Error::Deadlock),
+            Err(due) => {
+                self.now = due.min(timer);
+                Ok(if due < timer { self.pick().ok() } else { None })
+            }
+        }
+    }
+
+    /// Draws one of the threads that can run. If there is none, returns the time at which one can.
+    fn pick(&mut self) -> Result<usize, i64> {
+        let (mut chosen, mut count, mut earliest) = (None, 0, NEVER);
+        for (index, thread) in self.threads.iter().enumerate() {
+            if thread.due == NEVER || thread.process.is_paused.get() {
+                continue;
+            }
+            let due = thread.due.max(thread.process.stalled_until.get());
+            if due > self.now {
+                earliest = earliest.min(due);
+            } else if thread.is_urgent {
+                return Ok(index);
+            } else {
+                count += 1;
+                if self.delays.random.below(count) == 0 {
+                    chosen = Some(index);
+                }
+            }
+        }
+        chosen.ok_or(earliest)
+    }
+
+    fn wake_ready(&mut self) -> Result<(), Error> {
+        let (mut owners, mut descriptors, mut supervisors) =
+            (Vec::with_capacity(64), Vec::with_capacity(64), Vec::new());
+        for (index, thread) in self.threads.iter().enumerate() {
+            if thread.is_waiting {
+                descriptors.extend(thread.watched());
+                owners.resize(descriptors.len(), index);
+            } else if thread.awaits == Some(Awaited::Supervisor) {
+                supervisors.extend(thread.process.supervisor.borrow().clone());
+            }
+        }
+        descriptors.extend(supervisors.iter().map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN)));
+        if !poll_now(&mut descriptors)? {
+            return Ok(());
+        }
+        let ready: Vec<bool> = descriptors.iter().map(|it| it.any() != Some(false)).collect();
+        for (index, _) in owners.iter().zip(&ready).filter(|(_, is_ready)| **is_ready) {
+            let thread = &mut self.threads[*index];
+            let delay = if thread.process.is_root() { 0 } else { self.delays.wake() };
+            (thread.due, thread.is_waiting) = (thread.due.min(self.now + delay), false);
+        }
+        if ready[owners.len()..].contains(&true) && self.apply_supervisor_answers()? {
+            return self.wake_ready();
+        }
+        Ok(())
+    }
+
+    fn take_turn(&mut self, mut thread: Thread) -> Result<(), Error> {
+        (thread.due, thread.is_waiting, thread.is_urgent) = (0, false, false);
+        let process = thread.process.clone();
+        let end = match self.run_thread(&mut thread) {
+            Err(error) if error.errno() == Some(libc::ESRCH) => TurnEnd::ProcessDied,
+            end => end?,
+        };
+        self.digest.end_turn(|| process.moment(self.now))?;
+        match end {
+            TurnEnd::Stopped => self.threads.push(thread),
+            TurnEnd::AwaitsRequest => self.add_fuse_thread(thread)?,
+            TurnEnd::ThreadExited => self.after_thread_exit(&process)?,
+            TurnEnd::ProcessDied => {
+                self.threads.push(thread);
+                self.reap(&process)?;
+            }
+        }
+        self.serve_fuse().map(|_| self.file_times.update(self.now))
+    }
+
+    fn run_thread(&mut self, thread: &mut Thread) -> Result<TurnEnd, Error> {
+        let end = self.stop_at().min(self.now + TURN_MAX_NS);
+        while self.now < end && !thread.process.is_paused.get() {
+            if thread.is_in_call
+                && let Some(end) = self.continue_call(thread)?
+            {
+                return Ok(end);
+            }
+            self.vdso.publish(self.now, &thread.process);
+            resume_traced(thread.id.as_raw(), Some(std::mem::take(&mut thread.signal)))?;
+            if thread.number() == libc::SYS_exit_group {
+                return Ok(TurnEnd::ProcessDied);
+            }
+            let event = self.next_event(thread.id, &thread.process)?;
+            self.now = self.vdso.now();
+            if event.has_exited {
+                let is_alone = thread.number() == libc::SYS_exit && thread.id != thread.process.id;
+                if !is_alone && ![libc::SIGKILL, libc::SIGTERM].contains(&event.status) {
+                    self.note_crash(&thread.process);
+                }
+                return Ok(if is_alone { TurnEnd::ThreadExited } else { TurnEnd::ProcessDied });
+            }
+            thread.load_registers()?;
+            self.on_stop(thread, event)?;
+            if thread.due != 0 {
+                break;
+            }
+        }
+        Ok(TurnEnd::Stopped)
+    }
+
+    /// Returns `None` if the call is complete and the thread can resume.
+    fn continue_call(&mut self, thread: &mut Thread) -> Result<Option<TurnEnd>, Error> {
+        let step = self.handle(thread)?;
+        thread.call.is_repeated = true;
+        match step {
+            Step::Wait(until) => {
+                (thread.due, thread.is_waiting) =
+                    (until.saturating_add((-until).rem_euclid(TIMER_SLACK_NS)), true);
+            }
+            Step::Delay(until) => thread.due = until,
+            Step::AwaitRequest => return Ok(Some(TurnEnd::AwaitsRequest)),
+            Step::Execute | Step::Return(_) => {
+                if let Step::Return(result) = step {
+                    thread.set_result(result)?;
+                }
+                (thread.is_in_call, thread.awaits, *thread.call) = (false, None, Call::default());
+                return Ok(None);
+            }
+        }
+        Ok(Some(TurnEnd::Stopped))
+    }
+
+    /// Sets the thread's `due` if its turn ends.
+    fn on_stop(&mut self, thread: &mut Thread, event: WaitEvent) -> Result<(), Error> {
+        match event.status >> 8 {
+            libc::PTRACE_EVENT_SECCOMP => self.on_call(thread)?,
+            kind @ (libc::PTRACE_EVENT_CLONE
+            | libc::PTRACE_EVENT_FORK
+            | libc::PTRACE_EVENT_VFORK) => {
+                self.on_clone(thread, kind == libc::PTRACE_EVENT_VFORK)?;
+            }
+            libc::PTRACE_EVENT_EXEC => self.on_exec(thread)?,
+            libc::PTRACE_EVENT_STOP => self.on_blocked(thread)?,
+            _ if event.status == libc::SIGSTOP => thread.process.is_paused.set(true),
+            _ => {
+                self.now += INSTRUCTION_NS;
+                if event.status != libc::SIGSEGV || !instructions::emulate(thread, self.now)? {
+                    thread.signal = event.status;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn on_call(&mut self, thread: &mut Thread) -> Result<(), Error> {
+        thread.is_in_call = true;
+        if !calls::is_scheduling_point(thread) {
+            return Ok(());
+        }
+        self.now += CALL_NS;
+        self.digest.add_call(thread, self.now)?;
+        thread.call.started = self.now;
+        thread.yields =
+            if thread.number() == libc::SYS_sched_yield { thread.yields + 1 } else { 0 };
+        let process = &thread.process;
+        if thread.number() == libc::SYS_exit_group && thread.arguments()[0] != 0 {
+            self.note_crash(process);
+        }
+        if process.is_root() {
+            return Ok(());
+        }
+        thread.call.is_supervised = ptrace::getevent(thread.id)? == i64::from(SUPERVISED);
+        let stall = match self.delays.preemption(self.now >= process.next_stall.get()) {
+            None => return Ok(()),
+            Some(Preemption::Switch) => 0,
+            Some(Preemption::StallThread(time)) => time,
+            Some(Preemption::StallProcess(time)) => {
+                process.stalled_until.set(self.now + time);
+                time
+            }
+        };
+        process.next_stall.update(|it| it.max(self.now + stall * STALL_SPACING as i64));
+        thread.due = self.now + stall;
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! The state of the tracer, which the scheduler and the handlers of calls share.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use nix::sys::signalfd::SignalFd;
+use nix::unistd::Pid;
+use whitewater_redirect::WaitEvent;
+
+use super::delays::Delays;
+use super::digest::Digest;
+use super::file_times::FileTimes;
+use super::network::Network;
+use super::thread::{Process, Thread};
+use super::vdso::Vdso;
+use crate::{Error, Host, Settings};
+
+pub(super) struct Tracer<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) host: &'a mut dyn Host,
+    /// The virtual monotonic clock.
+    pub(super) now: i64,
+    pub(super) root: Pid,
+    /// All scheduled threads but the running one, in the order in which their last turns ended.
+    pub(super) threads: Vec<Thread>,
+    /// The threads that serve a FUSE device. They run on demand, outside the schedule.
+    pub(super) fuse_threads: Vec<Thread>,
+    pub(super) processes: BTreeMap<Pid, Rc<Process>>,
+    /// Processes that have exited and may not have been reaped, each with its parent.
+    pub(super) zombies: Vec<(Pid, Option<Pid>)>,
+    /// Events that arrived while the tracer waited for another thread.
+    pub(super) early_events: BTreeMap<Pid, WaitEvent>,
+    pub(super) child_signals: SignalFd,
+    /// By process and timerfd. The entry without a descriptor is the process's `alarm`.
+    pub(super) timers: BTreeMap<(Pid, Option<u32>), Timer>,
+    pub(super) network: Network,
+    pub(super) file_times: FileTimes,
+    pub(super) vdso: Vdso,
+    pub(super) delays: Delays,
+    pub(super) digest: Digest,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timer {
+    pub(super) due: i64,
+    pub(super) period: i64,
+}
+
+/// A handler's decision on a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The kernel executes the call, which will not block.
+    Execute,
+    Return(i64),
+    /// The thread waits until this time, or until something else wakes it.
+    Wait(i64),
+    /// Like `Wait`, but signals and descriptors do not wake it.
+    Delay(i64),
+    /// The thread is a FUSE thread that has no request to serve.
+    AwaitRequest,
+}
+
+impl Step {
+    pub(super) fn fail(errno: i32) -> Self {
+        Self::Return((-errno).into())
+    }
+}
+
+pub(super) type Handled = Result<Step, Error>;
+
+impl Tracer<'_> {
+    pub(super) fn uncontrolled(&self, process: &Process, what: impl Into<String>) -> Error {
+        Error::Uncontrolled { moment: process.moment(self.now), what: what.into() }
+    }
+}

@@ -1,0 +1,232 @@
+//! Waits for the running thread to stop. This is the only place where the tracer looks at real time.
+//!
+//! A thread that does not stop may be blocked in a call that is not intercepted, may wait for a FUSE thread, or may
+//! spin. How soon the tracer notices that has no effect on the execution.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use libc::user_regs_struct;
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::ptrace;
+use nix::time::{clock_getcpuclockid, clock_gettime};
+use nix::unistd::Pid;
+use whitewater_redirect::{WaitEvent, resume_traced, wait_event};
+
+use super::state::{Step, Tracer};
+use super::thread::{Process, Thread, has_hung_up, poll_now};
+use super::{instructions, procfs};
+use crate::Error;
+
+pub(super) const TICK_MICROSECONDS: i64 = 2_000;
+pub(super) const ANY_EVENT: i32 = libc::WEXITED | libc::WSTOPPED | libc::__WALL;
+/// The calls that write the data that their arguments point to.
+pub(super) const WRITES: [i64; 4] =
+    [libc::SYS_write, libc::SYS_writev, libc::SYS_sendto, libc::SYS_sendmsg];
+/// Other calls that may wait for another thread, and can be interrupted and tried again.
+const RETRIED: [i64; 7] = [
+    libc::SYS_flock,
+    libc::SYS_fcntl,
+    libc::SYS_sendfile,
+    libc::SYS_splice,
+    libc::SYS_sendmmsg,
+    libc::SYS_connect,
+    libc::SYS_semop,
+];
+/// A valid segment selector. `vdso.s` recognizes FUSE threads by it.
+const FUSE_MARK: u64 = 0x2b;
+
+/// What the tracer has seen of a thread that has not stopped yet.
+#[derive(Default)]
+struct Watchdog {
+    ticks: u64,
+    ticks_asleep: u64,
+    first_cpu_time: Option<Duration>,
+}
+
+impl Tracer<'_> {
+    pub(super) fn next_event(
+        &mut self,
+        thread: Pid,
+        process: &Process,
+    ) -> Result<WaitEvent, Error> {
+        let mut watchdog = Watchdog::default();
+        loop {
+            if let Some(event) = self.early_events.remove(&thread) {
+                return Ok(event);
+            }
+            let flags =
+                if self.fuse_threads.is_empty() { ANY_EVENT } else { ANY_EVENT | libc::WNOHANG };
+            match wait_event(Some(thread.as_raw()), flags) {
+                Ok(Some(event)) => return Ok(event),
+                Ok(None) if self.await_stop_or_request()? => continue,
+                Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error.into()),
+                _ => {}
+            }
+            watchdog.ticks += 1;
+            if watchdog.ticks > 1 {
+                // The exit of a main thread is reported only after those of the other threads.
+                self.collect_events();
+                self.inspect(thread, process, &mut watchdog)?;
+            }
+        }
+    }
+
+    pub(super) fn collect_events(&mut self) {
+        while let Ok(Some(event)) = wait_event(None, ANY_EVENT | libc::WNOHANG) {
+            self.early_events.insert(Pid::from_raw(event.thread), event);
+        }
+    }
+
+    fn inspect(
+        &mut self,
+        thread: Pid,
+        process: &Process,
+        watchdog: &mut Watchdog,
+    ) -> Result<(), Error> {
+        let limit = Duration::from_millis(self.settings.spin_limit_ms);
+        let Some((number, descriptor)) = blocking_call(thread) else {
+            let Ok(used) =
+                clock_getcpuclockid(process.id).and_then(clock_gettime).map(Duration::from)
+            else {
+                return Ok(());
+            };
+            if used.saturating_sub(*watchdog.first_cpu_time.get_or_insert(used)) < limit {
+                return Ok(());
+            }
+            let name = fs::read_to_string(format!("/proc/{thread}/comm")).unwrap_or_default();
+            let what = format!(
+                "began to spin (its thread `{}` used {limit:?} of CPU time without waiting)",
+                name.trim()
+            );
+            return Err(self.uncontrolled(process, what));
+        };
+        if self.serve_fuse()? {
+            return Ok(());
+        }
+        if RETRIED.contains(&number)
+            || WRITES.contains(&number) && procfs::can_block(process, descriptor)
+        {
+            return Ok(ptrace::interrupt(thread)?);
+        }
+        watchdog.ticks_asleep += 1;
+        if Duration::from_micros(watchdog.ticks_asleep * TICK_MICROSECONDS as u64) < limit {
+            return Ok(());
+        }
+        Err(self.uncontrolled(process, format!("blocked in the unsupported system call {number}")))
+    }
+
+    /// Lets the kernel execute a call in place of the thread's own, and returns its result. The thread stays stopped.
+    pub(super) fn execute_instead(
+        &mut self,
+        thread: &Thread,
+        number: i64,
+        [rdi, rsi, rdx]: [u64; 3],
+    ) -> Result<i64, Error> {
+        ptrace::setregs(
+            thread.id,
+            user_regs_struct { orig_rax: number as u64, rdi, rsi, rdx, ..*thread.registers },
+        )?;
+        self.execute(thread)
+    }
+
+    /// Lets the kernel execute the thread's call, and returns its result. The thread stays stopped.
+    pub(super) fn execute(&mut self, thread: &Thread) -> Result<i64, Error> {
+        ptrace::syscall(thread.id, None)?;
+        let event = self.next_event(thread.id, &thread.process)?;
+        if event.has_exited {
+            return Err(Errno::ESRCH.into());
+        }
+        Ok(ptrace::getregs(thread.id)?.rax as i64)
+    }
+
+    /// Returns false if a tick came first.
+    pub(super) fn await_stop_or_request(&mut self) -> Result<bool, Error> {
+        let mut all = vec![PollFd::new(self.child_signals.as_fd(), PollFlags::POLLIN)];
+        all.extend(self.fuse_threads.iter().flat_map(Thread::watched));
+        if poll(&mut all, PollTimeout::NONE).is_err() {
+            return Ok(false);
+        }
+        if all[1..].iter().any(|it| it.any() == Some(true)) {
+            self.serve_fuse()?;
+        }
+        self.child_signals.read_signal()?;
+        Ok(true)
+    }
+
+    pub(super) fn add_fuse_thread(&mut self, mut thread: Thread) -> Result<(), Error> {
+        thread.registers.es = FUSE_MARK;
+        thread.store_registers()?;
+        self.fuse_threads.push(thread);
+        Ok(())
+    }
+
+    /// Lets the FUSE threads answer all requests, and returns whether there were any. The kernel's caches decide which
+    /// requests there are, so they take no virtual time and are not part of the digest.
+    pub(super) fn serve_fuse(&mut self) -> Result<bool, Error> {
+        if self.fuse_threads.is_empty()
+            || !poll_now(
+                &mut self.fuse_threads.iter().flat_map(Thread::watched).collect::<Vec<_>>(),
+            )?
+        {
+            return Ok(false);
+        }
+        let mut mounted = Vec::new();
+        'threads: for mut thread in std::mem::take(&mut self.fuse_threads) {
+            while thread.is_ready()? {
+                if has_hung_up(&thread.call.watched[0].0) {
+                    self.threads.push(thread);
+                    continue 'threads;
+                }
+                self.serve_request(&mut thread)?;
+            }
+            mounted.push(thread);
+        }
+        self.fuse_threads = mounted;
+        Ok(true)
+    }
+
+    /// Runs a FUSE thread until it reads its device again.
+    fn serve_request(&mut self, thread: &mut Thread) -> Result<(), Error> {
+        let device = thread.arguments()[0];
+        loop {
+            resume_traced(thread.id.as_raw(), Some(std::mem::take(&mut thread.signal)))?;
+            let event = self.next_event(thread.id, &thread.process)?;
+            thread.load_registers()?;
+            let [first, second, ..] = thread.arguments();
+            match (event.status >> 8, thread.number()) {
+                (0, _)
+                    if event.status == libc::SIGSEGV
+                        && instructions::emulate(thread, self.now)? => {}
+                (0, _) => thread.signal = event.status,
+                (_, libc::SYS_read) if first == device => return Ok(()),
+                (_, libc::SYS_clock_nanosleep | libc::SYS_nanosleep) => thread.set_result(0)?,
+                (_, libc::SYS_futex) => match self.futex(thread)? {
+                    Step::Return(result) => thread.set_result(result)?,
+                    _ => {
+                        return Err(self.uncontrolled(&thread.process, "blocked its emulated disk"));
+                    }
+                },
+                (_, libc::SYS_getrandom) => {
+                    thread.write_random(first, second).and_then(|it| thread.set_result(it))?
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// The number and first argument of the call in which a thread sleeps.
+fn blocking_call(thread: Pid) -> Option<(i64, u64)> {
+    let read = |name: &str| fs::read_to_string(format!("/proc/{thread}/task/{thread}/{name}")).ok();
+    let sleeps = || read("stat")?.rsplit_once(") ")?.1.starts_with('S').then_some(());
+    // The state alone is not enough: a thread has it while it only prepares to sleep.
+    let call = sleeps().and_then(|()| read("syscall"))?;
+    let mut words = call.split(' ');
+    let number = words.next()?.parse().ok()?;
+    let first = u64::from_str_radix(words.next()?.trim_start_matches("0x"), 16).ok()?;
+    sleeps().filter(|()| read("syscall").as_ref() == Some(&call)).map(|()| (number, first))
+}

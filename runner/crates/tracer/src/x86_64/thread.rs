@@ -1,0 +1,283 @@
+//! A traced thread and its process: their scheduling state, registers, memory and descriptors.
+
+use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::io::{self, IoSlice, IoSliceMut};
+use std::os::fd::{AsFd, OwnedFd, RawFd};
+use std::rc::Rc;
+
+use libc::user_regs_struct;
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::ptrace;
+use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
+use nix::unistd::Pid;
+use whitewater_processes::Clocks;
+
+use super::delays::{NEVER, Random, SECOND};
+use super::kernel::{self, WALL_CLOCKS, WALL_OFFSET};
+use crate::Moment;
+
+/// The most random bytes that one call returns, as in Linux.
+const RANDOM_BYTES_MAX: u64 = (32 << 20) - 1;
+
+pub(super) struct Process {
+    pub(super) id: Pid,
+    /// `None` for the root.
+    pub(super) parent: Option<Pid>,
+    handle: OwnedFd,
+    /// Its folder `/proc/PID/fd`.
+    descriptors: File,
+    /// See [`Moment::label`].
+    pub(super) label: RefCell<String>,
+    pub(super) is_paused: Cell<bool>,
+    pub(super) stalled_until: Cell<i64>,
+    pub(super) next_stall: Cell<i64>,
+    pub(super) clocks: Cell<Clocks>,
+    /// The socket of the supervisor that decides on its connections and file calls.
+    pub(super) supervisor: RefCell<Option<Rc<File>>>,
+}
+
+impl Process {
+    pub(super) fn open(id: Pid, parent: Option<&Process>) -> io::Result<Self> {
+        Ok(Self {
+            id,
+            parent: parent.map(|it| it.id),
+            handle: kernel::open_process(id)?,
+            descriptors: File::open(format!("/proc/{id}/fd"))?,
+            label: parent.map_or_else(|| RefCell::new("the runner".into()), |it| it.label.clone()),
+            is_paused: Cell::default(),
+            stalled_until: Cell::default(),
+            next_stall: Cell::default(),
+            clocks: parent.map(|it| it.clocks.clone()).unwrap_or_default(),
+            supervisor: parent.map(|it| it.supervisor.clone()).unwrap_or_default(),
+        })
+    }
+
+    pub(super) fn is_root(&self) -> bool {
+        self.parent.is_none()
+    }
+
+    pub(super) fn moment(&self, now: i64) -> Moment {
+        Moment { at_ns: now as u64, label: self.label.borrow().clone(), pid: self.id.as_raw() }
+    }
+
+    /// Never use this for a regular file: closing it could wait for a FUSE thread, which waits for the tracer.
+    pub(super) fn duplicate(&self, descriptor: u64) -> nix::Result<OwnedFd> {
+        kernel::duplicate(&self.handle, descriptor as RawFd)
+    }
+
+    /// The path of a descriptor's file, or a name such as `socket:[7]`. It is empty if the descriptor is not open.
+    pub(super) fn describe(&self, descriptor: u64) -> String {
+        let link = nix::fcntl::readlinkat(&self.descriptors, &*(descriptor as RawFd).to_string());
+        link.unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    pub(super) fn read_clock(&self, clock: i32, now: i64) -> i64 {
+        let clocks = self.clocks.get();
+        if is_wall(clock) { clocks.wall.at(now + WALL_OFFSET) } else { clocks.monotonic.at(now) }
+    }
+
+    /// The virtual time at which a clock of this process reaches `reading`.
+    pub(super) fn time_of(&self, clock: i32, reading: i64) -> i64 {
+        let clocks = self.clocks.get();
+        let (skew, offset) =
+            if is_wall(clock) { (clocks.wall, WALL_OFFSET) } else { (clocks.monotonic, 0) };
+        let time = (skew.host_time(reading.into()) - i128::from(offset)).clamp(0, NEVER.into());
+        if reading == NEVER { NEVER } else { time as i64 }
+    }
+}
+
+fn is_wall(clock: i32) -> bool {
+    (0..32).contains(&clock) && WALL_CLOCKS >> clock & 1 == 1
+}
+
+/// An intercepted call that has not returned. Its handler is called again whenever the thread wakes.
+#[derive(Default)]
+pub(super) struct Call {
+    pub(super) started: i64,
+    /// Whether the handler has been called before.
+    pub(super) is_repeated: bool,
+    /// Whether the supervisor has yet to see the call.
+    pub(super) is_supervised: bool,
+    /// For a read: the description of its descriptor.
+    pub(super) file: String,
+    /// Duplicates of the descriptors that it waits for.
+    pub(super) watched: Vec<(OwnedFd, PollFlags)>,
+    /// The signals that it blocks while it waits, if they are not the thread's.
+    pub(super) signal_mask: Option<u64>,
+    /// The signals that it waits for.
+    pub(super) awaited_signals: u64,
+    /// For a write that filled its buffer: all its data, and the number of bytes written.
+    pub(super) write: Option<(Vec<u8>, usize)>,
+}
+
+/// What a thread waits for, besides time, descriptors and signals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Awaited {
+    Futex {
+        address: u64,
+        value: u32,
+        bits: u32,
+        is_shared: bool,
+    },
+    ChildExit,
+    /// The `exec` or exit of a child that uses its memory.
+    Vfork(Pid),
+    Supervisor,
+}
+
+pub(super) struct Thread {
+    pub(super) id: Pid,
+    pub(super) process: Rc<Process>,
+    /// The time from which it can run.
+    pub(super) due: i64,
+    /// Whether a descriptor or a signal can make it run earlier.
+    pub(super) is_waiting: bool,
+    /// Whether it runs before all others, for example to be the one that takes a signal.
+    pub(super) is_urgent: bool,
+    pub(super) may_have_signal: bool,
+    pub(super) awaits: Option<Awaited>,
+    /// Whether it is stopped inside `call`.
+    pub(super) is_in_call: bool,
+    pub(super) call: Box<Call>,
+    /// The signal to deliver when it resumes, or 0.
+    pub(super) signal: i32,
+    /// The number of its latest calls that were all `sched_yield`.
+    pub(super) yields: i64,
+    pub(super) random: Random,
+    pub(super) registers: Box<user_regs_struct>,
+}
+
+impl Thread {
+    pub(super) fn new(id: Pid, process: Rc<Process>, seed: u64) -> nix::Result<Self> {
+        Ok(Self {
+            id,
+            is_urgent: process.is_root(),
+            process,
+            due: 0,
+            is_waiting: false,
+            may_have_signal: false,
+            awaits: None,
+            is_in_call: false,
+            call: Box::default(),
+            signal: 0,
+            yields: 0,
+            random: Random(seed),
+            registers: Box::new(ptrace::getregs(id)?),
+        })
+    }
+
+    pub(super) fn wake(&mut self) {
+        (self.due, self.is_waiting, self.awaits) = (0, false, None);
+    }
+
+    pub(super) fn number(&self) -> i64 {
+        self.registers.orig_rax as i64
+    }
+
+    pub(super) fn arguments(&self) -> [u64; 6] {
+        let it = &self.registers;
+        [it.rdi, it.rsi, it.rdx, it.r10, it.r8, it.r9]
+    }
+
+    pub(super) fn load_registers(&mut self) -> nix::Result<()> {
+        ptrace::getregs(self.id).map(|registers| *self.registers = registers)
+    }
+
+    pub(super) fn store_registers(&self) -> nix::Result<()> {
+        ptrace::setregs(self.id, *self.registers)
+    }
+
+    /// Sets the result of the current call. If the kernel has not executed the call yet, it skips it.
+    pub(super) fn set_result(&self, result: i64) -> nix::Result<()> {
+        ptrace::setregs(
+            self.id,
+            user_regs_struct { orig_rax: u64::MAX, rax: result as u64, ..*self.registers },
+        )
+    }
+
+    pub(super) fn read(&self, address: u64, length: usize) -> nix::Result<Vec<u8>> {
+        let mut bytes = vec![0; length];
+        let remote = [RemoteIoVec { base: address as usize, len: length }];
+        let read = process_vm_readv(self.id, &mut [IoSliceMut::new(&mut bytes)], &remote)?;
+        if read == length { Ok(bytes) } else { Err(Errno::EFAULT) }
+    }
+
+    pub(super) fn write(&self, address: u64, bytes: &[u8]) -> nix::Result<()> {
+        let remote = [RemoteIoVec { base: address as usize, len: bytes.len() }];
+        let written = process_vm_writev(self.id, &[IoSlice::new(bytes)], &remote)?;
+        if written == bytes.len() { Ok(()) } else { Err(Errno::EFAULT) }
+    }
+
+    pub(super) fn integer(&self, address: u64) -> nix::Result<u32> {
+        Ok(u32::from_ne_bytes(self.read(address, 4)?.as_chunks().0[0]))
+    }
+
+    pub(super) fn words<const N: usize>(&self, address: u64) -> nix::Result<[i64; N]> {
+        let bytes = self.read(address, 8 * N)?;
+        Ok(std::array::from_fn(|index| i64::from_ne_bytes(bytes.as_chunks().0[index])))
+    }
+
+    /// Does nothing if `address` is null.
+    pub(super) fn write_words<const N: usize>(
+        &self,
+        address: u64,
+        words: [i64; N],
+    ) -> nix::Result<()> {
+        if address == 0 {
+            Ok(())
+        } else {
+            self.write(address, words.map(i64::to_ne_bytes).as_flattened())
+        }
+    }
+
+    /// Reads a `timespec` (`unit` 1) or a `timeval` (1,000) as nanoseconds. A null pointer gives [`NEVER`].
+    pub(super) fn time(&self, address: u64, unit: i64) -> nix::Result<i64> {
+        let [seconds, rest] = if address == 0 { [NEVER, 0] } else { self.words(address)? };
+        Ok(seconds.saturating_mul(SECOND).saturating_add(rest.saturating_mul(unit)))
+    }
+
+    pub(super) fn write_time(&self, address: u64, time: i64, unit: i64) -> nix::Result<()> {
+        self.write_words(address, [time.max(0) / SECOND, time.max(0) % SECOND / unit])
+    }
+
+    /// Returns the number of bytes written.
+    pub(super) fn write_random(&mut self, address: u64, length: u64) -> nix::Result<i64> {
+        let words = std::iter::repeat_with(|| self.random.next().to_ne_bytes());
+        let bytes: Vec<u8> = words.flatten().take(length.min(RANDOM_BYTES_MAX) as usize).collect();
+        self.write(address, &bytes).map(|()| bytes.len() as i64)
+    }
+
+    /// The address of 128 unused bytes on its stack, below the red zone.
+    pub(super) fn scratch(&self) -> u64 {
+        self.registers.rsp.wrapping_sub(256) & !15
+    }
+
+    pub(super) fn watch(&mut self, descriptor: u64, events: PollFlags) -> nix::Result<()> {
+        self.process.duplicate(descriptor).map(|ours| self.call.watched.push((ours, events)))
+    }
+
+    pub(super) fn watched(&self) -> impl Iterator<Item = PollFd<'_>> {
+        self.call.watched.iter().map(|(ours, events)| PollFd::new(ours.as_fd(), *events))
+    }
+
+    pub(super) fn is_ready(&self) -> nix::Result<bool> {
+        poll_now(&mut self.watched().collect::<Vec<_>>())
+    }
+}
+
+/// Polls without waiting, and returns whether any descriptor is ready.
+pub(super) fn poll_now(descriptors: &mut [PollFd<'_>]) -> nix::Result<bool> {
+    loop {
+        match poll(descriptors, PollTimeout::ZERO) {
+            Err(Errno::EINTR) => {}
+            result => return Ok(result? > 0),
+        }
+    }
+}
+
+/// Whether a descriptor has an error, or its other end is closed.
+pub(super) fn has_hung_up(descriptor: impl AsFd) -> bool {
+    poll_now(&mut [PollFd::new(descriptor.as_fd(), PollFlags::empty())]) == Ok(true)
+}

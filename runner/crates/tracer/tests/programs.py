@@ -1,0 +1,218 @@
+"""Programs for the tracer's tests. The argument names the function to run."""
+
+import ctypes
+import errno
+import fcntl
+import hashlib
+import multiprocessing
+import os
+import select
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+LIBC = ctypes.CDLL(None)
+HOUR = 3600
+
+
+def attempt(call, *arguments):
+    try:
+        return call(*arguments)
+    except OSError as error:
+        return errno.errorcode[error.errno]
+
+
+def connected():
+    listener = socket.create_server(("127.0.0.1", 0))
+    return socket.create_connection(listener.getsockname()), listener.accept()[0]
+
+
+def sockets():
+    listener = socket.create_server(("127.0.0.2", 0))
+    address = listener.getsockname()
+    print(attempt(socket.socket().bind, address), attempt(socket.socket().accept))
+    print(attempt(socket.socket().getpeername), socket.socket().getsockname())
+    client = socket.socket()
+    client.bind(("127.0.0.3", 0))
+    client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    client.setblocking(False)
+    print(attempt(client.connect, address))
+    server, peer = listener.accept()
+    print(attempt(client.connect, address), attempt(client.connect, address))
+    print(peer[0], peer == client.getsockname(), server.getsockname() == address)
+    print(client.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY))
+    print(socket.socket(fileno=os.dup(server.fileno())).family)
+    print(attempt(client.recv, 1), client.send(b"last words"))
+    client.shutdown(socket.SHUT_WR)
+    print(server.recv(99), server.recv(99))
+    listener.setblocking(False)
+    print(attempt(listener.accept))
+    listener.close()
+    print(attempt(socket.create_connection, address))
+    print(attempt(socket.create_connection, address, 5))
+    client, server = connected()
+    client.send(b"unread")
+    select.select([server], [], [])
+    server.close()
+    print(attempt(client.recv, 1))
+
+
+def transfer():
+    client, server = connected()
+    data = bytes(range(251)) * 80_000
+    if os.fork() == 0:
+        client.send(data)
+        client.sendmsg([data[:999_999], data[5:777_777]])
+        os._exit(0)
+    client.close()
+    print(hashlib.sha1(server.makefile("rb").read()).hexdigest())
+    print(len(subprocess.check_output("head -c 999999 /dev/zero | cat", shell=True)))
+
+
+def signals():
+    signal.signal(signal.SIGALRM, signal.default_int_handler)
+    listener = socket.create_server(("127.0.0.1", 0))
+    for wait in [
+        lambda: time.sleep(HOUR),
+        lambda: os.read(os.pipe()[0], 1),
+        lambda: select.select([listener], [], []),
+        lambda: threading.Event().wait(HOUR),
+        threading.Event().wait,
+        select.epoll().poll,
+        listener.accept,
+        signal.pause,
+    ]:
+        try:
+            signal.setitimer(signal.ITIMER_REAL, 0.05)
+            wait()
+        except KeyboardInterrupt:
+            print("interrupted")
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+    threading.Timer(0.01, os.kill, [os.getpid(), signal.SIGUSR1]).start()
+    print(signal.sigwait([signal.SIGUSR1]))
+
+
+def children():
+    for number in [signal.SIGTERM, signal.SIGKILL]:
+        child = subprocess.Popen(["sleep", "3600"])
+        child.send_signal(signal.SIGSTOP)
+        while ") T " not in Path(f"/proc/{child.pid}/stat").read_text():
+            time.sleep(0.001)
+        child.send_signal(number)
+        child.send_signal(signal.SIGCONT)
+        print(child.wait())
+    print(subprocess.call("sleep 0.01 & wait; exit 3", shell=True), attempt(os.wait))
+
+
+def locks():
+    file, shared = tempfile.NamedTemporaryFile(), multiprocessing.Semaphore(0)
+    fcntl.flock(file, fcntl.LOCK_EX)
+    if os.fork() == 0:
+        fcntl.flock(os.open(file.name, os.O_RDONLY), fcntl.LOCK_EX)
+        shared.release()
+        os._exit(0)
+    print(shared.acquire(timeout=0.05))
+    fcntl.flock(file, fcntl.LOCK_UN)
+    print(shared.acquire())
+
+
+def timerfd():
+    timer = LIBC.timerfd_create(time.CLOCK_REALTIME, 0)
+    deadline = divmod(time.time_ns() + HOUR * 10**9, 10**9)
+    LIBC.timerfd_settime(timer, 1, struct.pack("4q", 0, 0, *deadline), None)
+    os.read(timer, 8)
+
+
+def waits():
+    client, _server = connected()
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("2q", HOUR, 0))
+    signal.signal(signal.SIGALRM, lambda *_: None)
+    file = Path("/dev/shm/run/data/file")
+    for wait in [
+        lambda: time.sleep(HOUR),
+        lambda: select.select([client], [], [], HOUR),
+        lambda: select.poll().poll(HOUR * 1000),
+        lambda: select.epoll().poll(HOUR),
+        lambda: threading.Event().wait(HOUR),
+        lambda: attempt(client.recv, 1),
+        lambda: signal.sigtimedwait([signal.SIGUSR1], HOUR),
+        lambda: (signal.alarm(HOUR), signal.pause()),
+        lambda: subprocess.call(["sleep", str(HOUR)]),
+        timerfd,
+    ]:
+        file.write_text("now")
+        wait()
+        print(round(time.time() - file.stat().st_mtime))
+
+
+def full_backlog():
+    listener = socket.create_server(("127.0.0.1", 0), backlog=0)
+    _filler = socket.create_connection(listener.getsockname())
+    client, start = socket.socket(), time.monotonic()
+    client.setblocking(False)
+    client.connect_ex(listener.getsockname())
+    print(select.select([], [client], [], 2.5)[1])
+    listener.accept()
+    select.select([], [client], [])
+    error = client.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+    print(round(time.monotonic() - start), error)
+    client.send(b"hello")
+    print(listener.accept()[0].recv(99))
+
+
+def chance():
+    print(os.urandom(8))
+    print(os.read(os.open("/dev/urandom", os.O_RDONLY), 8))
+    print(hash("text"))
+    order = []
+
+    def work(name):
+        for _ in range(20):
+            time.sleep(0.001)
+            order.append(name)
+
+    threads = [threading.Thread(target=work, args=[name]) for name in "abc"]
+    for step in [threading.Thread.start, threading.Thread.join]:
+        for thread in threads:
+            step(thread)
+    print("".join(order))
+    print(time.time_ns(), time.process_time_ns(), os.times(), os.getpid(), id(order))
+    print(connected()[0].getsockname(), os.getloadavg(), os.cpu_count())
+    for name in ["stat", "meminfo", "uptime", "self/stat", "self/status"]:
+        print(Path("/proc", name).read_text())
+
+
+def outside_input():
+    time.sleep(7)
+    for _ in range(20):
+        time.sleep(0.002 if os.path.exists("/dev/shm/run/input") else 0.001)
+
+
+def spin():
+    while True:
+        pass
+
+
+def posix_timer():
+    timer = ctypes.c_void_p()
+    LIBC.timer_create(time.CLOCK_MONOTONIC, None, ctypes.byref(timer))
+    LIBC.timer_settime(timer, 0, struct.pack("4q", 0, 0, 1, 0), None)
+
+
+def fifo():
+    os.mkfifo("/dev/shm/fifo")
+    os.open("/dev/shm/fifo", os.O_RDONLY)
+
+
+def deadlock():
+    threading.Event().wait()
+
+
+globals()[sys.argv[1]]()
+print("done")

@@ -1,0 +1,143 @@
+//! Runs the small programs of `programs.py` under the tracer.
+#![cfg(target_arch = "x86_64")]
+#![expect(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::process::Command;
+
+use whitewater_tracer::{Frozen, Host, Settings, Summary, trace};
+
+const JOB: &str = "TRACER_TEST_JOB";
+
+// The tracer needs a process with one thread.
+whitewater_redirect::call_before_main!(become_tracer);
+
+struct NoHost;
+
+impl Host for NoHost {
+    fn started(&mut self, _: File) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn answer(&mut self, _: &[u8]) -> io::Result<Vec<u8>> {
+        unreachable!()
+    }
+
+    fn frozen(&mut self, _: Frozen) -> io::Result<()> {
+        unreachable!()
+    }
+}
+
+/// The shell is the root, so that the program is delayed and preempted like a server.
+fn command(program: &str) -> Command {
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", "python3 -B -c \"$0\" $1 2>&1; true", include_str!("programs.py"), program])
+        .env_remove(JOB);
+    command
+}
+
+fn become_tracer() {
+    let Ok(job) = std::env::var(JOB) else { return };
+    let (settings, program): (Settings, String) = serde_json::from_str(&job).unwrap();
+    let result = trace(&settings, command(&program), &mut NoHost).map_err(|it| it.to_string());
+    eprint!("{}", serde_json::to_string(&result).unwrap());
+    std::process::exit(0);
+}
+
+/// Compares the execution with the previous one in this folder.
+fn traced(folder: &Path, program: &str, seed: u64) -> Result<(String, Summary), String> {
+    let (turns, earlier) = (folder.join("turns"), folder.join("earlier"));
+    let settings = Settings {
+        seed,
+        stall_max_ns: 5_000_000,
+        spin_limit_ms: 2_000,
+        folder: folder.into(),
+        data: "data".into(),
+        expected_turns: fs::rename(&turns, &earlier).ok().map(|()| earlier),
+        turns,
+        ..Settings::default()
+    };
+    let job = serde_json::to_string(&(settings, program)).unwrap();
+    let output = Command::new(std::env::current_exe().unwrap()).env(JOB, job).output().unwrap();
+    let result: Result<Summary, String> =
+        serde_json::from_slice(&output.stderr).unwrap_or_else(|_| panic!("{output:?}"));
+    Ok((String::from_utf8(output.stdout).unwrap(), result?))
+}
+
+/// Returns `None` if the test must be skipped.
+fn folder() -> Option<tempfile::TempDir> {
+    let works = Command::new("unshare").args(["-Urpfn", "--mount-proc", "python3", "-V"]).output();
+    if !works.is_ok_and(|it| it.status.success()) {
+        eprintln!("skipped: the tracer's tests need user namespaces and python3");
+        return None;
+    }
+    Some(tempfile::tempdir().unwrap())
+}
+
+fn repeated(program: &str, seed: u64) -> Option<String> {
+    let folder = folder()?;
+    let [first, second] = [(); 2].map(|()| traced(folder.path(), program, seed).unwrap());
+    assert_eq!(first, second, "{program}");
+    assert!(first.0.ends_with("done\n"), "{program}: {}", first.0);
+    Some(first.0)
+}
+
+#[test]
+fn programs_get_the_same_results_as_from_linux() {
+    for (program, seed) in
+        ["sockets", "transfer", "signals", "children", "locks"].into_iter().zip(1..)
+    {
+        let Some(output) = repeated(program, seed) else { return };
+        assert_eq!(
+            output,
+            String::from_utf8(command(program).output().unwrap().stdout).unwrap(),
+            "{program}"
+        );
+    }
+}
+
+#[test]
+fn every_wait_takes_its_time_on_the_virtual_clock() {
+    let Some(output) = repeated("waits", 1) else { return };
+    assert_eq!(output, "3600\n".repeat(10) + "done\n");
+}
+
+#[test]
+fn a_dropped_syn_is_repeated_in_virtual_time() {
+    let Some(output) = repeated("full_backlog", 1) else { return };
+    assert_eq!(output, "[]\n3 0\nb'hello'\ndone\n");
+}
+
+#[test]
+fn the_seed_decides_random_bytes_and_the_order_of_threads() {
+    let Some((one, other)) = repeated("chance", 1).zip(repeated("chance", 2)) else { return };
+    one.lines().zip(other.lines()).take(4).for_each(|(one, other)| assert_ne!(one, other));
+}
+
+#[test]
+fn a_divergence_has_its_time_and_process() {
+    let Some(folder) = folder() else { return };
+    traced(folder.path(), "outside_input", 1).unwrap();
+    fs::write(folder.path().join("input"), "").unwrap();
+    let moment = traced(folder.path(), "outside_input", 1).unwrap().1.divergence.unwrap();
+    assert_eq!((moment.at_ns - whitewater_tracer::START_NS) / 1_000_000_000, 7);
+    assert!(moment.label.starts_with("python"), "{moment:?}");
+}
+
+#[test]
+fn what_cannot_be_controlled_is_an_error() {
+    let Some(folder) = folder() else { return };
+    let cases = [
+        ("spin", "began to spin"),
+        ("posix_timer", "used a POSIX timer"),
+        ("fifo", "unsupported system call 257"),
+        ("deadlock", "wait for each other"),
+    ];
+    for (program, message) in cases {
+        let error = traced(folder.path(), program, 1).unwrap_err();
+        assert!(error.contains(message), "{error}");
+    }
+}

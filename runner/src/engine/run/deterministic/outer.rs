@@ -1,0 +1,249 @@
+//! The part of a deterministic run that stays in real time.
+
+use std::fs;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+use std::time::Duration;
+
+use whitewater_checker::internal::{EXECUTION, MILLISECOND, TURNS};
+use whitewater_checker::run::certainty::Look;
+use whitewater_checker::store::run_folder::{DATA, Environment};
+use whitewater_processes::SetupError;
+use whitewater_tracer::{FOLDER, Frozen, Settings, Summary};
+
+use super::debugger;
+use super::execution::{Execution, Variables};
+use super::protocol::{Answer, Job, Message};
+use super::replay::Replay;
+use crate::engine::machine::environment;
+use crate::engine::machine::tier::Tier;
+use crate::engine::machine::tracer::{TraceRequest, TracerEvent, TracerProcess, refusal};
+use crate::engine::plan::timing::Timing;
+use crate::engine::run::conclude::{Executed, conclude};
+use crate::engine::run::fail_fast::{InterimChecks, pause_after};
+use crate::engine::run::progress::Progress;
+use crate::engine::run::setup::{MachineSupport, check_machine, create_folder};
+use crate::engine::run::{
+    Cancellation, FinishedRun, ProgressSink, Recipe, RunConfig, RunEvent, relative_to_cwd,
+};
+use crate::engine::store::RunFolder;
+
+/// Names a file that receives a line for each intercepted call.
+const CALL_LOG: &str = "WHITEWATER_CALL_LOG";
+const SPIN_LIMIT_MS: u64 = 10_000;
+/// The real time without any progress after which a run is given up.
+const SILENCE_MAX: Duration = Duration::from_secs(600);
+/// The same for a run that has been cancelled.
+const SILENCE_MAX_CANCELLED: Duration = Duration::from_secs(10);
+/// Stalls are far too short to cause an election. That is the job of the faults.
+const STALL_MAX_MS: u64 = 30;
+const STALLS_PER_ELECTION: u64 = 25;
+/// An interim check is assumed to take this fraction of the run so far. Its real duration must not affect the run.
+const CHECK_COST_DIVISOR: u32 = 50;
+const DESCRIPTION: &str = "deterministic: one thread runs at a time on a virtual clock, so latencies are modelled, and races between memory accesses are not tested";
+
+pub(in crate::engine::run) fn execute(
+    mut config: RunConfig,
+    recipe: Recipe,
+    sink: ProgressSink,
+    cancellation: &Cancellation,
+) -> anyhow::Result<FinishedRun> {
+    check_options(&config)?;
+    let replay = Replay::from_environment(&recipe)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let support = runtime.block_on(check_machine(&mut config))?;
+    let (started, load) = (jiff::Timestamp::now(), environment::load_average());
+    let (_lock, folder) = create_folder(&config, started)?;
+    let progress = Progress::new(sink);
+    progress.report(RunEvent::Started { folder: &folder.path, plan: &config.plan });
+    progress.info(DESCRIPTION);
+    let variables =
+        replay.as_ref().map_or_else(Variables::current, |it| it.original.variables.clone());
+    let job = job(&config, recipe, support, &variables);
+    folder.write_json(Job::FILE, &job)?;
+    let mut tracer = TracerProcess::start(&request(&job, &folder, &variables, replay.as_ref()))?;
+    let end = follow(&mut tracer, &config, &folder, &progress, cancellation);
+    fs::remove_file(folder.join(Job::FILE))?;
+    let (mut executed, summary) = match end? {
+        End::Finished(executed, summary) => (*executed, summary),
+        End::Frozen(frozen) => {
+            let replay = replay.expect("only a replay has a time to stop at");
+            runtime.block_on(debugger::offer(
+                &frozen,
+                &replay,
+                &folder,
+                &progress,
+                cancellation,
+            ))?;
+            return Err(debugger::Stopped { is_exact: frozen.divergence.is_none() }.into());
+        }
+    };
+    let Environment { server_files, fault_tier, .. } = executed.environment;
+    let mut execution =
+        Execution::new(job.recipe, variables, summary, &server_files, &folder.path)?;
+    execution.comparison = replay.map(|it| it.compare(&execution));
+    folder.write_json(EXECUTION, &execution)?;
+    execution
+        .comparison
+        .iter()
+        .for_each(|it| progress.report(RunEvent::Notice(&format!("replay: {}", it.text))));
+    let (fault_tier, load_average) = (format!("{DESCRIPTION}; {fault_tier}"), (load, load));
+    executed.environment = Environment {
+        fault_tier,
+        load_average,
+        ..environment::collect(&folder.path, server_files)
+    };
+    let (memory, data) = (tracer.data.take(), folder.join(DATA));
+    let save_data = || {
+        memory.iter().try_for_each(|it| {
+            copy_folder(format!("/proc/self/fd/{}", it.as_raw_fd()).as_ref(), &data)
+        })
+    };
+    runtime.block_on(conclude(config, (folder, started), executed, &progress, save_data))
+}
+
+fn check_options(config: &RunConfig) -> Result<(), SetupError> {
+    let mistake = if config.options.tier == Tier::Namespaces {
+        "--tier namespaces uses the kernel's TCP, whose timers follow real time"
+    } else if !config.plan.objectives.is_empty() {
+        "--slo measures the server's speed, which a virtual clock does not show"
+    } else {
+        return Ok(());
+    };
+    Err(SetupError::Usage(format!("{mistake}; remove it or --deterministic")))
+}
+
+fn job(config: &RunConfig, recipe: Recipe, support: MachineSupport, variables: &Variables) -> Job {
+    let earlier = if let Recipe::Test { earlier, .. } = &recipe {
+        earlier.clone()
+    } else {
+        Default::default()
+    };
+    let stall_max_ms =
+        STALL_MAX_MS.min(Timing::for_target(&*config.target).election_ms / STALLS_PER_ELECTION);
+    let (seed, known) = (config.plan.seed, config.plan.known.clone());
+    Job {
+        recipe,
+        seed,
+        earlier,
+        support,
+        known,
+        environment: variables.for_servers(),
+        stall_max_ms,
+    }
+}
+
+fn request(
+    job: &Job,
+    folder: &RunFolder,
+    variables: &Variables,
+    replay: Option<&Replay>,
+) -> TraceRequest {
+    let settings = Settings {
+        seed: job.seed,
+        stall_max_ns: job.stall_max_ms * MILLISECOND,
+        spin_limit_ms: SPIN_LIMIT_MS,
+        folder: folder.path.clone(),
+        data: DATA.into(),
+        turns: folder.join(TURNS),
+        expected_turns: replay.map(|it| it.folder.join(TURNS)),
+        stop_at_ns: replay.and_then(|it| it.stop_at_ns),
+        call_log: std::env::var_os(CALL_LOG).map(Into::into),
+    };
+    let arguments = match &job.recipe {
+        Recipe::Command { .. } => vec![Job::COMMAND],
+        Recipe::Test { name, .. } => vec![
+            name,
+            "--exact",
+            "--include-ignored",
+            "--nocapture",
+            "--test-threads=1",
+            "--color=never",
+        ],
+    };
+    TraceRequest {
+        settings,
+        arguments: arguments.into_iter().map(Into::into).collect(),
+        variables: variables.for_inner_process(),
+    }
+}
+
+enum End {
+    Finished(Box<Executed>, Summary),
+    Frozen(Frozen),
+}
+
+/// Passes on the progress of the inner process, and tells it when to end early.
+fn follow(
+    tracer: &mut TracerProcess,
+    config: &RunConfig,
+    folder: &RunFolder,
+    progress: &Progress,
+    cancellation: &Cancellation,
+) -> anyhow::Result<End> {
+    let (mut checks, mut next_check, mut executed) =
+        (InterimChecks::for_run(config, &folder.path), Duration::ZERO, None);
+    let quoted = serde_json::to_string(&relative_to_cwd(&folder.path).to_string_lossy())?;
+    loop {
+        let mut answer = Answer { cancel: cancellation.reason(), certain: None };
+        let silence_max = if answer.cancel.is_some() { SILENCE_MAX_CANCELLED } else { SILENCE_MAX };
+        let message: Message = match tracer.next()? {
+            None if tracer.last_event.elapsed() < silence_max => continue,
+            None => return Err(refusal(format!("it made no progress for {silence_max:?}"))),
+            Some(TracerEvent::Message(text)) => {
+                serde_json::from_str(&text.replace(FOLDER, &quoted[1..quoted.len() - 1]))?
+            }
+            Some(TracerEvent::Frozen(frozen)) => return Ok(End::Frozen(frozen)),
+            Some(TracerEvent::Failed(reason)) => return Err(refusal(reason)),
+            Some(TracerEvent::Finished(summary)) => {
+                let early = || {
+                    refusal(format!(
+                        "the process under the tracer ended before the run did{}",
+                        tracer.last_output()
+                    ))
+                };
+                return Ok(End::Finished(executed.ok_or_else(early)?, summary));
+            }
+        };
+        message.as_event().into_iter().for_each(|event| progress.report(event));
+        match message {
+            Message::Executed(result) => executed = Some(result),
+            Message::Failed { is_usage: true, reason } => {
+                return Err(SetupError::Usage(reason).into());
+            }
+            Message::Failed { reason, .. } => return Err(SetupError::Environment(reason).into()),
+            Message::Tick(snapshot) => {
+                let due = snapshot.faults_for.filter(|time| *time >= next_check);
+                if let Some((time, look)) =
+                    due.and_then(|time| Some((time, checks.as_mut()?.look())))
+                {
+                    next_check = time + pause_after(&look, time / CHECK_COST_DIVISOR);
+                    if let Look::Certain(signature) = look {
+                        (answer.certain, checks) = (Some(signature), None);
+                    }
+                }
+            }
+            _ => {}
+        }
+        tracer.answer(&answer)?;
+    }
+}
+
+/// Copies files, folders and links. The times are kept, because they decide which files are trimmed.
+fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (metadata, copy) = (entry.metadata()?, to.join(entry.file_name()));
+        if metadata.is_dir() {
+            copy_folder(&entry.path(), &copy)?;
+        } else if metadata.is_symlink() {
+            std::os::unix::fs::symlink(fs::read_link(entry.path())?, copy)?;
+        } else if metadata.is_file() {
+            fs::copy(entry.path(), &copy)?;
+            fs::File::open(copy)?.set_modified(metadata.modified()?)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,190 @@
+//! Deterministic runs: the same seed gives the same run, and a replay says whether it did.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde_json::Value;
+use whitewater::{ChaosTest, Server, Verdict};
+
+use crate::harness::{Bench, WHITEWATER, finish, lines, signal, small_cluster, state, text, until};
+
+const RUN: &str = "run --deterministic --nodes 3 --seed 1";
+/// A run that fails at its first fault.
+const FAILING: &str =
+    "--nodes 3 --rate 200 --seed 1 --time 5s --faults kill --mutant term-volatile --fail-fast";
+
+fn bench() -> Option<Bench> {
+    let works = Command::new("unshare").args(["-Urpfn", "--mount-proc", "true"]).status();
+    if cfg!(target_arch = "x86_64") && works.is_ok_and(|it| it.success()) {
+        return Some(Bench::new());
+    }
+    eprintln!("skipped: deterministic mode needs x86-64 and user namespaces");
+    None
+}
+
+fn recording(run: &Path) -> [String; 3] {
+    ["history.jsonl", "faults.jsonl", "logs/n1.log"].map(|name| text(&run.join(name)).unwrap())
+}
+
+#[test]
+fn a_seed_repeats_every_kind_of_fault_in_another_folder_and_environment() {
+    let Some((one, other)) = bench().zip(bench()) else { return };
+    let mut families = vec!["kill", "pause", "partition", "link", "disk", "clock"];
+    families.extend(fs::File::options().write(true).open("/dev/fuse").map(|_| "power"));
+    let line =
+        format!("{RUN} --target black-box --rate 100 --time 17s --faults {}", families.join(","));
+    one.call(&line).expect(0);
+    let _slots = small_cluster();
+    finish(
+        other.command(&line).env("A_SECRET", "hunter2").current_dir("/").spawn().unwrap(),
+        &line,
+    )
+    .expect(0);
+    assert!(recording(&one.latest()) == recording(&other.latest()));
+    assert!(!other.read("execution.json").contains("hunter2"));
+    let faults = lines(&one.latest().join("faults.jsonl"));
+    for family in families {
+        assert!(
+            faults.iter().any(|it| it["kind"] == family && it["effective"] == true),
+            "{family}"
+        );
+    }
+}
+
+#[test]
+fn a_failure_is_replayed_from_its_export_and_shrunk_to_a_plan_that_always_fails() {
+    let Some((bench, elsewhere)) = bench().zip(bench()) else { return };
+    let failed = bench.call(&format!("run --deterministic {FAILING}")).expect(1);
+    assert!(failed.stdout.contains("  replay  "), "{failed:?}");
+    assert!(bench.read("report.html").contains("--stop-at violation"));
+    assert!(fs::read_dir(bench.latest().join("data/n1")).unwrap().count() > 0);
+    let archive = bench.path("run.tgz").display().to_string();
+    bench.call(&format!("export latest {archive}")).expect(0);
+    let replayed = elsewhere.call(&format!("replay {archive} --json")).expect(1);
+    assert!(replayed.stdout.contains(r#""is_identical":true"#), "{replayed:?}");
+    assert!(recording(&bench.latest()) == recording(&elsewhere.latest()));
+    let shrunk = bench.call("shrink --budget 15s --json").expect(0).json();
+    let plan = shrunk["plan"].as_str().unwrap();
+    bench.call(&format!("run --deterministic --mutant term-volatile --plan {plan}")).expect(1);
+}
+
+#[test]
+fn a_failure_in_real_time_leads_to_an_exact_replay() {
+    let Some(bench) = bench() else { return };
+    bench.run_decided(FAILING).expect(1);
+    let refused = bench.call("replay --stop-at 1s").expect(2);
+    assert!(refused.stderr.contains("--deterministic"), "{refused:?}");
+    bench.call("replay --deterministic").expect(1);
+    let exact: Value = serde_json::from_str(&bench.read("exact.json")).unwrap();
+    assert!(bench.read("report.html").contains(exact["run"].as_str().unwrap()));
+}
+
+#[test]
+fn a_replay_says_where_and_why_it_diverged() {
+    let Some(bench) = bench() else { return };
+    let script = |first: &str| bench.script(&format!("{first}\nexec {WHITEWATER} \"$@\""));
+    bench.call(&format!(
+        "{RUN} --time 3s --faults none --server {}",
+        script("echo hallo").display()
+    ));
+    bench.call("replay latest").expect(0);
+    let cases = [
+        ("echo hallo; case $3 in 2) sleep 0.1; esac", " s in "),
+        ("echo hello", "but logs/n1.log differs"),
+    ];
+    for (change, expected) in cases {
+        let cause = format!("{} has changed", script(change).display());
+        let replayed = bench.call("replay latest").expect(3);
+        let output = replayed.stdout + &replayed.stderr;
+        assert!(
+            output.contains("diverged") && output.contains(expected) && output.contains(&cause),
+            "{output}"
+        );
+    }
+}
+
+#[test]
+fn a_replay_stops_before_a_crash_and_leaves_nothing_behind() {
+    let Some(bench) = bench() else { return };
+    let server =
+        bench.script(&format!("{WHITEWATER} \"$@\" &\ncase $3 in 2) sleep 4; exit 7; esac\nwait"));
+    bench
+        .call(&format!("{RUN} --time 5s --faults pause --fail-fast --server {}", server.display()))
+        .expect(1);
+    let _slots = small_cluster();
+    let mut replay = bench.command("replay --stop-at violation").spawn().unwrap();
+    let output = BufReader::new(replay.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+    let output: Vec<String> = output.take_while(|line| !line.contains("Ctrl-C")).collect();
+    assert!(
+        output.iter().any(|it| it.starts_with("  n2  gdb") && it.ends_with("about to crash")),
+        "{output:?}"
+    );
+    let pid = |line: &String| line.split_once(" -p ")?.1.split(' ').next()?.parse().ok();
+    let pids: Vec<u32> = output.iter().filter_map(pid).collect();
+    assert_eq!(pids.len(), 6, "{output:?}");
+    until("the nodes are stopped and not traced", || {
+        pids.iter().all(|it| state(*it) == Some('T')).then_some(())
+    });
+    signal(&replay, Signal::SIGINT);
+    finish(replay, "replay").expect(0);
+    until("the nodes are gone", || pids.iter().all(|it| state(*it).is_none()).then_some(()));
+}
+
+#[test]
+fn nothing_survives_a_killed_runner() {
+    let Some(bench) = bench() else { return };
+    let (_slots, mark) = (small_cluster(), bench.path("stubborn").display().to_string());
+    let server = bench
+        .script(&format!("env -i setsid sh -c 'sleep 1d; :' {mark} &\nexec {WHITEWATER} \"$@\""));
+    let mut run = bench
+        .command(&format!("{RUN} --time 1h --faults pause --server {}", server.display()))
+        .spawn()
+        .unwrap();
+    let count = || crate::harness::processes(&mark).len();
+    until("the nodes have started", || (count() >= 3).then_some(()));
+    run.kill().and_then(|()| run.wait()).unwrap();
+    until("their children are gone", || (count() == 0).then_some(()));
+}
+
+#[test]
+fn what_cannot_be_controlled_is_refused_without_a_verdict() {
+    let Some(bench) = bench() else { return };
+    for flag in ["--tier namespaces", "--slo served>=99%"] {
+        assert!(
+            bench
+                .call(&format!("{RUN} {flag}"))
+                .expect(2)
+                .stderr
+                .contains("remove it or --deterministic")
+        );
+    }
+    let server = bench.script("while :; do :; done");
+    let refused =
+        bench.call(&format!("{RUN} --faults kill --server {}", server.display())).expect(4);
+    assert!(refused.stderr.contains("began to spin") && refused.stdout.is_empty(), "{refused:?}");
+}
+
+#[test]
+fn a_test_can_have_several_runs() {
+    if !whitewater_processes::internal::is_traced()
+        && (bench().is_none() || !crate::misbehaviour::has_python())
+    {
+        return;
+    }
+    let (_slots, bench) = (small_cluster(), Bench::new());
+    let run = |seed| -> PathBuf {
+        let test = ChaosTest::new(Server::from_file("minimal"))
+            .nodes(1)
+            .faults(["kill"])
+            .time(Duration::from_secs(5));
+        let outcome = test.seed(seed).runs_dir(bench.path("runs")).deterministic().run().unwrap();
+        assert_ne!(outcome.verdict(), Verdict::Error, "{outcome}");
+        outcome.folder().into()
+    };
+    let [first, again, other] = [1, 1, 2].map(run).map(|folder| recording(&folder));
+    assert!(first == again && first != other);
+}
