@@ -26,8 +26,9 @@ fn bench() -> Option<Bench> {
     None
 }
 
-fn recording(run: &Path) -> [String; 3] {
-    ["history.jsonl", "faults.jsonl", "logs/n1.log"].map(|name| text(&run.join(name)).unwrap())
+fn recording(run: &Path) -> [String; 4] {
+    ["history.jsonl", "faults.jsonl", "logs/n1.log", "logs/whitewater.log"]
+        .map(|name| text(&run.join(name)).unwrap())
 }
 
 #[test]

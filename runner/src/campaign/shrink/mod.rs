@@ -450,6 +450,10 @@ impl Search<'_> {
                 "  also     {signature}: a different violation, seen {count} times{report}"
             ));
         }
+        if self.original.is_deterministic() {
+            self.verbosity
+                .info(&format!("  seed     {}, which is in the plan, fails every time", plan.seed));
+        }
         self.verbosity.info(&format!("  repeat   {}", self.again()));
         if let Some(newest) = &self.steps.newest {
             self.verbosity

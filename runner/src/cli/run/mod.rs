@@ -65,7 +65,11 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
 pub(crate) fn continue_under_tracer() {
     let is_inner = std::env::args_os().nth(1).is_some_and(|it| it == Job::COMMAND);
     let Some(job) = is_inner.then(Job::current).flatten() else { return };
-    let words = recipe_arguments(&job.recipe, &std::env::temp_dir());
+    // The run must not depend on the folder in which it was started.
+    let folder = std::env::temp_dir();
+    let words = std::env::set_current_dir(&folder)
+        .map_err(Into::into)
+        .and_then(|()| recipe_arguments(&job.recipe, &folder));
     let config = words.and_then(|words| run_config(&flags::arguments(&words)?));
     config
         .and_then(|it| deterministic::run_traced(it, job, Cancellation::default()))
