@@ -13,7 +13,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::store::run_folder::night::{
     CampaignRun, CampaignRunResult, Investigation, KnownFailure, ShardRecord,
 };
-use whitewater_checker::store::run_folder::{REPORT, Shrunk, replays};
+use whitewater_checker::store::run_folder::{REPORT, RunRecord, Shrunk, replays};
 
 use crate::format::palette::verdict_style;
 use crate::format::words::{counted, duration, group_by_key};
@@ -41,6 +41,8 @@ struct Problem<'a> {
     runs: Vec<(&'a CampaignRun, &'a CampaignRunResult)>,
     known: Option<&'a KnownFailure>,
     examined: Option<Investigation>,
+    /// The command that replays one of the runs exactly.
+    exact: Option<String>,
 }
 
 impl Problem<'_> {
@@ -59,7 +61,8 @@ impl Problem<'_> {
         let commits = commits.map(|it| format!("commits since the last pass: {}", it.join("; ")));
         let examined = self.examined.iter().flat_map(found);
         let beside = self.runs.iter().find_map(|(_, ended)| beside(ended));
-        known.into_iter().chain(beside).chain(commits).chain(examined).collect()
+        let exact = self.exact.iter().map(|command| format!("exact replay: {command}"));
+        known.into_iter().chain(beside).chain(commits).chain(examined).chain(exact).collect()
     }
 
     fn first_run(&self) -> Option<&str> {
@@ -156,6 +159,11 @@ impl<'a> Night<'a> {
         examined.or_else(|| ended.run.iter().chain(&run.again).find_map(of_folder))
     }
 
+    fn exact_replay(&self, ended: &CampaignRunResult) -> Option<String> {
+        let folder = self.runs_dir.join(ended.run.as_ref()?);
+        crate::story::exact_replay(&RunRecord::read(&folder).ok()??, &folder)
+    }
+
     fn report(&self, run: &str) -> String {
         self.runs_dir.join(run).join(REPORT).display().to_string()
     }
@@ -183,6 +191,7 @@ impl<'a> Night<'a> {
                     .known(Some(signature))
                     .filter(|_| runs.iter().all(|(_, ended)| ended.beside.is_empty())),
                 examined: runs.iter().find_map(|(run, ended)| self.found_of(run, ended)),
+                exact: runs.iter().find_map(|(_, ended)| self.exact_replay(ended)),
                 runs,
             };
         let mut problems: Vec<Problem<'_>> = by_signature.into_iter().map(problem).collect();

@@ -79,7 +79,7 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
     shown.chain(weak).chain(counted).collect()
 }
 
-fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 14] {
+fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 13] {
     let record = &run.record;
     let settings = &record.settings;
     let at_ns = story.finding.and_then(|finding| finding.at_ns).filter(|_| !run.is_untimed);
@@ -115,10 +115,6 @@ fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 14] {
         ("This crash", story.crash_signature.as_deref().map(code).into()),
         ("New?", novelty.into()),
         ("Replays", run.replays.map(|rate| rate.to_string()).into()),
-        (
-            "Exact replay",
-            crate::story::exact_replay(record, &run.folder).as_deref().map(code).into(),
-        ),
         ("Shrunk", shrunk.into()),
         ("Target", settings.is_foreign().then(|| code(&target)).into()),
         ("Mutant", settings.mutant.as_deref().map(code).into()),

@@ -63,6 +63,10 @@ fn a_failure_is_replayed_from_its_export_and_shrunk_to_a_plan_that_always_fails(
     assert!(failed.stdout.contains("  replay  "), "{failed:?}");
     assert!(bench.read("report.html").contains("--stop-at violation"));
     assert!(fs::read_dir(bench.latest().join("data/n1")).unwrap().count() > 0);
+    let mut stopped = bench.command("replay --stop-at violation").spawn().unwrap();
+    let line = BufReader::new(stopped.stderr.as_mut().unwrap()).lines().next().unwrap().unwrap();
+    signal(&stopped, Signal::SIGINT);
+    assert_eq!(finish(stopped, "replay").exit, 0, "{line}");
     let archive = bench.path("run.tgz").display().to_string();
     bench.call(&format!("export latest {archive}")).expect(0);
     let replayed = elsewhere.call(&format!("replay {archive} --json")).expect(1);

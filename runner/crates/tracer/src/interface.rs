@@ -38,6 +38,12 @@ pub struct Settings {
     pub call_log: Option<PathBuf>,
 }
 
+impl Settings {
+    pub(crate) fn stop_at(&self) -> i64 {
+        self.stop_at_ns.and_then(|it| it.try_into().ok()).unwrap_or(i64::MAX)
+    }
+}
+
 /// The world outside the execution. Virtual time stands still during its methods.
 pub trait Host {
     /// Receives [`Settings::data`], which stays readable for as long as this file is open.

@@ -15,7 +15,9 @@ pub(crate) use crate::engine::run::CANARY;
 use crate::engine::store::Store;
 pub(crate) use explicit::{Arity, ExplicitFlags, Flag};
 pub(crate) use from_toml::{configurable, find};
-pub(crate) use run::{PLAN_FLAGS, RUN, RunArguments, SERVER_FLAGS, SHRINK_BUDGET, arguments};
+pub(crate) use run::{
+    DETERMINISTIC_RATE, PLAN_FLAGS, RUN, RunArguments, SERVER_FLAGS, SHRINK_BUDGET, arguments,
+};
 
 /// The location of stored runs.
 #[derive(Clone, Debug, Args)]

@@ -76,7 +76,7 @@ pub(crate) struct RunArguments {
         long,
         env = "WHITEWATER_RATE",
         default_value_t = 1000,
-        default_value_if("deterministic", "true", "200"),
+        default_value_if("deterministic", "true", DETERMINISTIC_RATE),
         value_name = "N",
         help_heading = "Workload"
     )]
@@ -276,6 +276,9 @@ fn mutant_names() -> Vec<PossibleValue> {
     let canary = PossibleValue::new(CANARY).help("the checker is forced to report a violation");
     of_server.chain([canary]).collect()
 }
+
+/// The default rate of a deterministic run, which has only one core.
+pub(crate) const DETERMINISTIC_RATE: &str = "200";
 
 /// The default time limit for `shrink`.
 pub(crate) const SHRINK_BUDGET: &str = "10m";

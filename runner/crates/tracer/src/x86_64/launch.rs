@@ -38,7 +38,7 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
     let file_times = FileTimes::watch(&data, START_NS as i64)
         .map_err(Error::setup("watch the data folder with inotify"))?;
     host.started(data)?;
-    let vdso = Vdso::create().map_err(Error::setup("replace the vDSO"))?;
+    let vdso = Vdso::create(settings.stop_at()).map_err(Error::setup("replace the vDSO"))?;
     let root = start_root(command)?;
     raise_file_limit();
     let process = Rc::new(Process::open(root, None).map_err(Error::setup("use pidfd_open"))?);

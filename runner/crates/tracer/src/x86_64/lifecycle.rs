@@ -126,8 +126,9 @@ impl Tracer<'_> {
     pub(super) fn freeze(&mut self) -> Result<(), Error> {
         let others = || self.processes.values().filter(|it| !it.is_root());
         others().try_for_each(|process| kill(process.id, Signal::SIGSTOP))?;
-        for thread in self.threads.iter().filter(|it| !it.process.is_root()) {
+        for thread in self.threads.iter_mut().filter(|it| !it.process.is_root()) {
             if thread.is_in_call {
+                self.vdso.leave(thread)?;
                 thread.set_result((-libc::EINTR).into())?;
             }
             ptrace::detach(thread.id, None)?;

@@ -43,13 +43,19 @@ pub(super) fn enter(settings: &Settings) -> Result<File, Error> {
     const STEP: &str =
         "create namespaces, which needs user namespaces or root (and --privileged in Docker)";
     let (parent, user) = (getppid(), User::from_uid(geteuid()).ok().flatten());
-    ensure_namespace_rights().map_err(Error::setup(STEP))?;
+    let refused = |error: io::Error| match error.kind() {
+        io::ErrorKind::StorageFull => {
+            Error::Setup(STEP, io::Error::other("a limit in /proc/sys/user is reached"))
+        }
+        _ => Error::Setup(STEP, error),
+    };
+    ensure_namespace_rights().map_err(refused)?;
     let kinds = CloneFlags::CLONE_NEWPID
         | CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWUTS
         | CloneFlags::CLONE_NEWIPC;
-    unshare(kinds).map_err(Error::setup(STEP))?;
-    enter_new_network().map_err(Error::setup(STEP))?;
+    unshare(kinds).map_err(|error| refused(error.into()))?;
+    enter_new_network().map_err(refused)?;
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     if getppid() != parent {
         std::process::exit(0);

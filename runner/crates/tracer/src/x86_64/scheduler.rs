@@ -31,7 +31,7 @@ impl Tracer<'_> {
     pub(super) fn run(&mut self) -> Result<(), Error> {
         let mut next_poll = 0;
         while self.processes.contains_key(&self.root) {
-            if self.now >= self.stop_at() {
+            if self.now >= self.settings.stop_at() {
                 return self.freeze();
             }
             let index = if self.now < next_poll { self.pick().ok() } else { None };
@@ -49,13 +49,12 @@ impl Tracer<'_> {
         Ok(())
     }
 
-    fn stop_at(&self) -> i64 {
-        self.settings.stop_at_ns.map_or(NEVER, |it| it.try_into().unwrap_or(NEVER))
-    }
-
     /// Wakes the threads whose wait is over, and picks one. If none can run, moves the clock to the next deadline.
     fn advance(&mut self) -> Result<Option<usize>, Error> {
-        let timer = self.fire_timers()?.min(self.network.retransmit(self.now)?).min(self.stop_at());
+        let timer = self
+            .fire_timers()?
+            .min(self.network.retransmit(self.now)?)
+            .min(self.settings.stop_at());
         self.wake_ready()?;
         match self.pick() {
             Ok(index) => Ok(Some(index)),
@@ -123,7 +122,10 @@ impl Tracer<'_> {
             Err(error) if error.errno() == Some(libc::ESRCH) => TurnEnd::ProcessDied,
             end => end?,
         };
-        self.digest.end_turn(|| process.moment(self.now))?;
+        // A turn that is cut short for a debugger cannot be compared.
+        if self.now < self.settings.stop_at() {
+            self.digest.end_turn(|| process.moment(self.now))?;
+        }
         match end {
             TurnEnd::Stopped => self.threads.push(thread),
             TurnEnd::AwaitsRequest => self.add_fuse_thread(thread)?,
@@ -137,7 +139,7 @@ impl Tracer<'_> {
     }
 
     fn run_thread(&mut self, thread: &mut Thread) -> Result<TurnEnd, Error> {
-        let end = self.stop_at().min(self.now + TURN_MAX_NS);
+        let end = self.settings.stop_at().min(self.now + TURN_MAX_NS);
         while self.now < end && !thread.process.is_paused.get() {
             if thread.is_in_call
                 && let Some(end) = self.continue_call(thread)?

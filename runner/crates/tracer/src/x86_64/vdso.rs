@@ -32,10 +32,12 @@ pub(super) struct Vdso {
     length: usize,
     /// The offset of code in the kernel's vDSO, which the loader may overwrite.
     unused_code: usize,
+    /// The thread that reads this time stops at once, so a debugger shows the code that took a timestamp.
+    stop_at: i64,
 }
 
 impl Vdso {
-    pub(super) fn create() -> io::Result<Self> {
+    pub(super) fn create(stop_at: i64) -> io::Result<Self> {
         let (_, original) = mapped_vdso(nix::unistd::getpid().as_raw())?;
         let elf = ElfFile64::<object::Endianness>::parse(&*original)
             .map_err(|it| io::Error::other(it.to_string()))?;
@@ -58,6 +60,7 @@ impl Vdso {
         Ok(Self {
             clock: kernel::share(&file, image.len() - PAGE)?,
             length: image.len(),
+            stop_at,
             unused_code,
         })
     }
@@ -65,14 +68,29 @@ impl Vdso {
     /// Sets the clocks for the process that runs next.
     pub(super) fn publish(&self, now: i64, process: &Process) {
         let offset = |clock| process.read_clock(clock, now) - now;
-        let words =
-            [now, now + SLICE_NS, offset(libc::CLOCK_MONOTONIC), offset(libc::CLOCK_REALTIME), now];
+        let words = [
+            now,
+            self.stop_at.min(now + SLICE_NS),
+            offset(libc::CLOCK_MONOTONIC),
+            offset(libc::CLOCK_REALTIME),
+            now,
+        ];
         self.clock.iter().zip(words).for_each(|(shared, word)| shared.store(word, Relaxed));
     }
 
     /// The published time, plus what reading the clock has cost since.
     pub(super) fn now(&self) -> i64 {
         self.clock[0].load(Relaxed)
+    }
+
+    /// Returns from our `clock_gettime` if the thread is stopped in it, because a debugger cannot unwind that frame.
+    pub(super) fn leave(&self, thread: &mut Thread) -> nix::Result<()> {
+        if (ADDRESS..ADDRESS + self.length as u64).contains(&thread.registers.rip) {
+            let [caller] = thread.words(thread.registers.rsp)?;
+            thread.registers.rip = caller as u64;
+            thread.registers.rsp += 8;
+        }
+        Ok(())
     }
 
     /// Prepares a thread that has just executed a program, and seeds the random bytes on its stack.

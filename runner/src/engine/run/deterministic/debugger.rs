@@ -111,6 +111,8 @@ fn write_core(program: &Path, pid: &str, folder: &Path, name: &str) -> Result<Pa
         .stdin(Stdio::null())
         .output()
         .map_err(|error| failed(format!("{error}; install gdb")))?;
+    // Allocators reserve gigabytes, which older versions of gdb write out as zeros. A failure only wastes space.
+    let _ = Command::new("fallocate").args(["--dig-holes", name]).current_dir(folder).output();
     match output.status.success() {
         true => Ok(folder.join(name)),
         false => Err(failed(String::from_utf8_lossy(&output.stderr).trim().to_owned())),
