@@ -174,7 +174,7 @@ enum End {
     Frozen(Frozen),
 }
 
-/// Passes on the progress of the inner process, and tells it when to end early.
+/// Passes on the progress of the inner process, and decides when it ends early.
 fn follow(
     tracer: &mut TracerProcess,
     config: &RunConfig,

@@ -19,7 +19,7 @@ use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::stops::WRITES;
 use crate::x86_64::thread::{Thread, has_hung_up};
 
-/// The pause before a call is tried again, if the tracer cannot tell what it waits for.
+/// The pause before a call is tried again, if the tracer does not know what it waits for.
 const RETRY_NS: i64 = 10 * MILLISECOND;
 /// More descriptors than a traced process can have.
 const DESCRIPTORS_MAX: usize = 1 << 16;

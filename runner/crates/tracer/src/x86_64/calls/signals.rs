@@ -49,7 +49,7 @@ impl Tracer<'_> {
         }
     }
 
-    /// SIGSTOP and SIGCONT only tell the scheduler. After SIGKILL, the victims are gone when the call returns.
+    /// SIGSTOP and SIGCONT only set a flag in the scheduler. After SIGKILL, the victims are gone when the call returns.
     pub(super) fn kill(&mut self, thread: &mut Thread) -> Handled {
         let [target, number, ..] = thread.arguments().map(|it| it as i32);
         if number == 0 {
