@@ -12,7 +12,6 @@ import socket
 import struct
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from pathlib import Path
@@ -111,10 +110,10 @@ def children():
 
 
 def locks():
-    file, shared = tempfile.NamedTemporaryFile(), multiprocessing.Semaphore(0)
+    file, shared = os.memfd_create("lock"), multiprocessing.Semaphore(0)
     fcntl.flock(file, fcntl.LOCK_EX)
     if os.fork() == 0:
-        fcntl.flock(os.open(file.name, os.O_RDONLY), fcntl.LOCK_EX)
+        fcntl.flock(os.open(f"/proc/self/fd/{file}", os.O_RDONLY), fcntl.LOCK_EX)
         shared.release()
         os._exit(0)
     print(shared.acquire(timeout=0.05))
