@@ -55,6 +55,14 @@ use story::Story;
 pub use story::{exact_replay, quoted};
 pub use text_output::terminal::terminal;
 
+/// Items that only Whitewater's own crates use. They may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::explanation::advice::StartedBy;
+    pub use crate::story::families_untested;
+    pub use crate::text_output::terminal::terminal_for_folder;
+}
+
 /// An error that prevented a report from being written.
 #[derive(Debug, thiserror::Error)]
 pub enum ReportError {

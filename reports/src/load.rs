@@ -19,6 +19,7 @@ use whitewater_history::analysis::{Analysis, Finding, OperationId, WitnessOperat
 use whitewater_history::custom;
 use whitewater_history::event::{Event, EventType, Process};
 
+use crate::explanation::advice::StartedBy;
 use crate::{ReportError, failed};
 
 #[derive(Debug, Default)]
@@ -43,6 +44,7 @@ impl Run {
     pub(crate) fn with_record(folder: &Path, mut record: RunRecord) -> Result<Run, ReportError> {
         let recording = Recording::read(folder).map_err(failed("read", folder))?;
         let statistics = Statistics::of_recording(&recording);
+        StartedBy::of(folder, &record).fit_record(&mut record);
         if record.origin_ns == 0 {
             record.origin_ns = recording.first_ns;
         }

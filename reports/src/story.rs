@@ -6,7 +6,7 @@ use std::path::Path;
 
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::evidence_check;
-use whitewater_checker::internal::{EXECUTION, ExactRun};
+use whitewater_checker::internal::{EXECUTION, ExactRun, OUTAGE};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::run::{custom, ranking};
 use whitewater_checker::store::run_folder::TEST;
@@ -15,8 +15,11 @@ use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_history::txn::Level;
 
+use crate::explanation::advice::StartedBy;
 use crate::explanation::causes::{Causes, known_in_words};
+use crate::explanation::client_errors::{ErrorDigest, refused_write};
 use crate::explanation::correlation::{self, Correlation};
+use crate::explanation::pattern::Pattern;
 use crate::format::words::{Clock, clean, counted, dotted, duration, group_by_key, thousands};
 use crate::load::Run;
 
@@ -33,6 +36,9 @@ pub(crate) struct Story<'a> {
     /// The remaining findings with their checks, in the order of [`whitewater_checker::run::ranking`].
     pub(crate) others: Vec<(&'a CheckResult, &'a Finding)>,
     pub(crate) correlation: Correlation,
+    pub(crate) pattern: Option<Pattern>,
+    pub(crate) errors: Option<ErrorDigest>,
+    pub(crate) started_by: StartedBy,
     /// Groups failures with the same cause. It contains no values, times or node numbers.
     pub(crate) signature: Option<String>,
     /// The longer signature that identifies the leading crash among other crashes.
@@ -82,7 +88,11 @@ impl<'a> Story<'a> {
         Story {
             commands: commands(run),
             weaknesses: weaknesses(run),
-            ..Story::from_record(&run.record, &run.statistics)
+            ..Story::from_record(&run.record, &run.statistics).with_folder(
+                &run.folder,
+                &run.record,
+                &run.statistics,
+            )
         }
     }
 
@@ -110,12 +120,67 @@ impl<'a> Story<'a> {
             causes,
             others,
             correlation,
+            pattern: None,
+            errors: None,
+            started_by: StartedBy::Flags,
             crash_signature: main.map(ranking::full_signature).filter(|full| {
                 signature.as_ref().is_some_and(|short| full.starts_with(&format!("{short}/")))
             }),
             signature,
             commands: Vec::new(),
             weaknesses: Vec::new(),
+        }
+    }
+
+    /// Adds what only the run's history shows. A standalone history has no folder.
+    pub(crate) fn with_folder(
+        mut self,
+        folder: &Path,
+        record: &RunRecord,
+        statistics: &Statistics,
+    ) -> Story<'a> {
+        if folder.as_os_str().is_empty() {
+            return self;
+        }
+        self.started_by = StartedBy::of(folder, record);
+        self.errors = ErrorDigest::read(folder, record);
+        self.pattern = Pattern::read(folder, record, statistics);
+        if let Some((pattern, finding)) = self.pattern.as_ref().zip(self.finding) {
+            // A fault near the leading finding may have begun long after the first occurrence.
+            let node = correlation::blocked_operation(finding)
+                .and_then(|it| it.node.as_ref())
+                .or(finding.nodes.first());
+            let roles = match node == Some(&pattern.node) && pattern.fault.is_some() {
+                true => correlation::of_roles(statistics, Clock(record.origin_ns), finding),
+                false => self.correlation.sentences.clone(),
+            };
+            self.correlation = Correlation {
+                sentences: [pattern.circumstances.clone(), roles].concat(),
+                fault: pattern.fault.or(self.correlation.fault),
+            };
+        }
+        if let Some(refused) =
+            self.finding.and_then(|it| refused_write(folder, it, statistics, self.started_by))
+        {
+            self.correlation.sentences.splice(..0, refused.sentences);
+            self.correlation.fault = self.correlation.fault.or(refused.fault);
+        }
+        self
+    }
+
+    /// The node whose log is most likely to show the cause, and the time at which its trouble began.
+    pub(crate) fn suspect(&self, statistics: &Statistics) -> Option<(String, u64)> {
+        if let Some(pattern) = &self.pattern {
+            return Some((pattern.node.clone(), pattern.period.0));
+        }
+        let (finding, at_ns) = (self.finding?, self.finding?.at_ns?);
+        match (correlation::blocked_operation(finding), finding.until_ns) {
+            (Some(blocked), _) => Some((blocked.node.clone()?, at_ns)),
+            (None, None) => Some((finding.nodes.first()?.clone(), at_ns)),
+            (None, Some(until_ns)) => {
+                let leaders = correlation::leaders_during(&statistics.nodes, (at_ns, until_ns));
+                leaders.first().map(|(node, span)| ((*node).to_owned(), span.start_ns))
+            }
         }
     }
 
@@ -174,6 +239,7 @@ pub(crate) fn tagline(record: &RunRecord) -> String {
     // A title states what should be true, so on its own it would read as the opposite.
     let subject = match (record.verdict, check.name.as_str()) {
         (Verdict::Violation, _) => format!("violated: {}", short_title(check)),
+        (Verdict::Undecided, _) if finding.anomaly == OUTAGE => "undecided".to_owned(),
         (Verdict::Undecided, "run") => "undecided: the run is incomplete".to_owned(),
         (Verdict::Undecided, _) => format!("undecided: {}", short_title(check)),
         (_, "run") => "the run could not be executed".to_owned(),
@@ -381,13 +447,15 @@ pub(crate) fn scenario(record: &RunRecord) -> String {
     describe(&record.settings, &record.settings.faults.join(", "))
 }
 
-/// Like [`scenario`], but lists the fault families that were injected. The requested ones come
+/// Like [`scenario`], but lists the fault families that had an effect. The requested ones come
 /// first, followed by the others in order of their first injection.
 pub(crate) fn as_executed(record: &RunRecord, statistics: &Statistics) -> String {
     let faults = statistics.faults.iter().map(|fault| &fault.record);
     let injected = faults.filter(|fault| !matches!(fault.status, FaultStatus::Skipped { .. }));
     let families = group_by_key(injected.map(|fault| (fault.kind.as_str(), ())));
     let mut families: Vec<&str> = families.into_iter().map(|(family, _)| family).collect();
+    let untested = families_untested(record, statistics);
+    families.retain(|family| untested.iter().all(|(name, _)| name != family));
     let requested = &record.settings.faults;
     families
         .sort_by_key(|family| requested.iter().position(|it| it == family).unwrap_or(usize::MAX));
@@ -414,41 +482,8 @@ pub(crate) fn sorted(analysis: &Analysis) -> Vec<&CheckResult> {
     checks
 }
 
-/// The gaps in a run's coverage: checks that were not exercised, weaknesses, and fault families
-/// without an effect. They are grouped by reason and advice. The advice may be empty.
-pub(crate) fn untested(run: &Run, story: &Story<'_>) -> Vec<((String, String), Vec<String>)> {
-    let of = |why: &str, how: String, subject: String| ((why.to_owned(), how), subject);
-    let checks = run.record.analysis.checks.iter();
-    let known = ranking::known_findings(&run.record.analysis);
-    let idle = checks.filter(|it| it.state == CheckState::NotExercised && Some(*it) != known);
-    // The findings of `evidence` are among the weaknesses.
-    let idle = idle.filter(|check| check.findings.is_empty()).map(|check| {
-        of(&check.summary, check.exercise.clone().unwrap_or_default(), check.title.clone())
-    });
-    let weak = story.weaknesses.iter().map(|it| of(it, String::new(), "weakness".to_owned()));
-    let servers = run.is_history().then(|| {
-        let subject = "everything except the client responses".to_owned();
-        of("a history contains no data about the servers", "whitewater run".to_owned(), subject)
-    });
-    let settings = &run.record.settings;
-    let families = families_by_reason(&run.record, &run.statistics);
-    let families = families.into_iter().map(|(why, names)| {
-        let is_possible = |name: &&String| settings.families().any(|own| own == *name);
-        let possible: Vec<&str> = names.iter().filter(is_possible).map(String::as_str).collect();
-        let how = match possible.as_slice() {
-            [] => String::new(),
-            names => format!("a run with --faults {}", names.join(",")),
-        };
-        of(&why, how, format!("faults: {}", names.join(", ")))
-    });
-    group_by_key(idle.chain(weak).chain(servers).chain(families))
-}
-
 /// The fault families that had no effect in a run, each with the reason.
-pub(crate) fn families_untested(
-    record: &RunRecord,
-    statistics: &Statistics,
-) -> Vec<(String, String)> {
+pub fn families_untested(record: &RunRecord, statistics: &Statistics) -> Vec<(String, String)> {
     let settings = &record.settings;
     let left_out = &settings.families_left_out;
     let why = |name: &str| {
@@ -477,7 +512,10 @@ pub(crate) fn families_untested(
 }
 
 /// The untested fault families, grouped by reason.
-fn families_by_reason(record: &RunRecord, statistics: &Statistics) -> Vec<(String, Vec<String>)> {
+pub(crate) fn families_by_reason(
+    record: &RunRecord,
+    statistics: &Statistics,
+) -> Vec<(String, Vec<String>)> {
     let families = families_untested(record, statistics).into_iter();
     group_by_key(families.map(|(name, why)| (why, name)))
 }

@@ -9,12 +9,15 @@
 //! your package, and add:
 //!
 //! ```toml
-//! [dev-dependencies]
+//! [target.'cfg(target_os = "linux")'.dev-dependencies]
 //! whitewater = { path = "../whitewater/runner", default-features = false }
 //! ```
 //!
+//! Start each file of chaos tests with `#![cfg(target_os = "linux")]`, so that your other tests still
+//! build on macOS and Windows.
+//!
 //! The default feature `cli` builds the `whitewater` command, which a test does not need. The
-//! feature `power` adds simulated power losses, and `etcd` and `postgres` add those clients for
+//! feature `power` adds simulated power losses, and `etcd`, `postgres` and `tls` add those sections of
 //! target files. A test that needs a missing feature fails with an error that names it.
 //!
 //! # Example
@@ -84,6 +87,8 @@
 //! | Say whether a failed request took effect | [`ClientError`] |
 //! | Test transactions for an isolation level | [`Transactions`] |
 //! | Test your own operations against your own model | [`ChaosTest::model`], [`Operations`], [`Model`] |
+//! | Write a regression test with exact steps | [`ChaosTest::scenario`], [`Cluster`] |
+//! | Check Raft's own invariants | [`Server::preset`], [`Server::trace`], [`Status`] |
 //! | Add a fault or a check | [`Fault`], [`ChaosTest::check`] |
 //! | Transfer leadership and change members | [`ChaosTest::transfer_leadership`], [`ChaosTest::membership`] |
 //! | Inspect the result | [`Outcome`] |
@@ -113,14 +118,17 @@ mod engine;
 mod sim;
 
 pub use api::{
-    ChaosTest, Client, ClientError, Error, Fault, Finding, Generator, KeyValue, MembershipChange,
-    Node, Operations, Outcome, Server, Status, Transactions,
+    ChaosTest, Check, Client, ClientError, Cluster, Error, Fault, FaultHandle, Finding, Generator,
+    InjectedFault, KeyValue, MembershipChange, Node, Operations, Outcome, Pending, Preset, Server,
+    Status, Transactions,
 };
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use cli::main;
 #[doc(inline)]
 pub use whitewater_checker::Verdict;
+#[doc(inline)]
+pub use whitewater_checker::recording::raft_event::Guarantee;
 pub use whitewater_history::custom::{Call, CallOutcome, Model, Violation};
 pub use whitewater_history::txn::Level;
 #[doc(inline)]

@@ -93,6 +93,48 @@ pub fn power_loss_in(effect: &str) -> Option<(&str, &str)> {
     (loss.contains('(') && !loss.starts_with("lost none")).then_some((node, loss))
 }
 
+/// Whether a client's error only says that a key or a lock was not in the expected state.
+pub(crate) fn is_lost_race(error: &str) -> bool {
+    ["the key holds another value", "the key has another version", "the lock is held"]
+        .iter()
+        .any(|it| error.starts_with(it))
+}
+
+/// The kind of change that would exercise a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Remedy {
+    /// More fields in the nodes' status.
+    Status,
+    /// More Raft events.
+    Trace,
+    /// A state hash or local reads.
+    State,
+    /// Assertions in the server.
+    Assertions,
+    /// Other faults, another workload or more time.
+    OtherRun,
+    /// Nothing that a third-party server can do.
+    BundledServer,
+}
+
+impl Remedy {
+    /// Classifies the `exercise` of a check.
+    pub fn of(exercise: &str) -> Remedy {
+        let signs = [
+            ("[state.", Remedy::State),
+            ("[status.", Remedy::Status),
+            ("ChaosTest::status", Remedy::Status),
+            ("`status` events", Remedy::Status),
+            ("status polls", Remedy::Status),
+            ("SDK assertions", Remedy::Assertions),
+            ("docs/events.md", Remedy::Trace),
+            ("the bundled server", Remedy::BundledServer),
+            ("--journal", Remedy::BundledServer),
+        ];
+        signs.iter().find(|(sign, _)| exercise.contains(sign)).map_or(Remedy::OtherRun, |it| it.1)
+    }
+}
+
 /// The nodes that the reason of a [`Fact`] or of a skipped fault names.
 pub(crate) fn nodes_in(reason: &str) -> Vec<String> {
     let is_node = |word: &&str| word.strip_prefix('n').is_some_and(|id| id.parse::<u64>().is_ok());

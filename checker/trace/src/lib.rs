@@ -166,6 +166,14 @@ impl Event {
         self.number("term", term)
     }
 
+    /// Adds the node's vote in its current term. `None` says that it has not voted; without this call, that is unknown.
+    pub fn voted_for(self, candidate: Option<u64>) -> Event {
+        match candidate {
+            Some(candidate) => self.number("vote", candidate),
+            None => self.field("vote", "null"),
+        }
+    }
+
     /// Adds the Raft group, if a node belongs to several. Each group is checked on its own, and all
     /// groups of a process share one [`Trace`].
     pub fn group(self, group: impl std::fmt::Display) -> Event {

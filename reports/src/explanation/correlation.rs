@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use whitewater_checker::internal::names_fault;
+use whitewater_checker::internal::{OUTAGE, names_fault};
 use whitewater_checker::store::statistics::{
     InForce, NodeRoles, Reign, Span, State, Statistics, reigns,
 };
@@ -24,6 +24,9 @@ const JUST_HEALED_NS: u64 = 1_000_000_000;
 /// An outage is timed from the last success, so its cause may come up to this much later.
 const CAUSE_DELAY_NS: u64 = 1_000_000_000;
 
+/// The most leaders and faults that a sentence lists.
+const LEADERS_MAX: usize = 3;
+const FAULTS_MAX: usize = 4;
 /// The fault families whose name already says that a node was restarted.
 const RESTARTING: [&str; 2] = ["kill", "power"];
 
@@ -60,6 +63,27 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
         let restart = || restarted(&statistics.nodes, clock, finding).filter(|_| !is_restart);
         sentences.extend(came_back(&statistics.nodes, clock, at_ns).or_else(restart));
         sentences.extend(answered_by(&statistics.nodes, clock, operation, span));
+    } else if let Some(until_ns) = finding.until_ns.filter(|_| finding.anomaly == OUTAGE) {
+        let leaders =
+            leaders_during(&statistics.nodes, (at_ns, until_ns)).into_iter().take(LEADERS_MAX);
+        let leaders: Vec<String> = leaders
+            .map(|(node, span)| {
+                format!("{} at {}", led(node, &span), clock.period((span.start_ns, span.end_ns)))
+            })
+            .collect();
+        let leaders = if leaders.is_empty() {
+            "no running node was seen to lead".to_owned()
+        } else {
+            listed(&leaders)
+        };
+        sentences
+            .push(format!("During the outage, at {}, {leaders}.", clock.period((at_ns, until_ns))));
+    } else if let Some(node) = hit.filter(|_| finding.anomaly == "states-diverge") {
+        // The difference may be much older than the poll that showed it.
+        return Correlation {
+            sentences: vec![faults_before(statistics, clock, node, at_ns)],
+            fault: None,
+        };
     } else {
         sentences.extend(leaders_then(&statistics.nodes, at_ns));
         sentences.extend(by_stale_leader(&statistics.nodes, clock, finding));
@@ -68,6 +92,12 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
     let unnamed = fault.filter(|(fault, _)| !names_fault(finding, fault));
     sentences.extend(unnamed.map(|fault| fault_then(fault, clock, at_ns)));
     Correlation { sentences, fault: fault.map(|(fault, _)| fault.id) }
+}
+
+/// The hints about a finding that name no fault.
+pub(crate) fn of_roles(statistics: &Statistics, clock: Clock, finding: &Finding) -> Vec<String> {
+    let roles = Statistics { nodes: statistics.nodes.clone(), ..Statistics::default() };
+    of_finding(&roles, clock, finding).sentences
 }
 
 /// The nodes that a finding lists or that served its operations. `None` if it concerns the whole
@@ -102,6 +132,50 @@ fn leaders_at(nodes: &[NodeRoles], time_ns: u64) -> impl Iterator<Item = (&str, 
     let spans =
         nodes.iter().flat_map(|it| it.spans.iter().map(move |span| (it.node.as_str(), span)));
     spans.filter(move |(_, it)| leads(it) && (it.start_ns..it.end_ns).contains(&time_ns))
+}
+
+/// The leaders during a noticeable part of an interval, each with that part. The longest is first.
+pub(crate) fn leaders_during(
+    nodes: &[NodeRoles],
+    (from_ns, to_ns): (u64, u64),
+) -> Vec<(&str, Span)> {
+    let cut = |it: &Span| Span {
+        start_ns: it.start_ns.max(from_ns),
+        end_ns: it.end_ns.min(to_ns),
+        ..it.clone()
+    };
+    let spans =
+        nodes.iter().flat_map(|it| it.spans.iter().map(move |span| (it.node.as_str(), cut(span))));
+    let mut led: Vec<_> = spans
+        .filter(|(_, it)| leads(it) && it.start_ns + to_ns.saturating_sub(from_ns) / 20 < it.end_ns)
+        .collect();
+    led.sort_by_key(|(_, it)| std::cmp::Reverse(it.end_ns - it.start_ns));
+    led
+}
+
+/// Lists the last faults that hit a node.
+fn faults_before(statistics: &Statistics, clock: Clock, node: &str, at_ns: u64) -> String {
+    let own = statistics.in_force().filter(|(it, span)| {
+        it.effective && span.0 <= at_ns && it.nodes.iter().any(|it| it == node)
+    });
+    let own: Vec<String> = own
+        .map(|(it, span)| {
+            format!(
+                "fault {} ({}) at {}",
+                it.id,
+                it.name,
+                clock.period((span.0, span.1.min(at_ns)))
+            )
+        })
+        .collect();
+    match own.len() {
+        0 => format!("No fault had hit {node}."),
+        1..=FAULTS_MAX => format!("{node} was hit by {}.", listed(&own)),
+        all => format!(
+            "{node} was hit by {all} faults, most recently {}.",
+            listed(&own[all - FAULTS_MAX..])
+        ),
+    }
 }
 
 pub(crate) fn blocked_operation(finding: &Finding) -> Option<&WitnessOperation> {

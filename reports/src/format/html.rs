@@ -113,6 +113,18 @@ pub(crate) fn code(text: &str) -> Html {
     some("code", text)
 }
 
+/// Text in which the parts between backticks become `code` elements.
+pub(crate) fn prose(words: &str) -> Html {
+    if words.matches('`').count() % 2 == 1 {
+        return text(words);
+    }
+    words
+        .split('`')
+        .enumerate()
+        .map(|(at, part)| if at % 2 == 0 { text(part) } else { code(part) })
+        .collect()
+}
+
 /// A link, or only its content if the address is empty.
 pub(crate) fn link(address: &str, inside: impl Into<Html>) -> Html {
     match address {

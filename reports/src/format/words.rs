@@ -27,6 +27,12 @@ impl Clock {
         }
     }
 
+    /// Formats an interval as `11.4–26.1 s`, or as `11.4 s` if it is that short.
+    pub(crate) fn period(self, (from_ns, to_ns): (u64, u64)) -> String {
+        let [from, to] = [from_ns, to_ns].map(|it| format!("{:.1}", self.seconds(it)));
+        if from == to { format!("{from} s") } else { format!("{from}–{to} s") }
+    }
+
     /// Formats a time without the unit, as `71.842`, for table columns.
     pub(crate) fn bare(self, time_ns: u64) -> String {
         format!("{:.3}", self.seconds(time_ns))

@@ -5,8 +5,8 @@ use whitewater_checker::run::ranking::known_findings;
 use whitewater_history::analysis::{CheckResult, CheckState, Finding};
 
 use super::faults::swatch;
-use super::findings;
-use crate::format::html::{Html, code, command, each, facts, some, tag, text, verdict};
+use super::{client_errors, findings};
+use crate::format::html::{Html, code, command, each, facts, prose, some, tag, text, verdict};
 use crate::format::palette::{state_style, verdict_style};
 use crate::format::words::{Clock, counted, dotted};
 use crate::index;
@@ -22,15 +22,24 @@ pub(super) fn banner(run: &Run, story: &Story<'_>) -> Html {
         let label =
             format!("(Correlation from {sources} and fault records, not part of the proof.)");
         let sentences = format!(" {} ", story.correlation.sentences.join(" "));
-        tag("p.clue", [tag("strong", "Where to look:"), text(sentences), tag("span.muted", label)])
+        tag(
+            "p.clue",
+            [tag("strong", "Where to look:"), prose(&sentences), tag("span.muted", label)],
+        )
     });
     let lost = story.causes.data_lost.as_ref();
     let lost = lost.map(|it| tag("p.clue", [tag("strong", "Power loss: "), text(it)]));
     let shown = [
+        story
+            .pattern
+            .as_ref()
+            .map(|it| tag("p.lead", [tag("strong", "Pattern: "), text(&it.summary)]))
+            .into(),
         some("p.lead", emphasised(story)),
         lost.into(),
         story.finding.map(|finding| findings::consequences(finding, story)).into(),
         clue.into(),
+        story.errors.as_ref().map(client_errors::digest).into(),
         story.repeat().map(command).into(),
         each("ul.chips", chips(run, story)).with("aria-label", "Checks"),
     ];
@@ -44,6 +53,8 @@ fn emphasised(story: &Story<'_>) -> Html {
     let has_gap = |finding: &Finding| finding.witness.as_ref().is_some_and(|it| it.gap.is_some());
     match split_at_gap(&story.explanation).filter(|_| story.finding.is_some_and(has_gap)) {
         Some([before, gap, after]) => [text(before), tag("b", gap), text(after)].into(),
+        // A witness quotes values, whose backticks must stay.
+        None if story.witnessed().is_none() => prose(&story.explanation),
         None => text(&story.explanation),
     }
 }
@@ -83,9 +94,16 @@ fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 13] {
     let record = &run.record;
     let settings = &record.settings;
     let at_ns = story.finding.and_then(|finding| finding.at_ns).filter(|_| !run.is_untimed);
+    let clock = Clock(record.origin_ns);
+    let period = story
+        .pattern
+        .as_ref()
+        .map(|it| it.period)
+        .or(at_ns.zip(story.finding.and_then(|it| it.until_ns)));
+    let at_ns = period.map(|it| it.0).or(at_ns);
     let phase = record.phases.iter().rev().find(|(_, begin)| Some(*begin) <= at_ns);
     let when = dotted([
-        at_ns.map(|at_ns| Clock(record.origin_ns).moment(at_ns)),
+        period.map(|it| clock.period(it)).or(at_ns.map(|at_ns| clock.moment(at_ns))),
         phase.map(|(name, _)| format!("in phase {name}")),
     ]);
     let fault = run.recording.faults.iter().find(|it| story.correlation.fault == Some(it.id));

@@ -1,34 +1,32 @@
 //! The log section: node logs, traces, client operations and faults around a violation, merged by
 //! time.
-//!
-//! These timestamps are recognized at the start of a log line, with or without brackets:
-//!
-//! - CLOCK_MONOTONIC seconds (`5036.704000`)
-//! - RFC 3339 (`2026-11-24T06:40:36.704Z`)
-//! - a UTC time of day (`06:40:36.704`), optionally after a date (`2026/11/24`, `Nov 24`)
-//!
-//! In a JSON log line, the timestamp is read from `ts`, `time`, `timestamp` or `@timestamp`.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 
-use jiff::Timestamp;
-use jiff::civil::Time;
 use whitewater_checker::Verdict;
-use whitewater_checker::store::run_folder::{LOGS, RunRecord, log};
+use whitewater_checker::internal::message_form;
+use whitewater_checker::store::run_folder::{LOGS, log};
 use whitewater_checker::store::statistics::Recording;
 use whitewater_history::analysis::Finding;
 use whitewater_history::event::{Event, EventType, Process};
 use whitewater_raft::event::Event as Traced;
 
+use super::log_clock::LogClock;
 use crate::format::html::{Html, each, num, section as section_of, table, tag, td};
 use crate::format::words::{Clock, dotted, shortened, thousands};
 use crate::load::{Run, event_words, read_events};
 use crate::picture::{is_blocked, operations};
+use crate::story::Story;
 
 /// The maximum number of rows. Those furthest from the violation are dropped first.
 const ROWS_MAX: usize = 240;
+/// The most rows for client operations that are not part of the witness.
+const OPERATIONS_MAX: usize = 24;
+/// The lines of one node's log before and after its trouble began, and the time in which they are looked for.
+const SUSPECT_ROWS: [usize; 2] = [14, 8];
+const SUSPECT_REACH_NS: u64 = 60_000_000_000;
 /// The minimum time shown before the violation.
 const BEFORE_NS: u64 = 1_000_000_000;
 const AFTER_NS: u64 = 300_000_000;
@@ -45,7 +43,7 @@ pub(super) fn section(run: &Run, finding: Option<&Finding>) -> Option<Html> {
     history_rows(run, finding, (from_ns, to_ns), &mut rows);
     turn_rows(&run.recording, (from_ns, to_ns), &mut rows);
     let others = rows.len();
-    let timeless = log_rows(run, (from_ns, to_ns), &mut rows);
+    let timeless = log_rows(run, None, (from_ns, to_ns), &mut rows);
     let has_logs = rows.len() > others;
     rows.sort_by_key(|row| row.time_ns);
     let centre = finding.and_then(|finding| finding.at_ns).unwrap_or(to_ns);
@@ -67,6 +65,72 @@ pub(super) fn section(run: &Run, finding: Option<&Finding>) -> Option<Html> {
     (!rows.is_empty()).then(|| section_of("logs", title, note, drawn(&rows, clock)))
 }
 
+/// The log of the node that the findings point to, from before the first of them.
+pub(super) fn of_suspect(run: &Run, story: &Story<'_>) -> Option<Html> {
+    let (node, at_ns) = story.suspect(&run.statistics)?;
+    let (mut lines, clock) = (Vec::new(), Clock(run.record.origin_ns));
+    log_rows(
+        run,
+        Some(&node),
+        (at_ns.saturating_sub(SUSPECT_REACH_NS), at_ns + SUSPECT_REACH_NS),
+        &mut lines,
+    );
+    let (before, after): (Vec<Row>, Vec<Row>) =
+        lines.into_iter().partition(|row| row.time_ns <= at_ns);
+    let mut rows = distinct(before.into_iter().rev(), SUSPECT_ROWS[0]);
+    rows.reverse();
+    rows.extend(distinct(after.into_iter(), SUSPECT_ROWS[1]));
+    let shown = rows.first()?.time_ns.min(at_ns)..=rows.last()?.time_ns.max(at_ns);
+    for (fault, (from_ns, to_ns)) in
+        run.statistics.in_force().filter(|it| it.0.nodes.contains(&node))
+    {
+        let ends =
+            [(from_ns, ""), (to_ns, " healed")].into_iter().filter(|it| shown.contains(&it.0));
+        rows.extend(ends.map(|(at_ns, verb)| {
+            row(at_ns, "nemesis", FAULT, &format!("fault {}{verb}: {}", fault.id, fault.name), true)
+        }));
+    }
+    rows.push(row(at_ns, &node, ("", STUCK.1), "✕ the finding begins here", true));
+    rows.sort_by_key(|row| row.time_ns);
+    let note = format!("around {} · the full log is {}", clock.moment(at_ns), log(&node));
+    let title = format!("The log of {node}");
+    Some(section_of(
+        "node",
+        &title,
+        note,
+        tag("div.card", rows_table(&rows, clock).with("aria-label", &title)),
+    ))
+}
+
+/// The first `most` different lines, each with the number of its repetitions among them.
+fn distinct(rows: impl Iterator<Item = Row>, most: usize) -> Vec<Row> {
+    let mut kept: Vec<(String, Row, u64)> = Vec::new();
+    for row in rows {
+        let (form, is_full) = (message_form(&row.text), kept.len() == most);
+        match kept.iter_mut().find(|it| it.0 == form) {
+            Some((.., repeats)) => *repeats += 1,
+            None if is_full => break,
+            None => kept.push((form, row, 0)),
+        }
+    }
+    let noted = |(_, row, repeats): (_, Row, u64)| match repeats {
+        0 => row,
+        _ => Row { text: format!("{}  (and {} similar)", row.text, thousands(repeats)), ..row },
+    };
+    kept.into_iter().map(noted).collect()
+}
+
+fn rows_table(rows: &[Row], clock: Clock) -> Html {
+    let row = |row: &Row| {
+        let time = clock.bare(row.time_ns);
+        let cells = [num(&time), td(&row.who), td(row.kind.0), tag("td.message", &row.text)];
+        let line = tag(&format!("tr.{}", row.kind.1), cells);
+        line.with("data-group", row.group()).with("data-from", &time)
+    };
+    let lines = table("table.log", "time|source|kind|message", rows.iter().map(row));
+    tag("div.scroll.log-box", lines).with("tabindex", "0").with("role", "region")
+}
+
 fn drawn(rows: &[Row], clock: Clock) -> Html {
     let mut groups: Vec<&str> = rows.iter().map(Row::group).collect();
     groups.sort_by_key(|name| (name.len(), *name));
@@ -77,16 +141,8 @@ fn drawn(rows: &[Row], clock: Clock) -> Html {
     };
     let buttons = groups.iter().map(|group| button(group, group, "false"));
     let buttons = each("div.tools.script", [button("*", "all", "true")].into_iter().chain(buttons));
-    let row = |row: &Row| {
-        let time = clock.bare(row.time_ns);
-        let cells = [num(&time), td(&row.who), td(row.kind.0), tag("td.message", &row.text)];
-        let line = tag(&format!("tr.{}", row.kind.1), cells);
-        line.with("data-group", row.group()).with("data-from", &time)
-    };
-    let lines = table("table.log", "time|source|kind|message", rows.iter().map(row));
-    let lines = tag("div.scroll.log-box", lines).with("tabindex", "0").with("role", "region");
     let buttons = buttons.with("role", "group").with("aria-label", "Filter lines by source");
-    tag("div.card", [buttons, lines.with("aria-label", "Merged log")])
+    tag("div.card", [buttons, rows_table(rows, clock).with("aria-label", "Merged log")])
 }
 
 /// The label of a row and its CSS class.
@@ -136,15 +192,18 @@ fn window(run: &Run, finding: Option<&Finding>) -> Option<(u64, u64)> {
     Some((from_ns.min(at_ns.saturating_sub(BEFORE_NS)), last_ns))
 }
 
-/// Drops the rows furthest from the centre and returns their number.
+/// Drops the rows furthest from the centre and returns their number. Client operations get only a share.
 fn thin(rows: &mut Vec<Row>, centre_ns: u64) -> usize {
-    let dropped = rows.len().saturating_sub(ROWS_MAX);
-    if dropped > 0 {
-        rows.sort_by_key(|row| (!row.kept, row.time_ns.abs_diff(centre_ns)));
-        rows.truncate(ROWS_MAX);
-        rows.sort_by_key(|row| row.time_ns);
-    }
-    dropped
+    let (all, mut operations) = (rows.len(), 0);
+    rows.sort_by_key(|row| (!row.kept, row.time_ns.abs_diff(centre_ns)));
+    rows.retain(|row| {
+        let is_optional = row.kind == OPERATION && !row.kept;
+        operations += usize::from(is_optional);
+        !is_optional || operations <= OPERATIONS_MAX
+    });
+    rows.truncate(ROWS_MAX);
+    rows.sort_by_key(|row| row.time_ns);
+    all - rows.len()
 }
 
 /// Builds a row. A `kept` row has priority when rows are dropped.
@@ -218,10 +277,20 @@ fn turn_rows(recording: &Recording, (from_ns, to_ns): (u64, u64), rows: &mut Vec
     }
 }
 
-/// Adds the nodes' log lines. Returns the nodes whose logs have no readable timestamps.
-fn log_rows(run: &Run, (from_ns, to_ns): (u64, u64), rows: &mut Vec<Row>) -> Vec<String> {
+/// Adds the log lines of all nodes, or of `only` one. Returns the nodes whose logs have no readable timestamps.
+fn log_rows(
+    run: &Run,
+    only: Option<&str>,
+    (from_ns, to_ns): (u64, u64),
+    rows: &mut Vec<Row>,
+) -> Vec<String> {
     let mut timeless = Vec::new();
-    for node in run.statistics.nodes.iter().filter(|node| is_plain(&node.node)) {
+    for node in run
+        .statistics
+        .nodes
+        .iter()
+        .filter(|node| is_plain(&node.node) && only.is_none_or(|it| it == node.node))
+    {
         let node = node.node.as_str();
         let path = run.folder.join(log(node));
         let clock = clock(run, node, &path);
@@ -271,146 +340,4 @@ fn lines(path: &Path) -> impl Iterator<Item = String> {
     let lines = File::open(path).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
     let lines = lines.map_while(Result::ok);
     lines.map(|line| String::from_utf8_lossy(&line).trim_end().to_owned())
-}
-
-/// Converts log timestamps to CLOCK_MONOTONIC.
-struct LogClock {
-    origin_ns: u64,
-    /// The wall-clock time of the origin, in nanoseconds since the epoch. If `None`, wall-clock
-    /// timestamps cannot be converted.
-    origin_wall_ns: Option<i128>,
-}
-
-const DAY_NS: i128 = 86_400_000_000_000;
-
-impl LogClock {
-    fn new(record: &RunRecord) -> LogClock {
-        let wall = record.started_at.parse::<Timestamp>().ok();
-        LogClock { origin_ns: record.origin_ns, origin_wall_ns: wall.map(Timestamp::as_nanosecond) }
-    }
-
-    /// Calibrates the clock so that the converted time `shown_ns` becomes `moment_ns`.
-    ///
-    /// The start of a killed run is only known to the second, and the wall clock may have been
-    /// stepped. Large corrections are ignored, because they suggest that the two times belong to
-    /// different events.
-    fn set(mut self, shown_ns: u64, moment_ns: u64) -> LogClock {
-        const CORRECTION_MAX_NS: u64 = 5_000_000_000;
-        if shown_ns.abs_diff(moment_ns) <= CORRECTION_MAX_NS {
-            let error = i128::from(moment_ns) - i128::from(shown_ns);
-            self.origin_wall_ns = self.origin_wall_ns.map(|origin| origin - error);
-        }
-        self
-    }
-
-    /// Splits a line into its CLOCK_MONOTONIC time and the remaining text.
-    fn split<'a>(&self, line: &'a str) -> (Option<u64>, &'a str) {
-        if line.trim_start().starts_with('{') {
-            return (self.of_object(line), line);
-        }
-        let mut rest = line.trim_start_matches([' ', '[']);
-        // Skip a date before the time of day, since the day is already known.
-        for ordinal in 0..3 {
-            let (word, after) = rest.split_once([' ', ']']).unwrap_or((rest, ""));
-            let is_time = ordinal == 0 || word.contains(':');
-            if let Some(time_ns) = self.time(word).filter(|_| is_time) {
-                return (Some(time_ns), after.trim_start_matches([']', ' ']));
-            }
-            rest = after.trim_start();
-        }
-        (None, line)
-    }
-
-    /// The time of a JSON log line, given as text or as seconds since the epoch.
-    fn of_object(&self, line: &str) -> Option<u64> {
-        let object: serde_json::Map<String, serde_json::Value> = serde_json::from_str(line).ok()?;
-        let value =
-            ["ts", "time", "timestamp", "@timestamp"].iter().find_map(|key| object.get(*key))?;
-        match (value.as_str(), value.as_f64()) {
-            (Some(text), _) => self.time(text),
-            (_, Some(seconds)) => {
-                self.on_clock((seconds * 1e6) as i128 * 1_000 - self.origin_wall_ns?)
-            }
-            _ => None,
-        }
-    }
-
-    fn time(&self, text: &str) -> Option<u64> {
-        if text.contains('T') {
-            let wall = text.parse::<Timestamp>().ok()?.as_nanosecond();
-            return self.on_clock(wall - self.origin_wall_ns?);
-        }
-        if text.contains(':') {
-            // A time of day earlier than the origin's belongs to the next day.
-            let time = text.parse::<Time>().ok()?;
-            let of_day = time.duration_since(Time::midnight()).as_nanos();
-            let after = (of_day - self.origin_wall_ns?).rem_euclid(DAY_NS);
-            // But a node may log slightly before the runner's recorded start time.
-            return self.on_clock(if after > DAY_NS / 2 { after - DAY_NS } else { after });
-        }
-        let is_number = |c: char| c.is_ascii_digit() || c == '.';
-        let seconds = text.parse::<f64>().ok()?;
-        (text.contains('.') && text.chars().all(is_number)).then_some((seconds * 1e9) as u64)
-    }
-
-    fn on_clock(&self, after_origin_ns: i128) -> Option<u64> {
-        u64::try_from(i128::from(self.origin_ns) + after_origin_ns).ok()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const ORIGIN_NS: u64 = 5_000_000_000_000;
-
-    fn clock() -> LogClock {
-        LogClock::new(&RunRecord {
-            origin_ns: ORIGIN_NS,
-            started_at: "2026-11-24T23:59:50Z".to_owned(),
-            ..RunRecord::default()
-        })
-    }
-
-    #[test]
-    fn every_form_lands_on_the_same_clock() {
-        let cases = [
-            ("5012.500000 n1 t8 hello", "n1 t8 hello"),
-            ("2026-11-25T00:00:02.5Z n1 hello", "n1 hello"),
-            ("[00:00:02.500] n1 hello", "n1 hello"),
-            ("00:00:02.5 hello", "hello"),
-            ("2026/11/25 00:00:02.500000 hello", "hello"),
-            ("2026-11-25 00:00:02,500 hello", "hello"),
-            ("Nov 25 00:00:02.500 hello", "hello"),
-            (
-                r#"{"ts":"2026-11-25T00:00:02.5Z","msg":"x"}"#,
-                r#"{"ts":"2026-11-25T00:00:02.5Z","msg":"x"}"#,
-            ),
-            (r#"{"msg":"x","time":1795564802.5}"#, r#"{"msg":"x","time":1795564802.5}"#),
-        ];
-        for (line, rest) in cases {
-            assert_eq!(clock().split(line), (Some(ORIGIN_NS + 12_500_000_000), rest), "{line}");
-        }
-    }
-
-    #[test]
-    fn a_line_without_time_is_left_whole() {
-        for line in ["   at server.rs:12", "thread 'x' panicked at a.rs:1:2:", "1.x y", "", "99:99"]
-        {
-            assert_eq!(clock().split(line), (None, line), "{line}");
-        }
-    }
-
-    #[test]
-    fn a_boot_puts_the_wall_clock_in_its_place() {
-        let clock = clock().set(ORIGIN_NS + 100_000_000, ORIGIN_NS + 700_000_000);
-        assert_eq!(clock.split("23:59:51.100 x").0, Some(ORIGIN_NS + 1_700_000_000));
-        let clock = clock.set(ORIGIN_NS + 700_000_000, ORIGIN_NS + 60_000_000_000);
-        assert_eq!(clock.split("23:59:51.100 x").0, Some(ORIGIN_NS + 1_700_000_000));
-    }
-
-    #[test]
-    fn a_time_before_the_origin_is_not_a_day_later() {
-        assert_eq!(clock().split("23:59:49.000 x").0, Some(ORIGIN_NS - 1_000_000_000));
-    }
 }

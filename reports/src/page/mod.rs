@@ -5,15 +5,18 @@
 //! returns nothing if it does not apply. [`sections`] puts them in order.
 
 mod banner;
+mod client_errors;
 mod coverage;
 mod faults;
 mod figures;
 mod findings;
 pub(crate) mod history;
+mod log_clock;
 mod logs;
 mod reproduce;
 mod tested;
 mod transactions;
+mod untested;
 mod whole_run;
 mod witness;
 
@@ -82,6 +85,7 @@ fn sections(
         witness::clients(run, story),
         shown.into_iter().flatten().collect::<Html>().into(),
         findings::evidence(story),
+        logs::of_suspect(run, story),
         transactions::levels(&run.record.analysis),
         findings::others(run, story),
         Some(findings::known(story)),
@@ -91,6 +95,7 @@ fn sections(
         later,
         coverage::coverage(run),
         faults::faults(run, story),
+        client_errors::all(run),
         logs::section(run, story.finding),
         Some(reproduce::reproduce(run, story, has_folder)),
     ];

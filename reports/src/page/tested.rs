@@ -1,15 +1,15 @@
 //! The sections "What was tested", "What was not tested" and "Checks".
 
-use whitewater_checker::Verdict;
 use whitewater_checker::store::statistics::{NAMED_SITUATIONS, Operation, Outcome, StateCoverage};
-use whitewater_history::analysis::CheckResult;
+use whitewater_history::analysis::{CheckResult, CheckState};
 
-use crate::format::html::{Html, each, facts, heading, table, tag, td, text, tr};
+use super::untested::untested;
+use crate::format::html::{Html, facts, heading, prose, some, table, tag, td, text, tr};
 use crate::format::palette::state_style;
 use crate::format::words::{counted, duration, thousands};
 use crate::load::Run;
 use crate::picture::{Claim, with_claims};
-use crate::story::{Story, checks_in_words, sorted, untested};
+use crate::story::{Story, checks_in_words, sorted};
 
 pub(super) fn tested(run: &Run, story: &Story<'_>) -> Html {
     let tested = [
@@ -17,33 +17,9 @@ pub(super) fn tested(run: &Run, story: &Story<'_>) -> Html {
         tag("p", "The verdict covers only this recorded run:"),
         facts("dl", amounts(run)),
     ];
-    let untested = untested(run, story).into_iter().map(|((why, how), subject)| {
-        let how = match how.as_str() {
-            "" => Html::default(),
-            how => tag("span.muted", format!(" · would be tested by {how}")),
-        };
-        let shown = |subject: &str| Html::from([tag("b", subject), text(format!(": {why}")), how]);
-        let shown = match subject.as_slice() {
-            [only] => shown(only),
-            all => {
-                let summary = tag("summary", shown(&format!("{} checks", all.len())));
-                tag("details", [summary, text(all.join("; "))])
-            }
-        };
-        tag("li", shown)
-    });
-    let untested: Vec<Html> = untested.collect();
-    let untested = match untested.is_empty() {
-        true => tag(
-            "p.muted",
-            "Every check was exercised, and the run has no known weakness. Properties that \
-             whitewater has no check for remain untested.",
-        ),
-        false => each("ul.untested", untested),
-    };
     let parts = [
         tag("div.card", tested),
-        tag("div#untested.card", [heading("What was not tested", ""), untested]),
+        tag("div#untested.card", [heading("What was not tested", ""), untested(run, story)]),
         tag("div.card.wide", [heading("Checks", ""), checks(run)]),
     ];
     tag("section#tested.two", parts)
@@ -55,18 +31,20 @@ fn checks(run: &Run) -> Html {
         let sign = [text(appearance.sign), tag("span.hidden", word)];
         let sign = tag(&format!("span.mark.{}", appearance.tone), sign).with("title", word);
         let check_title = tag("th", &check.title).with("scope", "row");
-        tr([td(sign), check_title, tag("td.muted", &check.summary)])
+        tr([td(sign), check_title, tag("td.muted", prose(&check.summary))])
     };
     let analysis = &run.record.analysis;
-    let rows = table("table.checks", "|check|details", sorted(analysis).into_iter().map(row));
-    if rows.is_empty() {
+    let (failed, others): (Vec<_>, Vec<_>) =
+        sorted(analysis).into_iter().partition(|it| it.state > CheckState::NotExercised);
+    let rows = |checks: Vec<&CheckResult>| {
+        some("div.scroll", table("table.checks", "|check|details", checks.into_iter().map(row)))
+    };
+    if analysis.checks.is_empty() {
         return tag("p.muted", "No checks were run.");
     }
-    let rows = tag("div.scroll", rows);
-    match run.record.verdict {
-        Verdict::Pass => tag("details", [tag("summary", checks_in_words(analysis)), rows]),
-        _ => rows,
-    }
+    let others = (!others.is_empty())
+        .then(|| tag("details", [tag("summary", checks_in_words(analysis)), rows(others)]));
+    [rows(failed), others.into()].into()
 }
 
 fn amounts(run: &Run) -> Vec<(&'static str, Html)> {

@@ -71,6 +71,7 @@ pub(super) fn picture(run: &Run, story: &Story<'_>) -> Option<Html> {
     let finding = story.finding?;
     let drawing = draw("witness-picture", run, finding)?;
     let title = match run.record.verdict {
+        _ if finding.until_ns.is_some() && finding.witness.is_none() => "The outage",
         Verdict::Violation => "The violation",
         _ => "The finding",
     };
@@ -98,6 +99,15 @@ fn note(run: &Run, finding: &Finding) -> String {
 pub(super) fn why(finding: &Finding) -> Option<Html> {
     let witness = finding.witness.as_ref()?;
     let blocked = witness.blocked.as_ref()?;
+    // With so few operations, the explanation under the headline is already the whole proof.
+    let essential = witness.operations.iter().filter(|it| it.essential).count();
+    if essential <= 1
+        || essential <= 3
+            && witness.gap.is_some()
+            && ["stale-read", "lost-write"].contains(&finding.anomaly.as_str())
+    {
+        return Some(some("p.muted.note", notes(witness).join(" ")));
+    }
     let shown = |label: &str| {
         let found = witness.operations.iter().find(|operation| operation.label == label);
         text(format!(" {}", found.map(|operation| operation.text.as_str()).unwrap_or_default()))

@@ -4,7 +4,9 @@
 //! A finding with a witness shows its operations. A finding without one, such as two leaders or a
 //! panic, shows the roles of all nodes around that time.
 
-use whitewater_checker::store::statistics::{InForce, NodeRoles, Operation, Outcome, Span, State};
+use whitewater_checker::store::statistics::{
+    InForce, NodeRoles, Operation, Outcome, Recording, Span, State,
+};
 use whitewater_history::analysis::{Finding, WitnessOperation};
 
 use super::arrows::{self, Outline};
@@ -61,6 +63,9 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     let mut drawing = Drawing::new(&picture.ruler, clock, &picture.faults);
     drawing.has_axis = !run.is_untimed;
     drawing.clients(&picture, finding);
+    if operations.is_empty() && finding.until_ns.is_some() {
+        drawing.responses(&run.recording, window);
+    }
     drawing.nodes(picture.nodes.iter().copied(), &run.statistics.nodes);
     if operations.is_empty() {
         let is_outage = finding.until_ns.is_some();
@@ -151,6 +156,42 @@ impl<'a> Drawing<'a> {
     pub(crate) fn name(&mut self, name: &str, minor: &str) {
         self.svg.text("name", LEFT - 14.0, self.y + 17.0, "end", name);
         self.svg.text("minor", LEFT - 14.0, self.y + 32.0, "end", minor);
+    }
+
+    /// Draws how many writes and reads succeeded, and how many requests did not, over time.
+    fn responses(&mut self, recording: &Recording, (from_ns, to_ns): (u64, u64)) {
+        let mut lanes = [
+            ("writes", "ok", "rate-ok"),
+            ("reads", "ok", "rate-ok"),
+            ("errors", "and timeouts", "rate-info"),
+        ]
+        .map(|it| (it, [0_u32; COLUMNS]));
+        for one in &recording.operations {
+            let Some(at_ns) = one.completed_at_ns.filter(|it| (from_ns..=to_ns).contains(it))
+            else {
+                continue;
+            };
+            let is_read =
+                recording.functions.get(usize::from(one.function)).is_some_and(|it| it == "read");
+            let lane = if one.outcome == Outcome::Ok { usize::from(is_read) } else { 2 };
+            lanes[lane].1[self.ruler.column(at_ns)] += 1;
+        }
+        let most = lanes.iter().flat_map(|(_, counts)| counts).copied().max().unwrap_or(0);
+        for ((name, minor, class), counts) in lanes {
+            self.name(name, minor);
+            self.y += ROW;
+            for (column, count) in counts.into_iter().enumerate().filter(|(_, count)| *count > 0) {
+                let height = 3.0 + (ROW - 14.0) * f64::from(count) / f64::from(most);
+                self.svg.rect(
+                    class,
+                    LEFT + COLUMN * (column as f64 - 0.5),
+                    self.y - height,
+                    COLUMN - 1.0,
+                    height,
+                );
+            }
+            self.svg.line("separator", (LEFT, self.y), (RIGHT, self.y));
+        }
     }
 
     fn clients(&mut self, picture: &Picture<'_>, finding: &Finding) {

@@ -43,6 +43,11 @@ fn head(run: &Run, story: &Story<'_>) -> String {
     );
     text.push_str(&format!("{}\n\n", plain(&story.tagline)));
     text.push_str(&format!("**{}**\n\n{}\n", plain(&story.headline), plain(&story.explanation)));
+    text.extend(story.pattern.iter().map(|it| format!("\n**Pattern:** {}\n", plain(&it.summary))));
+    if let Some(errors) = &story.errors {
+        text.push_str(&format!("\n**{}**\n\n", errors.title));
+        text.extend(errors.lines().map(|line| format!("- {}\n", plain(&line))));
+    }
     if let Some(lost) = &story.causes.data_lost {
         text.push_str(&format!("\n**Power loss:** {}\n", plain(lost)));
     }

@@ -4,6 +4,7 @@
 //! replaced, so that a value cannot move the cursor.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
 use anstyle::{AnsiColor, Style};
 use whitewater_checker::Verdict;
@@ -13,6 +14,7 @@ use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Finding, Witness};
 
 use crate::TerminalStyle;
+use crate::explanation::advice::StartedBy;
 use crate::explanation::causes::known_in_words;
 use crate::explanation::isolation::{self, isolation_lines, recorded_lines};
 use crate::format::palette::verdict_style;
@@ -32,8 +34,29 @@ const FILE_WIDTH: usize = 100;
 
 /// Renders the verdict of a run for a terminal.
 pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyle) -> String {
+    render(record, statistics, &Story::from_record(record, statistics), style)
+}
+
+/// Like [`terminal`], with the client errors and the pattern that the run's folder shows.
+pub fn terminal_for_folder(
+    folder: &Path,
+    record: &RunRecord,
+    statistics: &Statistics,
+    style: TerminalStyle,
+) -> String {
+    let mut record = record.clone();
+    StartedBy::of(folder, &record).fit_record(&mut record);
+    let story = Story::from_record(&record, statistics).with_folder(folder, &record, statistics);
+    render(&record, statistics, &story, style)
+}
+
+fn render(
+    record: &RunRecord,
+    statistics: &Statistics,
+    story: &Story<'_>,
+    style: TerminalStyle,
+) -> String {
     let style = TerminalStyle { width: style.width.clamp(WIDTH_MIN, WIDTH_MAX), ..style };
-    let story = Story::from_record(record, statistics);
     let mut lines = head(record, statistics, &story.tagline, style);
     let mut notes = record.objectives.lines();
     if record.verdict == Verdict::Pass && !record.analysis.checks.is_empty() {
@@ -43,16 +66,16 @@ pub fn terminal(record: &RunRecord, statistics: &Statistics, style: TerminalStyl
         let evidence = evidence_check(&record.analysis).filter(|it| !it.summary.is_empty());
         notes.extend(evidence.map(|check| format!("note: {}", check.summary)));
     }
-    let warnings = evidence_warnings(&record.analysis, &story);
+    let warnings = evidence_warnings(&record.analysis, story);
     notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     notes.extend(record.analysis.busy_machine().map(|note| format!("warning: {note}")));
     notes.extend(story.causes.absent.iter().map(|note| format!("note: {note}")));
     let notes = notes.iter().flat_map(|text| wrapped(&plain(text, style.unicode), style.width - 2));
     lines.extend(notes.map(|line| format!("  {line}")));
     if record.verdict != Verdict::Pass {
-        lines.extend(details(record, statistics, &story, style));
+        lines.extend(details(record, statistics, story, style));
     }
-    lines.extend(indented(story.causes.known.iter().map(|it| known(it, &story, style))));
+    lines.extend(indented(story.causes.known.iter().map(|it| known(it, story, style))));
     lines.into_iter().map(|line| line + "\n").collect()
 }
 
@@ -142,12 +165,16 @@ fn details(
             // Keep the signature on one line, so that it can be copied.
             vec![
                 "To mark only this crash as known:".to_owned(),
-                format!("--known {}", plain(it, style.unicode)),
+                match story.started_by {
+                    StartedBy::Test => format!(".known({it:?})"),
+                    _ => format!("--known {}", plain(it, style.unicode)),
+                },
             ]
         });
     let more = more(story, story.others_total(&record.analysis));
     let blocks = [
         Some(head),
+        story.pattern.as_ref().map(|it| paragraph(&format!("Pattern: {}", it.summary))),
         lost,
         clients,
         picture,
@@ -155,6 +182,7 @@ fn details(
         Some(log_lines.collect()),
         follow,
         clues,
+        story.errors.as_ref().map(|it| list(&it.title, it.lines(), style)),
         crash,
         again,
         more,
@@ -164,12 +192,17 @@ fn details(
 
 /// The list of findings that follow from a crash. Empty if there are none.
 fn consequences(cause: &Finding, story: &Story<'_>, style: TerminalStyle) -> Vec<String> {
+    list("Consequences:", story.causes.consequences(cause).into_iter(), style)
+}
+
+/// A list under a title. Empty if there are no items.
+fn list(title: &str, items: impl Iterator<Item = String>, style: TerminalStyle) -> Vec<String> {
     let item = |text: String| {
         let lines = wrapped(&plain(&text, style.unicode), style.width - 4).into_iter().enumerate();
         lines.map(|(at, line)| format!("{} {line}", if at == 0 { '-' } else { ' ' }))
     };
-    let items: Vec<String> = story.causes.consequences(cause).into_iter().flat_map(item).collect();
-    if items.is_empty() { items } else { [vec!["Consequences:".to_owned()], items].concat() }
+    let items: Vec<String> = items.flat_map(item).collect();
+    if items.is_empty() { items } else { [wrapped(title, style.width - 2), items].concat() }
 }
 
 fn known(finding: &Finding, story: &Story<'_>, style: TerminalStyle) -> Vec<String> {
@@ -236,7 +269,7 @@ pub(crate) fn explanation(run: &Run, story: &Story<'_>) -> Option<String> {
     let leading = story.finding?;
     let finding = story.witnessed().unwrap_or(leading);
     let style = TerminalStyle { color: false, unicode: true, width: FILE_WIDTH };
-    let mut text = terminal(&run.record, &run.statistics, style);
+    let mut text = render(&run.record, &run.statistics, story, style);
     if let Some(witness) = &finding.witness {
         let _ = writeln!(text, "\n{}", wrapped(characters::LEGEND, FILE_WIDTH).join("\n"));
         operations(&mut text, Clock(run.record.origin_ns), witness);

@@ -43,8 +43,8 @@ filters.forEach((button) => {
 });
 
 // Scroll the log to the most relevant line.
-const box = one(".log-box");
-const stuck = one(".log .stuck");
+const box = one("#logs .log-box");
+const stuck = one("#logs .stuck");
 if (box && stuck) box.scrollTop = stuck.offsetTop - box.clientHeight * 0.7;
 // Scroll a wide picture to the operation that cannot be linearized.
 for (const mark of document.querySelectorAll(".scroll .blocked")) {

@@ -13,6 +13,7 @@ mod junit;
 mod leftovers;
 mod nightly;
 mod page;
+mod pattern;
 mod sample;
 mod seen;
 mod texts;

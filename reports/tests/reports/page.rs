@@ -72,8 +72,8 @@ fn every_shape_is_a_well_formed_page_of_its_own() {
         };
         assert!(html.contains(&format!("<span class=\"badge\">{verdict}</span>")), "{name}");
         assert!(html.contains("<h2>What was not tested</h2>"), "{name}");
-        let untested = "<b>faults: link, membership, transfer</b>: not requested";
-        assert_eq!((html.matches(untested).count(), html.matches("<b>faults: ").count()), (1, 1));
+        let untested = "<b>link, membership, transfer</b>: not requested";
+        assert_eq!((html.matches(untested).count(), html.matches("<b>Faults</b>").count()), (1, 1));
         assert!(html.contains("default-src 'none'"), "{name}");
         for outside in ["http://", "https://", " src=", "@import", "url(data", "//cdn"] {
             assert!(!html.contains(outside), "{name} refers to the outside by {outside}");
@@ -99,12 +99,21 @@ fn a_witness_is_explained_drawn_and_proven() {
         let label = format!("<title>{} · client {}", operation.label, operation.process);
         assert!(html.contains(&label), "no drawing of {}", operation.label);
     }
+    assert!(!html.contains("Why D cannot"), "it would only repeat the explanation");
+    let reported = Reported::new(Shape::StaleRead, OPERATIONS);
+    let mut record = reported.record.clone();
+    let all = record.analysis.checks.iter_mut().flat_map(|it| &mut it.findings);
+    all.flat_map(|it| &mut it.witness)
+        .flat_map(|it| &mut it.operations)
+        .for_each(|it| it.essential = true);
+    whitewater_reports::write_with(&reported.folder, &record).unwrap();
+    let longer = reported.read("report.html");
     for slot in &witness.slots {
         let row = format!(
             "<td>{}</td><td><code>{}</code></td><td>{}</td>",
             slot.place, slot.state, slot.reason
         );
-        assert!(html.contains(&row), "no row for {}", slot.place);
+        assert!(longer.contains(&row), "no row for {}", slot.place);
     }
     assert!(html.contains("B ended 208 ms before D began"));
     assert!(html.contains("<b>208 ms later</b>"), "the gap is not in bold");
@@ -229,7 +238,7 @@ fn a_check_that_was_not_exercised_is_listed_as_untested() {
     whitewater_reports::write_with(&reported.folder, &record).unwrap();
     let html = reported.read("report.html");
     assert!(html.contains("<b>snapshots fit</b>: none was written"));
-    assert!(html.contains("would be tested by a longer run"));
+    assert!(html.contains("it needs a longer run"));
     assert!(html.contains("– 1 not exercised"));
 }
 

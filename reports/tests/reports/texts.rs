@@ -76,10 +76,15 @@ fn the_summary_line_lists_the_fault_families_that_were_injected() {
             "pause" | "membership" => FaultStatus::Skipped { reason: "no leader".into() },
             _ => FaultStatus::Installed,
         };
-        let record = FaultRecord { kind: kind.into(), status, ..FaultRecord::default() };
+        let record = FaultRecord {
+            kind: kind.into(),
+            effective: status == FaultStatus::Installed && kind != "transfer",
+            status,
+            ..FaultRecord::default()
+        };
         FaultStatistics { record, ..FaultStatistics::default() }
     };
-    let kinds = ["link", "partition", "membership", "disk", "kill", "pause", "link"];
+    let kinds = ["link", "partition", "membership", "disk", "kill", "pause", "link", "transfer"];
     let statistics = Statistics { faults: kinds.map(fault).into(), ..Statistics::default() };
     let text = terminal(&record, &statistics, PLAIN);
     assert!(text.starts_with("PASS  register · kill, partition, link, disk "), "{text}");

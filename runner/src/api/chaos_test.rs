@@ -16,6 +16,7 @@ use super::harness::Harness;
 use super::launch::Settings;
 use super::node::{MembershipChange, Node, Status};
 use super::outcome::Outcome;
+use super::scenario::Cluster;
 use super::server::Server;
 use crate::engine::machine::tier::Tier;
 use crate::engine::phases::CancelReason;
@@ -82,6 +83,7 @@ impl ChaosTest {
             check_budget: whitewater_history::options::BUDGET_DEFAULT,
             checks: Vec::new(),
             progress: None,
+            scenario: None,
         })
     }
 
@@ -153,7 +155,7 @@ impl ChaosTest {
     ///
     /// A removed node is added again with its data. If your server also survives that the node is
     /// wiped in between and returns with its old id, say so with
-    /// `.settings("promises.survives = ['replacement']")`. Then let every node report
+    /// `Server::survives(["replacement"])`. Then let every node report
     /// [`Status::commit`] or [`Status::members`], because a node is wiped only once all voters are
     /// known to have its removal.
     pub fn membership(
@@ -165,6 +167,55 @@ impl ChaosTest {
     ) -> Self {
         let call = async move |(leader, it): &(Node, MembershipChange)| change(leader, it).await;
         self.0.parts.admin.membership = Some(Callback::new(call));
+        self
+    }
+
+    /// Adds the [`Fault`] `snapshot`, for which `snapshot` asks a node to take one and to compact its log.
+    pub fn snapshot(
+        self,
+        snapshot: impl AsyncFn(&Node) -> Result<(), ClientError> + Send + Sync + 'static,
+    ) -> Self {
+        let inject = async move |node: &Node| {
+            snapshot(node).await.map(|()| "the request succeeded".to_owned())
+        };
+        self.fault(Fault::new("snapshot", inject).disrupts())
+    }
+
+    /// Fixes the value of `{snapshot_entries}` in the server's arguments. By default it varies with the seed.
+    pub fn snapshot_entries(mut self, entries: u64) -> Self {
+        self.0.plan.snapshot_entries = Some(entries);
+        self
+    }
+
+    /// Replaces the random faults with a script, which runs on its own thread and may block.
+    ///
+    /// The workload runs before and after the script, and all checks apply. The script's keys are read
+    /// through every node at the end. A panic in the script, as from a failed assertion, is a violation.
+    /// [`time`](Self::time) is the script's time limit, and [`faults`](Self::faults) lists the families
+    /// that it may use. Each family that it does use must have an effect.
+    ///
+    /// ```
+    /// use whitewater::{ChaosTest, Server};
+    ///
+    /// let test = ChaosTest::new(Server::from_file("kv.toml")).scenario(|cluster| {
+    ///     let old = cluster.leader();
+    ///     cluster.isolate([old]);
+    ///     let doomed = cluster.write(old, "x", 1);
+    ///     let new = cluster.leader_other_than(old);
+    ///     cluster.write(new, "x", 2).wait().unwrap();
+    ///     cluster.heal();
+    ///     assert!(doomed.wait().is_err());
+    /// });
+    /// ```
+    pub fn scenario(mut self, script: impl FnOnce(&Cluster) + Send + Sync + 'static) -> Self {
+        self.0.scenario = Some(match self.0.scenario.take() {
+            // Several scripts run one after the other.
+            Some(first) => Box::new(|cluster| {
+                first(cluster);
+                script(cluster);
+            }),
+            None => Box::new(script),
+        });
         self
     }
 
@@ -230,9 +281,8 @@ impl ChaosTest {
     /// | `membership` | Removes and adds a node | With [`membership`](Self::membership) |
     /// | `custom` | Your own faults | With [`fault`](Self::fault) |
     ///
-    /// A server makes that claim with `.settings("promises.survives = ['power', 'clock']")`.
-    /// `docs/faults.md` in Whitewater's repository describes every fault. If a report suggests a
-    /// flag such as `--faults` or `--time`, use the method of that name.
+    /// A server makes that claim with [`Server::survives`].
+    /// `docs/faults.md` in Whitewater's repository describes every fault.
     pub fn faults<'a>(mut self, families: impl IntoIterator<Item = &'a str>) -> Self {
         self.0.plan.faults = families.into_iter().map(Into::into).collect();
         self

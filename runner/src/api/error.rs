@@ -3,6 +3,7 @@
 use std::fmt;
 
 use whitewater_processes::SetupError;
+use whitewater_reports::internal::StartedBy;
 use whitewater_target::Next;
 
 use crate::engine::error::format_error;
@@ -44,7 +45,13 @@ impl fmt::Debug for Error {
 
 impl Error {
     pub(super) fn from_setup(error: SetupError) -> Self {
-        Self::from_engine(&error.into())
+        match Self::from_engine(&error.into()) {
+            // An error in a target file quotes its lines, which must stay as they are.
+            Self::Config(message) if !message.contains('\n') => {
+                Self::Config(StartedBy::Test.fit(&message))
+            }
+            other => other,
+        }
     }
 
     pub(super) fn from_engine(error: &anyhow::Error) -> Self {

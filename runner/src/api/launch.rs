@@ -19,10 +19,11 @@ use super::adapter::{RustParts, SharedState, TestTarget};
 use super::error::Error;
 use super::harness::{Harness, default_runs_dir};
 use super::outcome::Outcome;
+use super::scenario::{Scenario, to_script};
 use super::server::Server;
 use crate::engine::nemesis::{Requirement, family_names};
 use crate::engine::plan::for_target::{
-    NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed,
+    NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed, script_plan,
 };
 use crate::engine::plan::timing::LONGEST;
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan, snapshot_interval};
@@ -50,6 +51,7 @@ pub(super) struct Settings {
     pub(super) check_budget: Duration,
     pub(super) checks: Vec<HistoryCheck>,
     pub(super) progress: Option<LineSink>,
+    pub(super) scenario: Option<Scenario>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -121,14 +123,27 @@ impl Settings {
         };
         let finished = run::execute(config, Arc::new(sink), failure.cancellation.clone());
         failure.get().map_or(Ok(()), Err)?;
-        finished.map(|run| Outcome::new(&run)).map_err(|error| Error::from_engine(&error))
+        let outcome = Outcome::new(&finished.map_err(|error| Error::from_engine(&error))?);
+        if let Some(gaps) = outcome.gaps_of_pass() {
+            // The harness hides what a passing test prints, so this bypasses its capture.
+            let _ = std::io::stderr().write_all(
+                format!("\nwhitewater: {}: {gaps}\n", harness.name.as_deref().unwrap_or("the run"))
+                    .as_bytes(),
+            );
+        }
+        Ok(outcome)
     }
 
-    fn into_config(self, harness: &Harness, seed: u64, test: &Test) -> Result<RunConfig, Error> {
+    fn into_config(
+        mut self,
+        harness: &Harness,
+        seed: u64,
+        test: &Test,
+    ) -> Result<RunConfig, Error> {
         let target = self.target()?;
         let plan = self.generate_plan(&*target, seed, harness.time)?;
-        target.set_snapshot_entries(snapshot_interval(seed));
-        let is_plain = self.parts.is_empty() && self.checks.is_empty();
+        target.set_snapshot_entries(plan.snapshot_entries.unwrap_or(snapshot_interval(seed)));
+        let is_plain = self.parts.is_empty() && self.checks.is_empty() && self.scenario.is_none();
         let options = RunOptions {
             runs_dir: harness
                 .runs_dir
@@ -148,6 +163,10 @@ impl Settings {
         Ok(RunConfig {
             options,
             plan,
+            script: self
+                .scenario
+                .take()
+                .map(|it| to_script(it, target.clone(), self.shared.failure.clone())),
             target,
             build: self.server.build(),
             command: test.command.clone(),
@@ -167,8 +186,8 @@ impl Settings {
         let mistake = if !has_client {
             "the test has no client; call `key_value`, `transactions` or `model`, or add a \
              [client.*] section to the target file"
-        } else if profile.manner.is_wired && !self.parts.is_empty() {
-            "Maelstrom nodes have no address, so the test cannot have its own client, status or faults"
+        } else if profile.manner.is_wired && (!self.parts.is_empty() || self.scenario.is_some()) {
+            "Maelstrom nodes have no address, so the test cannot have its own client, status, faults or scenario"
         } else if status.is_some() && profile.tells.any() {
             "the test has `status`, and its server has a [status.*] section; remove one of them"
         } else if admin.membership.is_some() && status.is_none() {
@@ -196,10 +215,12 @@ impl Settings {
         let options =
             PlanOptions { workload, time: time.unwrap_or(self.plan.time), ..self.plan.clone() };
         self.validate(&options, target).map_err(|error| Error::Config(error.to_string()))?;
-        let plan = generate_plan(&options, target, seed);
-        let plan = plan
-            .and_then(|plan| complete_plan(plan, &options, target))
-            .map_err(Error::from_setup)?;
+        let plan = match self.scenario {
+            Some(_) => script_plan(&options, target, seed),
+            None => generate_plan(&options, target, seed)
+                .and_then(|plan| complete_plan(plan, &options, target)),
+        };
+        let plan = plan.map_err(Error::from_setup)?;
         check_fits(&plan, target, options.tier).map_err(Error::from_setup)?;
         if plan.needs(Requirement::Disks) && !cfg!(feature = "power") {
             let text = "`power` faults need the Cargo feature `power`; enable it on your `whitewater` \

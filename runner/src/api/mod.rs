@@ -10,6 +10,7 @@ mod harness;
 mod launch;
 mod node;
 mod outcome;
+mod scenario;
 mod server;
 mod test_runs;
 
@@ -18,5 +19,6 @@ pub use client::{Client, Generator, KeyValue, Operations, Transactions};
 pub use error::{ClientError, Error};
 pub use fault::Fault;
 pub use node::{MembershipChange, Node, Status};
-pub use outcome::{Finding, Outcome};
-pub use server::Server;
+pub use outcome::{Check, Finding, InjectedFault, Outcome};
+pub use scenario::{Cluster, FaultHandle, Pending};
+pub use server::{Preset, Server};

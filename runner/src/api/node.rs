@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use whitewater_target::{NodeAddress, NodeSetup, NodeStatus};
 
+use crate::engine::observe::VOTE_UNKNOWN;
+
 /// One server process of the cluster under test.
 #[derive(Clone, Debug)]
 pub struct Node {
@@ -58,13 +60,69 @@ impl Status {
     /// same instant.
     pub fn new(is_leader: bool, term: u64) -> Self {
         let role = if is_leader { "leader" } else { "follower" }.to_owned();
-        Self(NodeStatus { role, term, ..NodeStatus::default() })
+        Self(NodeStatus { role, term, voted_for: VOTE_UNKNOWN, ..NodeStatus::default() })
     }
 
     /// Adds the commit index. The final reads then wait for lagging nodes.
     #[must_use]
     pub fn commit(self, commit: u64) -> Self {
         Self(NodeStatus { commit, ..self.0 })
+    }
+
+    /// Adds the leader that the node knows of, if any.
+    #[must_use]
+    pub fn leader(self, leader: Option<u32>) -> Self {
+        Self(NodeStatus { leader, ..self.0 })
+    }
+
+    /// Adds the node's vote in its current term. `None` says that it has not voted.
+    #[must_use]
+    pub fn vote(self, candidate: Option<u32>) -> Self {
+        Self(NodeStatus { voted_for: candidate.map_or(0, u64::from), ..self.0 })
+    }
+
+    /// Adds the last entry of the node's log.
+    #[must_use]
+    pub fn last(self, index: u64, term: u64) -> Self {
+        Self(NodeStatus { last_index: index, last_term: term, ..self.0 })
+    }
+
+    /// Adds the applied index. It must count every entry, including no-ops.
+    #[must_use]
+    pub fn applied(self, applied: u64) -> Self {
+        Self(NodeStatus { applied, ..self.0 })
+    }
+
+    /// Adds the index of the node's newest snapshot.
+    #[must_use]
+    pub fn snapshot_index(self, snapshot_index: u64) -> Self {
+        Self(NodeStatus { snapshot_index, ..self.0 })
+    }
+
+    /// Adds a hash of the state machine at exactly the index `applied`. Nodes at the same index are compared.
+    #[must_use]
+    pub fn state_hash(self, applied: u64, hash: impl std::fmt::Display) -> Self {
+        Self(NodeStatus { applied, state_hash: Some(hash.to_string()), ..self.0 })
+    }
+
+    /// Whether the node considers itself the leader.
+    pub fn is_leader(&self) -> bool {
+        self.0.is_leader()
+    }
+
+    /// The node's term.
+    pub fn term(&self) -> u64 {
+        self.0.term
+    }
+
+    /// The commit index, or 0 if it is not reported.
+    pub fn commit_index(&self) -> u64 {
+        self.0.commit
+    }
+
+    /// The index of the last log entry, or 0 if it is not reported.
+    pub fn last_index(&self) -> u64 {
+        self.0.last_index
     }
 
     /// Adds the committed membership, as node ids. Membership faults need it.

@@ -4,28 +4,19 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::evidence_check;
+use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::run_folder::REPORT;
+use whitewater_history::analysis::{CheckResult, CheckState};
 use whitewater_history::custom::CHECK_PREFIX;
 use whitewater_reports::TerminalStyle;
+use whitewater_reports::internal::{StartedBy, families_untested};
 
-use crate::engine::run::FinishedRun;
+use crate::engine::run::{FinishedRun, relative_to_cwd};
 
 /// The style of the summary. A test harness shows it as plain text.
 const STYLE: TerminalStyle = TerminalStyle { color: false, unicode: true, width: 100 };
-
-/// The flags that the checks' advice can name, each with the method that sets the same.
-const METHODS: [(&str, &str); 9] = [
-    ("--budget", "check_budget"),
-    ("--clients", "clients"),
-    ("--fail-fast", "fail_fast"),
-    ("--faults", "faults"),
-    ("--keys", "keys"),
-    ("--known", "known"),
-    ("--rate", "rate"),
-    ("--time", "time"),
-    ("--workload", "workload"),
-];
 
 /// The verdict of a run, with its findings and its report. `Display` gives the same explanation as
 /// the command line.
@@ -44,6 +35,14 @@ const METHODS: [(&str, &str); 9] = [
 pub struct Outcome {
     verdict: Verdict,
     findings: Vec<Finding>,
+    #[serde(default)]
+    checks: Vec<Check>,
+    #[serde(default)]
+    faults: Vec<InjectedFault>,
+    #[serde(default)]
+    families_untested: Vec<(String, String)>,
+    #[serde(default)]
+    warnings: Vec<String>,
     seed: u64,
     folder: PathBuf,
     summary: String,
@@ -69,9 +68,65 @@ pub struct Finding {
     pub explanation: String,
 }
 
+/// The result of one check.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub struct Check {
+    /// Its name, such as `linearizability` or `vote-once`.
+    pub name: String,
+    /// `None` if the run did not exercise the check.
+    pub verdict: Option<Verdict>,
+    /// What it examined, or why it examined nothing.
+    pub summary: String,
+    /// What would exercise it, if the run did not.
+    pub needs: Option<String>,
+}
+
+impl Check {
+    fn new(check: &CheckResult) -> Self {
+        let verdict = (check.state != CheckState::NotExercised).then(|| check.state.verdict());
+        Self {
+            name: check.name.clone(),
+            verdict,
+            summary: check.summary.clone(),
+            needs: check.exercise.clone(),
+        }
+    }
+}
+
+/// A fault that a run injected.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub struct InjectedFault {
+    /// Its family, such as `kill`.
+    pub family: String,
+    /// A description such as `kill -9 leader`, or the name of your own fault.
+    pub name: String,
+    /// The nodes that it hit.
+    pub nodes: Vec<u32>,
+    /// Whether it had an observed effect.
+    pub is_effective: bool,
+    /// The observations, as in the report.
+    pub effects: Vec<String>,
+}
+
+impl InjectedFault {
+    /// `None` if the fault was skipped.
+    fn new(fault: &FaultRecord) -> Option<Self> {
+        fault.started_at_ns.map(|_| Self {
+            family: fault.kind.clone(),
+            name: fault.name.clone(),
+            nodes: fault.nodes.iter().filter_map(|it| it.strip_prefix('n')?.parse().ok()).collect(),
+            is_effective: fault.effective,
+            effects: fault.effects.clone(),
+        })
+    }
+}
+
 impl Outcome {
     pub(super) fn new(run: &FinishedRun) -> Self {
-        let record = &run.record;
+        let record = &mut run.record.clone();
+        StartedBy::Test.fit_record(record);
         let finding = |found @ (check, finding): ranking::Found<'_>| Finding {
             check: check.name.clone(),
             verdict: check.verdict,
@@ -91,13 +146,26 @@ impl Outcome {
         };
         let own: String = ranked.iter().skip(1).filter(is_own).map(line).collect();
         let summary = run.summary(STYLE) + &own;
-        let methods = methods_for_flags(&summary);
+        let evidence = evidence_check(&record.analysis)
+            .into_iter()
+            .flat_map(|it| &it.findings)
+            .map(|it| it.explanation.clone());
+        let busy = record.analysis.busy_machine().map(str::to_owned);
         Self {
             verdict: record.verdict,
             findings: ranked.into_iter().map(finding).collect(),
+            checks: record.analysis.checks.iter().map(Check::new).collect(),
+            faults: run
+                .statistics
+                .faults
+                .iter()
+                .filter_map(|it| InjectedFault::new(&it.record))
+                .collect(),
+            families_untested: families_untested(record, &run.statistics),
+            warnings: run.warnings.iter().cloned().chain(evidence).chain(busy).collect(),
             seed: record.seed,
             folder: run.folder.path.clone(),
-            summary: summary + &methods + &unwritten.unwrap_or_default(),
+            summary: summary + &unwritten.unwrap_or_default(),
         }
     }
 
@@ -116,6 +184,70 @@ impl Outcome {
     /// The findings, most important first. Each check lists only its first few.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
+    }
+
+    /// Every check, including those that the run did not exercise.
+    pub fn checks(&self) -> &[Check] {
+        &self.checks
+    }
+
+    /// The faults in the order of their injection.
+    pub fn faults(&self) -> &[InjectedFault] {
+        &self.faults
+    }
+
+    /// What weakens the verdict: settings without an effect, unusable evidence, and an overloaded machine.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Fails the test unless the run exercised this check. A pass alone does not say that it did.
+    ///
+    /// # Panics
+    /// Panics with what the check needs, or with all names if there is no such check.
+    #[track_caller]
+    pub fn require_check(&self, name: &str) -> &Self {
+        let Some(check) = self.checks.iter().find(|it| it.name == name) else {
+            let names: Vec<&str> = self.checks.iter().map(|it| it.name.as_str()).collect();
+            panic!("the run has no check `{name}`; it has {}\n{self}", names.join(", "));
+        };
+        let why =
+            check.needs.as_ref().map_or(check.summary.clone(), |needs| format!("it needs {needs}"));
+        assert!(check.verdict.is_some(), "the check `{name}` was not exercised: {why}\n{self}");
+        self
+    }
+
+    /// Fails the test unless a fault of this family had an effect.
+    ///
+    /// # Panics
+    /// Panics with the reason why none did.
+    #[track_caller]
+    pub fn require_family(&self, family: &str) -> &Self {
+        let why = self
+            .families_untested
+            .iter()
+            .find(|it| it.0 == family)
+            .map_or("none was injected", |it| &it.1);
+        assert!(
+            self.faults.iter().any(|it| it.family == family && it.is_effective),
+            "no `{family}` fault had an effect: {why}\n{self}"
+        );
+        self
+    }
+
+    /// What a pass does not cover, in one line.
+    pub(super) fn gaps_of_pass(&self) -> Option<String> {
+        let idle = self.checks.iter().filter(|it| it.verdict.is_none()).count();
+        let families: Vec<&str> = self.families_untested.iter().map(|it| it.0.as_str()).collect();
+        let warnings = whitewater_reports::counted(self.warnings.len() as u64, "warning");
+        (self.verdict == Verdict::Pass).then(|| {
+            format!(
+                "PASS with {warnings}; not tested: {idle} of {} checks, and the faults {}; see {}",
+                self.checks.len(),
+                families.join(", "),
+                relative_to_cwd(&self.report()).display()
+            )
+        })
     }
 
     /// The seed. Setting `WHITEWATER_SEED` to it repeats the run's random choices.
@@ -145,32 +277,8 @@ impl Outcome {
     }
 }
 
-/// A line that translates the flags in `text`, which is empty if there are none. The text itself is
-/// not changed, because it also quotes commands and the servers' output.
-fn methods_for_flags(text: &str) -> String {
-    let words: Vec<&str> = text.split(|it: char| it != '-' && !it.is_alphanumeric()).collect();
-    let named = METHODS.iter().filter(|(flag, _)| words.contains(flag));
-    let named: Vec<String> =
-        named.map(|(flag, method)| format!("{flag} is `ChaosTest::{method}`")).collect();
-    if named.is_empty() { String::new() } else { format!("  In a test, {}.\n", named.join(", ")) }
-}
-
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.summary)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_whole_flags_are_translated() {
-        assert_eq!(
-            methods_for_flags("Raise --rate, or --time."),
-            "  In a test, --rate is `ChaosTest::rate`, --time is `ChaosTest::time`.\n"
-        );
-        assert_eq!(methods_for_flags("kv --timeout 5 --keys-dir x"), "");
     }
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde_json::json;
+use whitewater_checker::recording::raft_event::Guarantee;
 use whitewater_target::{ServerBuild, Target, TargetSource};
 
 use super::error::Error;
@@ -29,7 +30,19 @@ pub struct Server {
     ports: Vec<String>,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
-    settings: String,
+    settings: Vec<String>,
+}
+
+/// A Raft library whose log has events that Whitewater can check. See [`Server::preset`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Preset {
+    /// tikv/raft-rs, in the format of slog-term or TiKV.
+    RaftRs,
+    /// etcd-io/raft.
+    EtcdRaft,
+    /// hashicorp/raft.
+    HashicorpRaft,
 }
 
 impl Server {
@@ -54,7 +67,7 @@ impl Server {
             ports: Vec::new(),
             arguments: Vec::new(),
             environment: Vec::new(),
-            settings: String::new(),
+            settings: Vec::new(),
         }
     }
 
@@ -97,17 +110,63 @@ impl Server {
         self
     }
 
-    /// Sets an environment variable for every node. The value is used as it is, and overrides the
-    /// target file's.
+    /// Sets an environment variable for every node. It overrides the target file's.
+    ///
+    /// The value is used as it is, unless it contains `{trace}` or `{snapshot_entries}`. Then its
+    /// placeholders are expanded, which is only for [`Server::new`].
     pub fn env(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.environment.push((name.into(), value.into()));
+        let (name, value) = (name.into(), value.into());
+        self.environment.retain(|(other, _)| *other != name);
+        if ["{trace}", "{snapshot_entries}"].iter().any(|it| value.contains(it)) {
+            return self.set(&format!("env.{}", json!(name)), value);
+        }
+        self.environment.push((name, value));
         self
+    }
+
+    /// Takes Raft events from the log that a Raft library writes at the info level. Only for [`Server::new`].
+    pub fn preset(self, preset: Preset) -> Self {
+        self.set(
+            "events.preset",
+            match preset {
+                Preset::RaftRs => "raft-rs",
+                Preset::EtcdRaft => "etcd-raft",
+                Preset::HashicorpRaft => "hashicorp-raft",
+            },
+        )
+    }
+
+    /// Says that the nodes write a trace of Raft events to the file in the environment variable `variable`, as
+    /// the crate `whitewater-trace` does. `docs/events.md` in Whitewater's repository explains the
+    /// guarantees. Only for [`Server::new`].
+    pub fn trace(self, variable: &str, guarantees: impl IntoIterator<Item = Guarantee>) -> Self {
+        let names = Vec::from_iter(guarantees.into_iter().map(Guarantee::name));
+        self.env(variable, "{trace}").set("events.trace.guarantees", names)
+    }
+
+    /// Claims that the server survives `power`, `power-strict`, `clock` or `replacement`, which adds those
+    /// faults to a run. Only for [`Server::new`].
+    pub fn survives<'a>(self, claims: impl IntoIterator<Item = &'a str>) -> Self {
+        self.set("promises.survives", Vec::from_iter(claims))
+    }
+
+    /// Extra arguments for a node that was wiped and must join the running cluster. This allows membership
+    /// faults to wipe a node. Only for [`Server::new`].
+    pub fn rejoin_args(self, arguments: &str) -> Self {
+        self.set("admin.rejoin_arguments", Vec::from_iter(arguments.split_whitespace()))
+    }
+
+    fn set(self, key: &str, value: impl Into<serde_json::Value>) -> Self {
+        self.settings(&format!("{key} = {}", value.into()))
     }
 
     /// Adds TOML with any other keys of a target file, such as `[files]`, `[status.log]` or
     /// `[promises]`. `docs/targets.md` in Whitewater's repository lists them. Only for [`Server::new`].
+    ///
+    /// Repeated calls are merged. A later value replaces an earlier one, except that `survives`, `panics`,
+    /// `[[errors]]` and `[[known]]` add up.
     pub fn settings(mut self, toml: &str) -> Self {
-        self.settings += &format!("{toml}\n");
+        self.settings.push(format!("{toml}\n"));
         self
     }
 
@@ -122,15 +181,15 @@ impl Server {
     pub(super) fn load(&self) -> Result<Arc<dyn Target>, Error> {
         let is_described =
             !self.ports.is_empty() || !self.arguments.is_empty() || !self.settings.is_empty();
-        let text = self.to_toml();
+        let parts = [vec![self.to_toml()], self.settings.clone()].concat();
         let name = self.program.as_deref().and_then(Path::file_name);
         let name = name.unwrap_or_default().to_string_lossy();
         let source = match &self.file {
-            None => TargetSource::Text { name: &name, text: &text },
+            None => TargetSource::Parts { name: &name, parts: &parts },
             Some(file) if !is_described => TargetSource::Name(file),
             Some(file) => {
                 return Err(Error::Config(format!(
-                    "`ports`, `args` and `settings` are only for `Server::new`; put them into {file}"
+                    "ports, arguments, presets, traces and other settings are only for `Server::new`; put them into {file}"
                 )));
             }
         };
@@ -142,7 +201,7 @@ impl Server {
     fn to_toml(&self) -> String {
         let command: Vec<&str> =
             ["server"].into_iter().chain(self.arguments.iter().map(String::as_str)).collect();
-        format!("ports = {}\ncommand = {}\n{}", json!(self.ports), json!(command), self.settings)
+        format!("ports = {}\ncommand = {}\n", json!(self.ports), json!(command))
     }
 
     /// The flags of `whitewater run` that select this server, if there are any that do.

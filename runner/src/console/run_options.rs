@@ -100,6 +100,7 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
         command,
         setup,
         custom_workload: None,
+        script: None,
         extra_check: None,
         deterministic,
     })

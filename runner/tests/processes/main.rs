@@ -24,6 +24,7 @@ mod power;
 mod real_and_simulated;
 mod requirements;
 mod run;
+mod secured;
 mod sequences;
 mod sim;
 mod sql;

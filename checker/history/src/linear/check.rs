@@ -274,6 +274,8 @@ fn explain_violations(
             }
         }
     }
+    // The earliest violation is closest to the cause, and later ones may only follow from it.
+    result.findings.sort_by_key(|finding| finding.at_ns.unwrap_or(u64::MAX));
     if unexplained > 0 {
         let explanation = format!(
             "There was no time to explain {unexplained} of them, so they may show a different \

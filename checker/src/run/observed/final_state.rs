@@ -115,28 +115,59 @@ pub(crate) fn nodes_if_equal(polls: &[(u32, StatusPoll)]) -> BTreeSet<String> {
     last.keys().filter(|_| is_equal).map(|node| (*node).clone()).collect()
 }
 
-/// Adds the keys whose values differ to a finding, if the states were compared with local reads.
+/// Adds the keys whose values differ and the nodes' builds to a finding, as far as the run recorded them.
 pub(crate) fn with_differing_keys(mut check: Assessment, history: Option<&History>) -> Assessment {
     let events = history.into_iter().flat_map(|history| &history.nemesis);
-    let differing = events.map(|(_, event)| event).filter(|event| event.f == "replicas-differ");
+    let events = events.map(|(_, event)| event);
+    let differing = events.clone().filter(|event| event.f == "replicas-differ");
     let describe = |event: &whitewater_history::event::Event| {
         let values = event.value["values"].as_object()?.iter();
         let values: Vec<String> =
             values.map(|(node, value)| format!("{value} on {node}")).collect();
         Some(format!(" The key {} is {}.", event.value["key"].as_str()?, values.join(", ")))
     };
-    let keys: String = differing.filter_map(describe).collect();
+    let mut keys: String = differing.clone().filter_map(describe).collect();
+    let count = differing.filter_map(|event| event.value["count"].as_u64()).next();
+    keys.extend(count.filter(|it| *it > 1).map(|count| format!(" In all, {count} keys differ.")));
+    let mut builds = BTreeMap::<&str, Vec<&str>>::new();
+    for (node, build) in
+        events.filter(|it| it.f == "builds").filter_map(|it| it.value.as_object()).flatten()
+    {
+        builds.entry(build.as_str().unwrap_or_default()).or_default().push(node);
+    }
+    keys.extend(builds.iter().map(|(build, nodes)| format!(" {} ran {build}.", nodes.join(", "))));
     let diverged = check.findings.iter_mut().find(|it| it.anomaly == "states-diverge");
     diverged.into_iter().for_each(|finding| finding.explanation.push_str(&keys));
     check
 }
 
-/// Compares nodes at the same applied index with the first one that reports a hash.
+/// Compares nodes at the same applied index with the state that most of them have.
 fn differs(polls: &[&(u32, StatusPoll)]) -> Vec<Finding> {
-    let has_hash = |poll: &StatusPoll| poll.chain.is_some() || poll.state_hash.is_some();
-    let mut with_hash = polls.iter().filter(|(_, poll)| has_hash(poll));
-    let Some(first) = with_hash.next() else { return Vec::new() };
-    with_hash.filter_map(|other| diverged(first, other, true)).collect()
+    let with_hash = || polls.iter().filter(|(_, it)| it.chain.is_some() || it.state_hash.is_some());
+    let agreeing = |one| -> Vec<&str> {
+        with_hash()
+            .filter(|other| diverged(one, other, true).is_none())
+            .map(|it| it.1.node.as_str())
+            .collect()
+    };
+    let Some(usual) = with_hash().rev().max_by_key(|it| agreeing(it).len()) else {
+        return Vec::new();
+    };
+    let most = agreeing(usual);
+    let finding = |odd: &&(u32, StatusPoll)| {
+        let mut finding = diverged(usual, odd, true)?;
+        if 2 * most.len() > with_hash().count() {
+            finding.headline = "A node ended in another state than the majority.".to_owned();
+            finding.explanation.insert_str(
+                0,
+                &format!("{} differs from {}, which agree. ", odd.1.node, most.join(", ")),
+            );
+            // Reports look for the cause on the first node.
+            finding.nodes.reverse();
+        }
+        Some(finding)
+    };
+    with_hash().filter_map(finding).collect()
 }
 
 /// The finding for two nodes at the same applied index whose log hashes or state hashes differ.
@@ -421,7 +452,8 @@ mod tests {
         let other = [equal[0].clone(), equal[1].clone(), poll("n3", 7, Some("b"))];
         let check = check(&other);
         assert_eq!(check.state, CheckState::Broken);
-        assert_eq!(check.findings[0].nodes, ["n1", "n3"]);
+        assert_eq!(check.findings[0].nodes, ["n3", "n1"]);
+        assert!(check.findings[0].explanation.starts_with("n3 differs from n1, n2, which agree."));
         assert_eq!(check.findings[0].evidence.len(), 2);
     }
 

@@ -13,6 +13,7 @@ mod liveness;
 mod outside;
 mod processes;
 mod recovery;
+pub(crate) mod scenario;
 pub mod strength;
 mod stuck;
 mod terms;
@@ -116,7 +117,7 @@ impl Observed {
             _ => final_state::nodes_if_equal(self.status.as_deref().unwrap_or_default()),
         };
         let catching_up = self.catching_up();
-        vec![
+        let mut checks = vec![
             final_reads::durability(per_key, reads),
             outside::excuse(exits, &outside),
             outside::excuse(recovery::recovery(history, &self.faults), &outside),
@@ -131,7 +132,9 @@ impl Observed {
             strength::strength(self),
             strength::failover(self),
             conformance(&self.journals),
-        ]
+        ];
+        checks.extend(scenario::scenario(history));
+        checks
     }
 
     /// What the final reads of this run can show.

@@ -51,15 +51,18 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 16] = [
+const LATE: [(&str, CheckLevel); 18] = [
     ("linearizability", CheckLevel::Clients),
     (whitewater_history::txn::CHECK_NAME, CheckLevel::Clients),
     ("agreement", CheckLevel::Clients),
     ("durability", CheckLevel::Clients),
+    (crate::run::observed::scenario::SCENARIO, CheckLevel::Clients),
     ("liveness", CheckLevel::Service),
     ("recovery", CheckLevel::Service),
     ("final-state", CheckLevel::Service),
     ("conformance", CheckLevel::Run),
+    // An outage is often why the following checks are undecided.
+    ("strength/outage", CheckLevel::Run),
     ("healing", CheckLevel::Run),
     ("nemesis", CheckLevel::Run),
     ("run", CheckLevel::Run),
@@ -264,7 +267,7 @@ fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, CheckLeve
             let position = position(&STEPS, |step| *step == name || *step == class);
             (finding.at_ns.unwrap_or(u64::MAX), position)
         }
-        _ => (0, position(&LATE, |(late, _)| *late == name)),
+        _ => (0, position(&LATE, |(late, _)| *late == name || *late == class((check, finding)))),
     };
     let is_open = check.state == CheckState::Broken && !is_violation_class(&finding.anomaly);
     let state = if is_open { CheckState::Undecided } else { check.state };

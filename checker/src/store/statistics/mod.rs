@@ -4,9 +4,11 @@
 //! which comes only from the checks. Each field documents how its figure is defined, and reports
 //! print that definition beside the number.
 
+pub(crate) mod client_errors;
 mod coverage;
 mod recording;
 mod roles;
+pub(crate) mod stale_reads;
 mod turns;
 
 use std::io;

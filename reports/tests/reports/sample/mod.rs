@@ -208,7 +208,8 @@ fn history(shape: Shape, operations: usize) -> Vec<Event> {
             let draw = noise.next();
             value += 1;
             let (f, argument, got) = match draw {
-                d if d < 0.5 => ("read", Value::Null, json!(value - 1 - noise.below(9))),
+                // Nothing writes these values, so that no read is stale by accident.
+                d if d < 0.5 => ("read", Value::Null, json!(90 + noise.below(9))),
                 d if d < 0.8 => ("write", json!(value), json!(value)),
                 _ => ("cas", json!([value - 1, value]), json!([value - 1, value])),
             };

@@ -36,6 +36,8 @@ pub struct Capabilities {
     pub is_implied_by_plans: bool,
     /// Its nodes can write journals to [`NodeSetup::journal`](crate::NodeSetup::journal).
     pub writes_journals: bool,
+    /// The ports of its profile that are reserved for shared services. No fault affects them.
+    pub service_ports: Vec<String>,
 }
 
 #[cfg(test)]

@@ -164,11 +164,15 @@ pub(super) fn find(
 /// Loads a target from the content of a target file.
 pub(super) fn from_text(
     name: &str,
-    text: &str,
+    parts: &[String],
     build: &ServerBuild,
     has_client: bool,
 ) -> Result<ThirdPartyTarget, LoadError> {
-    let mut description = parse_target_file("the test's Server", text, build, has_client)?;
+    let file = "the test's Server";
+    let mut description = match parts {
+        [text] => parse_target_file(file, text, build, has_client)?,
+        parts => crate::description::read_merged(file, parts, &read_variable)?,
+    };
     if description.build.is_some() {
         let warning = "[build] has no effect, because `Server::new` names the program to run";
         description.warnings.push(warning.to_owned());

@@ -2,4 +2,5 @@
 
 pub use crate::capabilities::Capabilities;
 pub use crate::catalogue::variables_read;
+pub use crate::cluster_setup::{ClusterSetup, Service, SetupAttempt, SetupRequestError};
 pub use crate::description::known::known_entries;

@@ -12,6 +12,7 @@ mod build;
 mod bundled;
 mod capabilities;
 mod catalogue;
+mod cluster_setup;
 mod compat;
 pub mod description;
 mod faults;
@@ -24,6 +25,7 @@ mod profile;
 mod readiness;
 mod template;
 mod third_party;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -122,6 +124,9 @@ pub enum TargetSource<'a> {
         /// The TOML.
         text: &'a str,
     },
+    /// Like `Text`, with several TOML documents that are merged. Each ends with a newline.
+    #[doc(hidden)]
+    Parts { name: &'a str, parts: &'a [String] },
 }
 
 /// Loads a third-party target. If `has_client` is set, the caller brings its own client: the target
@@ -139,7 +144,10 @@ pub fn load(
             Err(catalogue::LoadError::CommandLineOnly(name.to_owned()))
         }
         TargetSource::Name(name) => catalogue::find(name, build, has_client),
-        TargetSource::Text { name, text } => catalogue::from_text(name, text, build, has_client),
+        TargetSource::Text { name, text } => {
+            catalogue::from_text(name, &[text.to_owned()], build, has_client)
+        }
+        TargetSource::Parts { name, parts } => catalogue::from_text(name, parts, build, has_client),
     };
     Ok(Arc::new(target.map_err(|error| SetupError::Usage(error.to_string()))?))
 }
@@ -205,6 +213,12 @@ pub trait Target: Send + Sync {
     /// The commands to run for a node at `step`, in order.
     fn step(&self, _step: SetupStep, _node: &NodeSetup) -> Vec<Launch> {
         Vec::new()
+    }
+
+    /// Its shared services and setup requests, if it can have any.
+    #[doc(hidden)]
+    fn cluster_setup(&self) -> Option<&dyn cluster_setup::ClusterSetup> {
+        None
     }
 
     /// Creates a client with its own connections and session. `addresses` says where it reaches

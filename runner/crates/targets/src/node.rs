@@ -96,6 +96,12 @@ impl NodeSetup {
         }
     }
 
+    /// The folder that all nodes share. No fault affects it.
+    #[doc(hidden)]
+    pub fn cluster_dir(&self) -> PathBuf {
+        self.data_dir.with_file_name("cluster")
+    }
+
     /// This node's own address and ports.
     pub fn address(&self) -> &NodeAddress {
         self.places.get(&self.number).expect("every node of a cluster has an address")

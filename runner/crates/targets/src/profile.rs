@@ -110,8 +110,8 @@ impl OperationKind {
     }
 }
 
-/// The operations that clients support in addition to read and write.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The operations that clients support. `default` and `collect` always include read and write.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SupportedOperations(BTreeSet<OperationKind>);
 
 /// The fields that a node's status contains. The default, none, means that nodes are not polled.
@@ -176,13 +176,23 @@ pub enum Readiness {
 impl SupportedOperations {
     /// Whether clients support an operation.
     pub fn has(&self, kind: OperationKind) -> bool {
-        matches!(kind, OperationKind::Read | OperationKind::Write) || self.0.contains(&kind)
+        self.0.contains(&kind)
+    }
+
+    pub(crate) fn only(kinds: impl Iterator<Item = OperationKind>) -> Self {
+        Self(kinds.collect())
+    }
+}
+
+impl Default for SupportedOperations {
+    fn default() -> Self {
+        Self::from_iter([])
     }
 }
 
 impl FromIterator<OperationKind> for SupportedOperations {
     fn from_iter<I: IntoIterator<Item = OperationKind>>(kinds: I) -> Self {
-        Self(kinds.into_iter().collect())
+        Self::only(kinds.into_iter().chain([OperationKind::Read, OperationKind::Write]))
     }
 }
 

@@ -9,5 +9,5 @@ mod workloads;
 
 pub(super) use connections::SharedState;
 pub(super) use target::{RustParts, TestTarget};
-pub(super) use thread::Callback;
+pub(super) use thread::{Callback, Failure, panic_message};
 pub(super) use workloads::Workload;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use whitewater_checker::internal::SourceProblem;
 use whitewater_checker::recording::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::{Launch, Spawner};
-use whitewater_target::internal::Capabilities;
+use whitewater_target::internal::{Capabilities, ClusterSetup};
 use whitewater_target::{
     AdminClient, BoxFuture, Client, CustomFault, CustomFaultNodes, FaultPolicy, LeaderHint, Level,
     LogObserver, MessageChannel, MessageObserver, NodeSetup, NodeStatus, OperationKind,
@@ -133,7 +133,11 @@ impl Target for TestTarget {
     }
 
     fn status_fields(&self) -> Vec<&'static str> {
-        if self.parts.status.is_some() { vec!["term"] } else { self.inner.status_fields() }
+        if self.parts.status.is_some() {
+            vec!["term", "vote", "last_index", "last_term", "snapshot_index"]
+        } else {
+            self.inner.status_fields()
+        }
     }
 
     fn event_sources(&self) -> EventSources {
@@ -167,6 +171,10 @@ impl Target for TestTarget {
 
     fn capabilities(&self) -> Capabilities {
         self.inner.capabilities()
+    }
+
+    fn cluster_setup(&self) -> Option<&dyn ClusterSetup> {
+        self.inner.cluster_setup()
     }
 
     fn name(&self) -> &str {

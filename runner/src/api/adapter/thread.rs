@@ -39,11 +39,11 @@ impl Failure {
     /// Calls the test's code. Returns `None` if it panics.
     pub(super) fn catch<T>(&self, code: impl FnOnce() -> T) -> Option<T> {
         let result = catch_unwind(AssertUnwindSafe(code));
-        result.map_err(|panic| self.set(Error::Panicked(message(&*panic).to_owned()))).ok()
+        result.map_err(|panic| self.set(Error::Panicked(panic_message(&*panic).to_owned()))).ok()
     }
 }
 
-fn message(panic: &dyn Any) -> &str {
+pub(in crate::api) fn panic_message(panic: &dyn Any) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }

@@ -139,7 +139,12 @@ pub(crate) fn show(arguments: &ShowArguments) -> anyhow::Result<Exit> {
         return Ok(Exit::Pass);
     }
     let statistics = Statistics::of_run(&folder.path).unwrap_or_default();
-    let mut text = whitewater_reports::terminal(&record, &statistics, terminal::style(false));
+    let mut text = whitewater_reports::internal::terminal_for_folder(
+        &folder.path,
+        &record,
+        &statistics,
+        terminal::style(false),
+    );
     if opened.archive().is_none() {
         text += &footer(&record, &folder.join(REPORT));
     }

@@ -14,6 +14,7 @@ mod output;
 mod power;
 mod preparation;
 mod requests;
+mod services;
 mod subprocess;
 
 use std::collections::BTreeMap;
@@ -79,6 +80,8 @@ pub(crate) struct Downgrade {
 
 pub(crate) struct Cluster {
     nodes: BTreeMap<u32, ClusterNode>,
+    /// The name, log and process of each shared service.
+    services: Mutex<Vec<(String, PathBuf, Child)>>,
     spawner: Spawner,
     /// The spawners of nodes that have their own network namespace.
     isolated: BTreeMap<u32, Spawner>,
@@ -181,6 +184,7 @@ impl Cluster {
             |setup: NodeSetup| (setup.number, ClusterNode::new(setup, &*target, recorder.clone()));
         Self {
             nodes: setups.into_iter().map(node).collect(),
+            services: Mutex::default(),
             folder: None,
             requests: RequestResults::default(),
             spawner,
@@ -310,6 +314,13 @@ impl Cluster {
             false => self.target.launch(&self.node(number).setup()).program,
         };
         Some(program.display().to_string())
+    }
+
+    /// Describes the builds that a node has run, or returns `None` if there is only one build.
+    pub(crate) fn builds_so_far(&self, number: u32) -> Option<String> {
+        let build = self.build(number)?;
+        let was_swapped = self.node(number).swaps.load(Ordering::SeqCst) > 0;
+        Some(if was_swapped { format!("{build} after a swap") } else { format!("only {build}") })
     }
 
     pub(crate) fn numbers(&self) -> impl Iterator<Item = u32> + '_ {
@@ -466,6 +477,13 @@ impl Cluster {
         if self.is_formed.load(Ordering::SeqCst) {
             self.try_after_start(number).await?;
         }
+        // The log of a paused leader still says that it leads, and the kernel still accepts its connections.
+        if self.node(number).pauses.load(Ordering::SeqCst) % 2 == 1
+            && self.target.profile().tells.in_log
+            && self.child(number).and_then(|it| it.state()) == Some('T')
+        {
+            return Err(NotReady::Paused);
+        }
         match (probe, &self.router) {
             (Some(probe), _) => {
                 return probe.status(number, deadline).await.map_err(NotReady::Probe);
@@ -516,6 +534,7 @@ impl Cluster {
         while self.numbers().any(|it| self.running(it).is_ok()) && start.elapsed() < WITHIN {
             std::thread::sleep(Duration::from_millis(2));
         }
+        self.stop_services();
     }
 
     pub(crate) fn kill_at_once(&self, number: u32) -> Result<(), ControlError> {
@@ -701,6 +720,7 @@ impl Cluster {
                 child.wait_exit(SIGNAL_DEADLINE).await;
             }
         }
+        self.stop_services();
         killed
     }
 

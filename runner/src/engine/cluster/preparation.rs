@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use whitewater_checker::internal::Exit;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_processes::{Child, Launch, Spawner, listening_in};
+use whitewater_target::internal::{SetupAttempt, SetupRequestError};
 use whitewater_target::{Preparation, SetupStep};
 
 use super::{Cluster, last_words, node_name};
@@ -36,6 +37,10 @@ pub(crate) enum NotReady {
     Init(#[from] NotInitialized),
     #[error("{0}")]
     AfterStart(io::Error),
+    #[error("`{}` of n{node}: {error}", step.key())]
+    Request { step: SetupStep, node: u32, error: SetupRequestError },
+    #[error("the node is paused")]
+    Paused,
 }
 
 /// Tracks whether the `after_start` commands have succeeded for a node's current process.
@@ -43,6 +48,8 @@ pub(crate) enum NotReady {
 pub(super) struct AfterStartState {
     pid: u32,
     is_done: bool,
+    /// The number of requests that have succeeded. They are not sent again.
+    requests_done: usize,
     /// When a continuing failure is reported; `None` once it has been reported.
     report_at: Option<Instant>,
 }
@@ -66,11 +73,32 @@ impl Cluster {
     /// Waits until the node is ready and runs its commands for this step, if it has any.
     async fn run_step(&self, step: SetupStep, number: u32) -> io::Result<()> {
         let commands = self.target.step(step, &self.node(number).setup());
-        if commands.is_empty() {
+        if commands.is_empty() && self.setup_request(step, 0, number).is_none() {
             return Ok(());
         }
         self.ready(number).await.map_err(io::Error::other)?;
-        self.run(step, number, commands).await
+        self.run(step, number, commands).await?;
+        let done = tokio::sync::Mutex::new(0);
+        let attempt = async || self.send_requests(step, number, &mut *done.lock().await).await;
+        self.retry_until_timeout(attempt).await.map_err(io::Error::other)
+    }
+
+    fn setup_request(&self, step: SetupStep, index: usize, node: u32) -> Option<SetupAttempt<'_>> {
+        self.target.cluster_setup()?.request(step, index, &self.node(node).setup())
+    }
+
+    /// Sends a step's requests from index `done` on, until one fails.
+    async fn send_requests(
+        &self,
+        step: SetupStep,
+        node: u32,
+        done: &mut usize,
+    ) -> Result<(), NotReady> {
+        while let Some(request) = self.setup_request(step, *done, node) {
+            request.await.map_err(|error| NotReady::Request { step, node, error })?;
+            *done += 1;
+        }
+        Ok(())
     }
 
     async fn run(&self, step: SetupStep, number: u32, commands: Vec<Launch>) -> io::Result<()> {
@@ -94,22 +122,33 @@ impl Cluster {
         let mut settled = node.settled.lock().await;
         if settled.pid != child.pid() {
             let report_at = Some(Instant::now() + self.ready_within());
-            *settled = AfterStartState { pid: child.pid(), is_done: false, report_at };
+            *settled =
+                AfterStartState { pid: child.pid(), is_done: false, requests_done: 0, report_at };
         }
         if settled.is_done {
             return Ok(());
         }
         let commands = self.target.step(SetupStep::AfterStart, &node.setup());
-        if !commands.is_empty() {
+        if !commands.is_empty() || self.setup_request(SetupStep::AfterStart, 0, number).is_some() {
             self.check_ready(number).await?;
-            if let Err(error) = self.run(SetupStep::AfterStart, number, commands).await {
+            let result = match commands.is_empty() {
+                true => {
+                    self.send_requests(SetupStep::AfterStart, number, &mut settled.requests_done)
+                        .await
+                }
+                false => self
+                    .run(SetupStep::AfterStart, number, commands)
+                    .await
+                    .map_err(NotReady::AfterStart),
+            };
+            if let Err(error) = result {
                 // If the node was killed meanwhile, the commands run again after its next start.
                 let is_late = settled.report_at.is_some_and(|at| Instant::now() >= at);
                 if is_late && child.is_alive() {
                     settled.report_at = None;
                     self.recorder.event(Fact::Incomplete { reason: error.to_string() }.event());
                 }
-                return Err(NotReady::AfterStart(error));
+                return Err(error);
             }
         }
         settled.is_done = true;
@@ -133,6 +172,12 @@ impl Cluster {
         let end = Instant::now() + self.ready_within();
         loop {
             match attempt().await {
+                Err(
+                    error @ NotReady::Request {
+                        error: SetupRequestError { is_final: true, .. },
+                        ..
+                    },
+                ) => return Err(error),
                 Err(_) if Instant::now() < end => sleep(RETRY_INTERVAL).await,
                 done => return done,
             }
@@ -144,6 +189,13 @@ impl Cluster {
         match &self.router {
             Some(router) => Ok(router.check_ready(number)?),
             None => {
+                if let Some(check) = self
+                    .target
+                    .cluster_setup()
+                    .and_then(|it| it.check_ready(&self.node(number).setup()))
+                {
+                    return check.await.map_err(|error| NotReady::Check(error.to_string()));
+                }
                 let readiness = self.target.profile().manner.ready;
                 readiness.check(&self.node(number).setup()).await.map_err(NotReady::Check)
             }

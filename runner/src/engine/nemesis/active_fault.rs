@@ -12,6 +12,7 @@ use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
 use super::trigger::{PlannedFault, UntilFailover};
 use crate::engine::plan::timing::Samples;
+use crate::engine::record::Recorder;
 use crate::engine::workload::{Burst, Load};
 
 /// How often link counters are polled until they show an effect.
@@ -382,6 +383,15 @@ pub(crate) enum FaultUpdate {
 }
 
 impl FaultUpdate {
+    pub(crate) fn record(&self, recorder: &Recorder) {
+        if let Some(event) = self.event() {
+            recorder.event(event);
+        }
+        if let FaultUpdate::Over(record) = self {
+            recorder.fault(record);
+        }
+    }
+
     pub(crate) fn event(&self) -> Option<Event> {
         let (f, record) = match self {
             FaultUpdate::Load(load) => {

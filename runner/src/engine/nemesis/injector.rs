@@ -102,7 +102,7 @@ impl Injector {
             let from_ns = it.armed_ns?;
             Some(StepWait {
                 fault: it.planned.id,
-                nodes: self.nodes_by_role(&it.planned),
+                nodes: self.named_nodes(&it.planned),
                 choice: match trigger.on {
                     TriggerKind::Sync => StepChoice::AnySync,
                     TriggerKind::NextStep => StepChoice::Next {
@@ -120,8 +120,11 @@ impl Injector {
         &self.sequencer.completed
     }
 
-    /// The nodes that have a fault's roles, or `None` if it names no role.
-    fn nodes_by_role(&self, planned: &PlannedFault) -> Option<Vec<u32>> {
+    /// The nodes that a fault names, by number or by role. `None` if it selects them itself.
+    fn named_nodes(&self, planned: &PlannedFault) -> Option<Vec<u32>> {
+        if !planned.nodes.is_empty() {
+            return Some(planned.nodes.clone());
+        }
         let roles = Some(planned.roles()).filter(|roles| !roles.is_empty())?;
         Some(self.sequencer.roles()?.nodes(roles))
     }
@@ -139,9 +142,8 @@ impl Injector {
             // Clients succeed all the time. Only the first success after a fault that ended during
             // the wait counts.
             let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;
-            let has_role = || {
-                self.nodes_by_role(&it.planned).is_none_or(|it| it.contains(&trigger_event.node))
-            };
+            let has_role =
+                || self.named_nodes(&it.planned).is_none_or(|it| it.contains(&trigger_event.node));
             trigger
                 .is_some_and(|it| it.is_fired_by(trigger_event) && (!it.on.is_step() || has_role()))
                 && (trigger_event.kind != TriggerEventKind::Served || is_again())
@@ -156,6 +158,11 @@ impl Injector {
         self.waiting.clear();
         self.sequencer.cancel(|_| true);
         self.live.iter_mut().for_each(ActiveFault::cut_short);
+    }
+
+    /// Ends the active faults whose ids match, in the next step.
+    pub(crate) fn end(&mut self, is_it: impl Fn(u32) -> bool) {
+        self.live.iter_mut().filter(|it| is_it(it.planned.id)).for_each(ActiveFault::end_soon);
     }
 
     /// Cancels the optional faults once their time is up, so that slow elections and restarts do not
@@ -401,7 +408,7 @@ impl Injector {
         }
         roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
         let rng = &mut SeededRng::new(planned.pick, 0);
-        let resolved = match self.nodes_by_role(planned) {
+        let resolved = match self.named_nodes(planned) {
             None => fault.resolve(&roster, rng),
             // Only the node that has reached the step is hit.
             Some(nodes) if planned.awaits_step() && !nodes.is_empty() => {
@@ -494,6 +501,8 @@ impl Injector {
     fn record(&self, waiting: &PendingFault) -> FaultRecord {
         let (family, fault) = find(&waiting.planned.fault).unzip();
         let label = match waiting.planned.roles() {
+            _ if waiting.planned.nodes.len() == 1 => "a node",
+            _ if waiting.planned.nodes.len() > 1 => "several nodes",
             [] => fault.map_or("", |fault| fault.victims.label),
             [Role::Followers] if waiting.planned.awaits_step() => "a follower",
             roles => Role::describe(roles),

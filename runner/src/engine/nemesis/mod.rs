@@ -36,7 +36,7 @@ pub(crate) use catalogue::{
     AdminSupport, CUSTOM, DISK, FAMILIES, Family, Fault, KILL, LINK, PARTITION, POWER_STRICT,
     REPLACE, Requirement, SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families,
     families_by_default, family, family_names, find, replacement_omitted_reason,
-    signal_only_argument, unsupported_reason, without_replacements,
+    signal_only_argument, slugs, unsupported_reason, without_replacements,
 };
 pub(crate) use durability::{CrashPoint, DurabilitySteps, Side, StepWait, file_pattern};
 pub(crate) use execution::Healer;

@@ -20,6 +20,9 @@ pub(crate) struct PlannedFault {
     pub(crate) duration_ms: u64,
     /// The seed for choices that the role leaves open, such as which follower to hit.
     pub(crate) pick: u64,
+    /// The nodes to hit, instead of those that the fault would select.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) nodes: Vec<u32>,
     /// The event to wait for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) trigger: Option<Trigger>,

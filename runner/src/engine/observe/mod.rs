@@ -17,7 +17,7 @@ use whitewater_checker::recording::raft_event::{EventRecord, RaftEvent, Source};
 
 use crate::engine::cluster::{Cluster, NotReady, node_name};
 use crate::engine::observe::replicas::Replicas;
-use crate::engine::record::Recorder;
+use crate::engine::record::{HistoryWriter, Recorder};
 use whitewater_processes::monotonic_ns;
 use whitewater_target::{BoxFuture, LeaderHint, NodeStatus, Probe, StateHash, StatusFields};
 
@@ -27,6 +27,9 @@ const POLL_DEADLINE: Duration = Duration::from_millis(300);
 const FINAL_DEADLINE: Duration = Duration::from_secs(1);
 /// How long an idle cluster may take to converge. The states after this time count as final.
 const CONVERGE_WITHIN: Duration = Duration::from_secs(5);
+
+/// The vote of a status that leaves it out. 0 means that the node has not voted.
+pub(crate) const VOTE_UNKNOWN: u64 = u64::MAX;
 
 /// How often nodes are polled.
 #[derive(Clone, Copy, Debug)]
@@ -85,8 +88,8 @@ impl ClusterView {
     pub(crate) fn is_healthy(&self, nodes: usize, reported: StatusFields, now_ns: u64) -> bool {
         let Some((leader, term)) = self.leader(now_ns) else { return false };
         let follow = |status: &NodeStatus| {
-            // If the status is parsed from logs, a follower may not have logged its term.
-            let is_unnamed = reported.in_log && status.term == 0;
+            // If the status is parsed from logs, a follower may not have logged the current term.
+            let is_unnamed = reported.in_log && status.term < term && !status.is_leader();
             (!reported.term || status.term == term || is_unnamed)
                 && (!reported.leader || status.leader == Some(leader))
         };
@@ -221,11 +224,27 @@ impl Observer {
         }
         let cluster = &self.shared.cluster;
         let reader = cluster.target().local_reader(&cluster.setups()).filter(|_| !keys.is_empty());
-        let reader = reader.filter(|_| answers.values().all(|it| it.state_hash.is_none()));
+        let hashes: BTreeSet<_> = answers.values().filter_map(|it| it.state_hash.clone()).collect();
+        let reader = reader.filter(|_| hashes.len() != 1);
+        let mut recorder = self.shared.recorder.clone();
+        let builds: BTreeMap<_, _> = nodes
+            .iter()
+            .filter_map(|it| Some((node_name(*it), cluster.builds_so_far(*it)?)))
+            .collect();
+        if !builds.is_empty() {
+            recorder.nemesis("builds", serde_json::json!(builds));
+        }
         if let Some(reader) = &reader {
             let reader = LocalReader { inner: &**reader, cluster };
-            let replicas = Replicas::read(&reader, &nodes, keys, within).await;
-            replicas.record(&mut answers, &mut self.shared.recorder.clone());
+            match hashes.is_empty() {
+                true => Replicas::read(&reader, &nodes, keys, within)
+                    .await
+                    .record(&mut answers, &mut recorder),
+                // The hashes differ, and the keys only show where.
+                false => Replicas::read(&reader, &nodes, keys, Duration::ZERO)
+                    .await
+                    .record_differences(&mut recorder),
+            }
         }
         if self.shared.watch.probe.is_some() || reader.is_some() {
             let poll = |(node, status)| to_status_poll(node, monotonic_ns(), status, true);
@@ -382,7 +401,7 @@ impl Shared {
         let poll = (!fields.is_empty()).then(|| to_status_poll(node, now_ns, status, false));
         let Some(mut event) = poll.as_ref().and_then(RaftEvent::from_status) else { return };
         let reported = |field, value: u64| fields.contains(&field).then_some(value);
-        event.vote = reported("vote", status.voted_for);
+        event.vote = reported("vote", status.voted_for).filter(|vote| *vote != VOTE_UNKNOWN);
         // A number that is missing from the response is 0 too.
         let known = |field, value| reported(field, value).filter(|value| *value > 0);
         event.last_index = known("last_index", status.last_index);
@@ -404,8 +423,14 @@ impl Shared {
             return;
         }
         // Targets that do not report a term always have the same one.
+        // If two nodes claim to lead, the newer claim wins.
+        let view = self.view.borrow();
+        let has_claimed =
+            |node| view.fresh(monotonic_ns()).any(|(it, status)| it == node && status.is_leader());
         let is_other = |last: &LeaderChange| {
-            status.term > last.term || status.term == last.term && node != last.node
+            let is_older_claim = has_claimed(node) && has_claimed(last.node);
+            status.term > last.term
+                || status.term == last.term && node != last.node && !is_older_claim
         };
         let mut leaders = self.leaders.lock().unwrap_or_else(PoisonError::into_inner);
         if leaders.last().is_none_or(is_other) {

@@ -81,6 +81,23 @@ impl Replicas {
         failed
     }
 
+    /// Records the first keys that differ.
+    pub(crate) fn record_differences(&self, history: &mut impl HistoryWriter) {
+        let differing = self.keys.iter().filter(|(_, copies)| !are_equal(copies));
+        let count = differing.clone().count();
+        for (key, copies) in differing.take(KEYS_SHOWN_MAX) {
+            let shown = |bytes: &Vec<u8>| {
+                String::from_utf8_lossy(bytes).chars().take(VALUE_CHARS_MAX).collect::<String>()
+            };
+            let values =
+                copies.iter().map(|(node, it)| (node_name(*node), json!(it.as_ref().map(shown))));
+            history.nemesis(
+                "replicas-differ",
+                json!({ "key": key, "count": count, "values": values.collect::<Value>() }),
+            );
+        }
+    }
+
     /// Gives each node's final status a hash of its keys, and records the first keys that differ.
     pub(crate) fn record(
         &self,
@@ -99,19 +116,8 @@ impl Replicas {
                 format!("the nodes' states were compared on the newest {KEYS_MAX} of {all} keys");
             history.fact(&Fact::Note { text });
         }
-        let differing = self.keys.iter().filter(|(_, copies)| !are_equal(copies));
-        let is_equal = differing.clone().next().is_none();
-        for (key, copies) in differing.take(KEYS_SHOWN_MAX) {
-            let shown = |bytes: &Vec<u8>| {
-                String::from_utf8_lossy(bytes).chars().take(VALUE_CHARS_MAX).collect::<String>()
-            };
-            let values =
-                copies.iter().map(|(node, it)| (node_name(*node), json!(it.as_ref().map(shown))));
-            history.nemesis(
-                "replicas-differ",
-                json!({ "key": key, "values": values.collect::<Value>() }),
-            );
-        }
+        let is_equal = self.keys.values().all(are_equal);
+        self.record_differences(history);
         let index =
             |status: &NodeStatus| if status.applied > 0 { status.applied } else { status.commit };
         let highest = statuses.values().map(index).max().unwrap_or(0);
@@ -205,6 +211,6 @@ mod tests {
         let (hashes, history) = compared(u32::MAX, &[1, 2, 3, 4], Duration::ZERO).await;
         assert!(hashes[0] == hashes[2] && hashes[0] != hashes[1] && hashes[3].is_none());
         let values = json!({ "n1": "7", "n2": null, "n3": "7" });
-        assert_eq!(history[0].value, json!({ "key": "k2", "values": values }));
+        assert_eq!(history[0].value, json!({ "key": "k2", "count": 1, "values": values }));
     }
 }

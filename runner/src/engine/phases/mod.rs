@@ -263,9 +263,9 @@ impl<'a> Phases<'a> {
         matches!(self.awaited, Health | Recovery { .. } | LoadEnded | CatchingUp | Agreement)
     }
 
-    /// Whether the clients have started, but the faults have not.
+    /// Whether the nodes have started, but the faults have not.
     pub(crate) fn is_warming_up(&self) -> bool {
-        matches!(self.awaited, Awaited::Service)
+        matches!(self.awaited, Awaited::Health | Awaited::Service)
     }
 
     /// The time elapsed in the fault phase, or `None` in any other phase.
@@ -343,8 +343,9 @@ impl<'a> Phases<'a> {
             Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
             Awaited::Reads(unchanged) => self.after_reads(unchanged, now_ns, shared, history),
             Awaited::Agreement => {
-                let is_settled = self.is_settled(input);
-                self.poll(is_settled || !self.reported.applied, is_late)
+                let has_hashes = self.reported.applied
+                    || input.view.answers.values().any(|(_, it)| it.state_hash.is_some());
+                self.poll(!has_hashes || self.is_settled(input), is_late)
             }
             Awaited::FinalPoll => Some(PhaseStep::Over(Ending::Complete)),
             Awaited::Calm => {
@@ -441,7 +442,7 @@ impl<'a> Phases<'a> {
         }
         let end_ns = origin_ns + self.faults_ns();
         // The load goes on for the planned time, even if the faults have finished early.
-        if input.now_ns < end_ns && !self.is_cut_short {
+        if input.now_ns < end_ns && !self.is_cut_short && !self.plan.is_scripted {
             return Some(PhaseStep::Wait { until_ns: end_ns });
         }
         // Healing has its own timeouts.
@@ -490,6 +491,7 @@ impl<'a> Phases<'a> {
         }
         shared.work = Work::Nothing;
         let deadline_ns = self.plan.workload.operation_deadline_ms * MILLISECOND;
+        let deadline_ns = deadline_ns.max(shared.patience.least(deadline_ns));
         let until_ns = now_ns + deadline_ns + STOP_LOAD_GRACE_NS;
         Some(self.order(PhaseCommand::Work(None), Awaited::EndOfLoad, until_ns))
     }
@@ -660,6 +662,10 @@ impl<'a> Phases<'a> {
             return Some(
                 "so many servers failed and did not recover that no majority was left".into(),
             );
+        }
+        // A script decides by itself whether there is any load.
+        if self.plan.is_scripted && matches!(self.awaited, Awaited::Plan(_)) {
+            return None;
         }
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
             // A correct cluster may serve nothing during a fault and its recovery.

@@ -45,6 +45,12 @@ pub(crate) enum PlanError {
     WorkloadTooSmall(Box<WorkloadTooSmall>),
     #[error("faults[{index}].fault `{slug}` is unknown; `whitewater faults` lists the valid names")]
     UnknownFault { index: usize, slug: String },
+    #[error("faults[{index}].nodes has {node}, but must list different nodes from 1 to {nodes}")]
+    FaultNode { index: usize, node: u32, nodes: u32 },
+    #[error(
+        "faults[{index}]: `{slug}` cannot hit these nodes; name at most one, or let it select them"
+    )]
+    FaultChoosesNodes { index: usize, slug: &'static str },
     #[error("faults[{index}] `{slug}` needs {needed} nodes, but the plan has {nodes}")]
     FaultNeedsNodes { index: usize, slug: &'static str, needed: u32, nodes: u32 },
     #[error("faults[{index}].trigger: {error}")]

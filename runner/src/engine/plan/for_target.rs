@@ -84,8 +84,10 @@ pub(crate) fn generate_plan(
     let mut plan = match &options.workload {
         Some(workload) => with(workload)?,
         // The keys or the rate may be too few for two workloads.
-        None => with(workload::catalogue::default_for(&target.profile().offers))
-            .or_else(|_| with(workload::catalogue::DEFAULT))?,
+        None => {
+            let names = workload::catalogue::default_for(&target.profile().offers);
+            with(names).or_else(|error| with(names.split_once(',').ok_or(error)?.0))?
+        }
     };
     // Objectives are about the server's own speed.
     if !options.objectives.is_empty() {
@@ -99,6 +101,31 @@ pub(crate) fn generate_plan(
         };
     }
     Ok(plan)
+}
+
+/// Generates the complete plan of a run whose faults a script injects.
+pub(crate) fn script_plan(
+    options: &PlanOptions,
+    target: &dyn Target,
+    seed: u64,
+) -> Result<Plan, SetupError> {
+    // With several workloads, the name of a key would select its model.
+    let first = workload::catalogue::default_for(&target.profile().offers).split(',').next();
+    let workload = options.workload.clone().or(first.map(Into::into));
+    // The script's time limit says nothing about the size of the workload.
+    let calm = PlanOptions {
+        workload,
+        faults: vec![NO_FAULTS.into()],
+        time: Duration::from_mins(10),
+        ..options.clone()
+    };
+    let plan = complete_plan(generate_plan(&calm, target, seed)?, &calm, target)?;
+    let families = match options.faults.is_empty() {
+        true => nemesis::families_by_default(target, options.tier),
+        false => options.faults.clone(),
+    };
+    check_fits(&Plan { families: families.clone(), ..plan.clone() }, target, options.tier)?;
+    Ok(plan.for_script(families, options.time.as_millis() as u64))
 }
 
 fn generate_with_workload(

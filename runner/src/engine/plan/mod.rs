@@ -15,6 +15,7 @@ mod opening;
 mod pools;
 pub(crate) mod requirements;
 mod schedule;
+mod scripted;
 mod sequences;
 mod server_settings;
 #[cfg(test)]
@@ -111,6 +112,9 @@ pub(crate) struct Plan {
     /// Whether the faults that are scheduled later must leave the load as it is.
     #[serde(skip)]
     pub(crate) has_steady_load: bool,
+    /// Whether a test's script is going to inject the faults. It may use the families in `extras`.
+    #[serde(skip)]
+    pub(crate) is_scripted: bool,
     /// The longest stall that the tracer of a deterministic run adds.
     #[serde(skip)]
     pub(crate) stall_max_ms: Option<u64>,
@@ -246,6 +250,7 @@ impl Plan {
             covered: provisional.features.covered.clone(),
             provisional: None,
             has_steady_load: false,
+            is_scripted: false,
         };
         plan.extras.retain(|name| !pools.is_empty() && cluster.usable(name).is_ok());
         plan.schedule_from(from_ms, cluster, &provisional.features.custom_faults);
@@ -331,7 +336,8 @@ impl Plan {
     /// Whether the plan has, or may still get, a fault of such a family.
     pub(crate) fn may_have(&self, is_it: impl Fn(&Family) -> bool) -> bool {
         let planned = self.faults.iter().filter_map(|it| Some(find(&it.fault)?.0));
-        let possible = self.extras.iter().filter(|_| self.provisional.is_some());
+        let possible =
+            self.extras.iter().filter(|_| self.provisional.is_some() || self.is_scripted);
         planned.chain(possible.filter_map(|name| family(name))).any(is_it)
     }
 
@@ -552,7 +558,11 @@ impl Plan {
         self.faults.iter().enumerate().try_for_each(|(index, it)| self.validate_fault(index, it))
     }
 
-    fn validate_fault(&self, index: usize, planned: &PlannedFault) -> Result<(), PlanError> {
+    pub(crate) fn validate_fault(
+        &self,
+        index: usize,
+        planned: &PlannedFault,
+    ) -> Result<(), PlanError> {
         let Some((family, fault)) = find(&planned.fault) else {
             return Err(PlanError::UnknownFault { index, slug: planned.fault.clone() });
         };
@@ -560,6 +570,16 @@ impl Plan {
         let needed = fault.nodes_min();
         if needed > self.nodes {
             return Err(PlanError::FaultNeedsNodes { index, slug, needed, nodes: self.nodes });
+        }
+        let is_wrong = |node: &&u32| {
+            !(1..=self.nodes).contains(node)
+                || planned.nodes.iter().filter(|it| it == node).count() > 1
+        };
+        if let Some(&node) = planned.nodes.iter().find(is_wrong) {
+            return Err(PlanError::FaultNode { index, node, nodes: self.nodes });
+        }
+        if !planned.nodes.is_empty() && !fault.accepts_nodes(planned.nodes.len()) {
+            return Err(PlanError::FaultChoosesNodes { index, slug });
         }
         if let Some(trigger) = &planned.trigger {
             trigger.validate().map_err(|error| PlanError::Trigger { index, error })?;

@@ -97,12 +97,15 @@ pub(super) fn attainable(plan: &Plan) -> PassCriteria {
     };
     let kinds = workload::kinds(workload).into_iter();
     let mut families: BTreeMap<String, FamilyMinimum> = BTreeMap::new();
-    let injected = plan.faults.iter().filter_map(|planned| find(&planned.fault));
+    let injected = plan
+        .faults
+        .iter()
+        .filter_map(|planned| Some((find(&planned.fault)?, planned.nodes.is_empty())));
     let is_extra = |name: &str| plan.extras.iter().any(|extra| extra == name);
-    for (family, fault) in injected.filter(|(family, _)| !is_extra(family.name)) {
+    for ((family, fault), selects) in injected.filter(|((family, _), _)| !is_extra(family.name)) {
         let own = families.entry(family.name.to_owned()).or_default();
-        own.leader_hit |= fault.victims.has_leader == Some(true);
-        own.leader_spared |= fault.victims.has_leader == Some(false);
+        own.leader_hit |= selects && fault.victims.has_leader == Some(true);
+        own.leader_spared |= selects && fault.victims.has_leader == Some(false);
     }
     let general = Requirements {
         operations_ok_min: kinds

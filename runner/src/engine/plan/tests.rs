@@ -103,6 +103,7 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
         admin: AdminSupport {
             has_failing_requests: false,
             transfers_to_any: false,
+            transfers_to_chosen: true,
             rejoin,
             replaces: true,
         },

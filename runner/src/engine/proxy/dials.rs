@@ -13,6 +13,8 @@ use super::{Endpoint, Network};
 /// The maximum number of addresses outside the cluster that are reported individually, over all
 /// nodes.
 const ELSEWHERE_MAX: usize = 64;
+/// The number of those addresses that the summary lists.
+const ADDRESSES_SHOWN_MAX: usize = 8;
 /// The maximum number of distinct errors that are reported.
 const TROUBLE_MAX: usize = 16;
 
@@ -89,9 +91,23 @@ impl DialStats {
         let seen = counts.redirected.len();
         let all = nodes * nodes.saturating_sub(1);
         let elsewhere = counts.elsewhere.values().sum::<u64>() + counts.elsewhere_more;
+        let mut by_address = BTreeMap::<SocketAddr, u64>::new();
+        counts
+            .elsewhere
+            .iter()
+            .for_each(|((_, to), count)| *by_address.entry(*to).or_default() += count);
+        let mut most = Vec::from_iter(by_address);
+        most.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        most.truncate(ADDRESSES_SHOWN_MAX);
+        let rest = elsewhere - most.iter().map(|(_, count)| count).sum::<u64>();
+        let mut listed: Vec<String> =
+            most.iter().map(|(to, count)| format!("{count} to {to}")).collect();
+        listed.extend((rest > 0).then(|| format!("{rest} to others")));
+        let listed =
+            if listed.is_empty() { String::new() } else { format!(" ({})", listed.join(", ")) };
         format!(
             "{seen} of {all} pairs of nodes connected through the proxies, and {elsewhere} \
-             connection attempts went to other addresses"
+             connection attempts went to other addresses{listed}"
         )
     }
 
@@ -228,7 +244,12 @@ mod tests {
         assert_eq!(dialled.uninspected(), [(1, "permission denied".to_owned())].into());
         let text = "1 of 2 pairs of nodes connected through the proxies, and 101 connection attempts \
              went to other addresses";
-        assert_eq!(dialled.summary(2), text);
+        let summary = dialled.summary(2);
+        assert!(
+            summary.starts_with(&format!("{text} (1 to 10.0.0.1:1, "))
+                && summary.ends_with(", 93 to others)"),
+            "{summary}"
+        );
         let Fact::Dials { redirected, elsewhere, elsewhere_more, trouble } = dialled.fact() else {
             panic!("expected `Fact::Dials`");
         };

@@ -17,6 +17,7 @@ use whitewater_checker::{Options, Verdict, check_run};
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_processes::monotonic_ns;
 use whitewater_reports::TerminalStyle;
+use whitewater_reports::internal::terminal_for_folder;
 
 use super::options::{ExtraCheck, KeepData, RunConfig};
 use super::progress::{Progress, RunEvent};
@@ -45,7 +46,8 @@ pub(crate) struct FinishedRun {
 impl FinishedRun {
     /// The verdict with its explanation, the seed and the path of the report.
     pub(crate) fn summary(&self, style: TerminalStyle) -> String {
-        let mut text = whitewater_reports::terminal(&self.record, &self.statistics, style);
+        let mut text =
+            terminal_for_folder(&self.folder.path, &self.record, &self.statistics, style);
         text.extend(self.warnings.iter().map(|warning| format!("  warning: {warning}\n")));
         text + &footer(&self.record, &self.folder.join(REPORT))
     }

@@ -12,7 +12,10 @@ use tokio::time::{Instant, sleep};
 use whitewater_processes::monotonic_ns;
 
 use super::fault_phase::FaultPhase;
+use super::options::RunConfig;
 use super::progress::{HEARTBEAT_EVERY, Progress, ProgressSnapshot, RunEvent};
+use super::script::Script;
+use super::script_driver::ScriptDriver;
 use super::setup::RunContext;
 use crate::engine::cluster::{Cluster, NotReady, node_name};
 use crate::engine::error::{failed, target_file_hint};
@@ -26,6 +29,8 @@ use crate::engine::workload::ClientPool;
 
 /// The polling interval while waiting for a condition.
 const POLL: Duration = Duration::from_millis(10);
+/// The same while a script runs, which waits this long for each of its steps.
+const SCRIPT_POLL: Duration = Duration::from_millis(1);
 /// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(200);
 
@@ -49,6 +54,8 @@ pub(crate) enum StartError {
         target_file_hint(location.clone(), "setup", FORM_HINT)
     )]
     Form { error: io::Error, location: Option<String> },
+    #[error("{}{}", failed("start the services", error), target_file_hint(location.clone(), "[services]", "check the command"))]
+    Service { error: io::Error, location: Option<String> },
     #[error(transparent)]
     NotReady(NotReady),
     /// A running node did not become ready. The text quotes its log.
@@ -65,25 +72,23 @@ pub(crate) enum StartError {
 /// Drives the run to its end, or until `certain` holds the signature of a violation. If this
 /// future is cancelled, faults stay active.
 pub(super) async fn live(
-    plan: &Plan,
+    config: &RunConfig,
     context: &RunContext,
     certain: Arc<OnceLock<String>>,
     phases: &mut Phases<'_>,
 ) -> Ending {
     let (updates, inbox) = mpsc::unbounded_channel();
-    let clients = context.clients(plan);
-    let nemesis = JoinSet::new();
-    let healed = None;
-    let supervisor = JoinSet::new();
     let progress = &context.progress;
     let mut run = Run {
-        plan,
+        plan: &config.plan,
         context,
         progress,
-        clients,
-        nemesis,
-        supervisor,
-        healed,
+        clients: context.clients(&config.plan),
+        script: config.script.as_ref(),
+        script_driver: None,
+        nemesis: JoinSet::new(),
+        supervisor: JoinSet::new(),
+        healed: None,
         certain,
         updates,
         inbox,
@@ -93,7 +98,8 @@ pub(super) async fn live(
     loop {
         // During warm-up no fault is active, so a rejected request shows a mistake in the target
         // file. Later it could be the effect of a fault.
-        if let Some(error) = context.target.file_error().filter(|_| phases.is_warming_up()) {
+        let file_error = context.target.file_error().filter(|_| phases.is_warming_up());
+        if let Some(error) = file_error.or_else(|| context.cluster.explain_service_exit()) {
             return Ending::Environment(error);
         }
         run.poll_nemesis(&mut phases.log);
@@ -123,7 +129,7 @@ pub(super) async fn live(
                     }
                 }
                 let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
-                sleep(left.min(POLL)).await;
+                sleep(left.min(if run.script_driver.is_some() { SCRIPT_POLL } else { POLL })).await;
             }
             PhaseStep::Over(ending) => return ending,
         }
@@ -153,6 +159,8 @@ pub(super) async fn tear_down(context: &RunContext, log: &mut PhaseLog) -> Vec<S
 /// not show that.
 pub(super) async fn bring_up(context: &RunContext) -> Result<(), StartError> {
     let (cluster, lifecycle) = (&context.cluster, &context.profile.manner);
+    let location = context.target.place_of("services");
+    cluster.start_services().await.map_err(|error| StartError::Service { error, location })?;
     for node in cluster.numbers() {
         let started = cluster.start(node);
         started.map_err(|error| StartError::Spawn {
@@ -187,7 +195,9 @@ async fn ready(cluster: &Cluster, node: u32) -> Result<(), StartError> {
 /// Waits until a node exits unexpectedly or rejects a part of the target file, and describes that.
 pub(super) async fn early_end(context: &RunContext) -> StartError {
     loop {
-        if let Some(explanation) = context.cluster.explain_early_exit() {
+        if let Some(explanation) =
+            context.cluster.explain_service_exit().or_else(|| context.cluster.explain_early_exit())
+        {
             return StartError::EarlyExit(explanation);
         }
         if let Some(message) = context.target.file_error() {
@@ -202,6 +212,9 @@ struct Run<'a> {
     context: &'a RunContext,
     progress: &'a Progress,
     clients: ClientPool,
+    script: Option<&'a Script>,
+    /// Takes the place of the nemesis while a script runs.
+    script_driver: Option<ScriptDriver<'a>>,
     /// The nemesis runs in its own task, so that a panic in it cannot prevent healing. Dropping the
     /// set cancels it.
     nemesis: JoinSet<()>,
@@ -224,13 +237,17 @@ impl Run<'_> {
             unexpected_exit: awaits_nodes.then(|| cluster.explain_early_exit()).flatten(),
             has_lost_majority: self.context.backend.has_lost_majority(),
             is_idle: self.clients.is_idle(),
-            are_faults_over: self.nemesis.is_empty(),
+            are_faults_over: self.nemesis.is_empty() && self.script_driver.is_none(),
             unhealed: self.healed.take(),
             certain: self.certain.get().cloned(),
         }
     }
 
     fn poll_nemesis(&mut self, log: &mut PhaseLog) {
+        self.script_driver
+            .take_if(|it| it.poll(&mut self.clients))
+            .into_iter()
+            .for_each(ScriptDriver::finish);
         while let Some(result) = self.nemesis.try_join_next() {
             let failed = result.err().map(|error| format!("the nemesis failed: {error}"));
             log.incomplete.extend(failed);
@@ -263,14 +280,7 @@ impl Run<'_> {
             },
             PhaseCommand::Work(each_ns) => self.clients.work(each_ns),
             PhaseCommand::AbortClients => self.clients.abort().await,
-            PhaseCommand::StartFaults => {
-                if context.target.syncs_first_boot() {
-                    context.cluster.sync_disks();
-                }
-                self.nemesis.spawn(FaultPhase::new(self.plan, context, self.updates.clone()).run());
-                let (backend, recorder) = (context.backend.clone(), context.recorder.clone());
-                self.supervisor.spawn(async move { backend.supervise(recorder).await });
-            }
+            PhaseCommand::StartFaults => self.start_faults(log),
             PhaseCommand::Lead(node) => {
                 let has_worked = context.backend.transfer_to(node).await;
                 let transfer = json!({ "node": node_name(node), "leads": has_worked });
@@ -278,11 +288,16 @@ impl Run<'_> {
             }
             PhaseCommand::Heal => {
                 self.nemesis.shutdown().await;
+                self.script_driver.take().into_iter().for_each(ScriptDriver::finish);
+                if self.script.is_some() {
+                    self.clients.resume_load();
+                }
                 self.healed = Some(context.backend.heal().await);
             }
             PhaseCommand::StopFaults => {
                 self.progress.info("ending the run early: no more faults will be injected");
                 context.backend.stop();
+                self.script_driver.iter_mut().for_each(ScriptDriver::stop);
             }
             PhaseCommand::Poll => {
                 self.supervisor.shutdown().await;
@@ -301,6 +316,24 @@ impl Run<'_> {
             }
         }
         Ok(())
+    }
+
+    fn start_faults(&mut self, log: &mut PhaseLog) {
+        let context = self.context;
+        let slow = self.clients.with_shared(|shared| {
+            shared.patience.is_measuring = false;
+            shared.patience.summary(self.plan.workload.operation_deadline_ms)
+        });
+        log.notes.extend(slow.inspect(|note| self.progress.info(note)));
+        if context.target.syncs_first_boot() {
+            context.cluster.sync_disks();
+        }
+        self.script_driver = self.script.map(|it| ScriptDriver::start(it, self.plan, context));
+        if self.script.is_none() {
+            self.nemesis.spawn(FaultPhase::new(self.plan, context, self.updates.clone()).run());
+        }
+        let (backend, recorder) = (context.backend.clone(), context.recorder.clone());
+        self.supervisor.spawn(async move { backend.supervise(recorder).await });
     }
 
     fn snapshot(&self, faults_for_ns: Option<u64>) -> ProgressSnapshot {

@@ -12,6 +12,8 @@ mod fault_phase;
 mod live;
 mod options;
 mod progress;
+pub(crate) mod script;
+mod script_driver;
 mod setup;
 #[cfg(feature = "cli")]
 mod smoke_test;
@@ -33,7 +35,7 @@ use whitewater_processes::monotonic_ns;
 use whitewater_target::Reads;
 
 use crate::engine::cluster::Cluster;
-use crate::engine::nemesis::{Requirement, TRANSFER};
+use crate::engine::nemesis::{AdminSupport, Requirement, TRANSFER};
 use crate::engine::phases::{CancelReason, Ending, Phases};
 use crate::engine::plan::Plan;
 use crate::engine::plan::timing::Timing;
@@ -164,9 +166,10 @@ async fn drive(
     let reported = context.profile.tells;
     let mut phases = Phases::new(&config.plan, logs, reported, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
-    phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name);
+    phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name)
+        && AdminSupport::for_target(&*config.target).transfers_to_chosen;
     let ending = tokio::select! {
-        ending = live::live(&config.plan, context, certain, &mut phases) => ending,
+        ending = live::live(config, context, certain, &mut phases) => ending,
         reason = cancellation.wait() => Ending::Interrupted(reason),
         failure = context.recorder.failed() => Ending::Environment(failure),
     };

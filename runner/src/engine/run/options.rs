@@ -10,6 +10,7 @@ use whitewater_checker::store::run_folder::Part;
 use whitewater_processes::Block;
 use whitewater_target::{ServerBuild, Target};
 
+use super::script::Script;
 use crate::engine::machine::tier::Tier;
 use crate::engine::plan::Plan;
 use crate::engine::workload::CustomWorkload;
@@ -27,6 +28,8 @@ pub(crate) struct RunConfig {
     pub(crate) setup: Vec<String>,
     /// The source of operations, if a test defines them.
     pub(crate) custom_workload: Option<Arc<dyn CustomWorkload>>,
+    /// The source of faults, if a test has a scenario.
+    pub(crate) script: Option<Script>,
     pub(crate) extra_check: Option<ExtraCheck>,
     /// Set for a deterministic run.
     pub(crate) deterministic: Option<Recipe>,

@@ -417,6 +417,7 @@ impl RunContext {
             });
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
         shared.generator.custom.clone_from(&self.custom_workload);
+        shared.patience.is_measuring = true;
         ClientPool::new(workers.collect(), shared)
     }
 }
@@ -454,7 +455,7 @@ async fn create_network(
         let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, rng, listener)));
         return Ok((network, router, networks, description));
     };
-    let addresses = addresses(reservation, nodes);
+    let addresses = addresses(&*config.target, reservation, nodes);
     let network = if tier == Tier::Namespaces {
         let own = nodes.iter().map(|node| block.node(*node));
         let hosts: Vec<_> = [block.proxies()].into_iter().chain(own).collect();
@@ -469,10 +470,16 @@ async fn create_network(
     Ok((Arc::new(network), None, networks, description))
 }
 
-fn addresses(reservation: &Reservation, nodes: &[u32]) -> BTreeMap<u32, Vec<SocketAddr>> {
+/// The addresses that network faults affect.
+fn addresses(
+    target: &dyn Target,
+    reservation: &Reservation,
+    nodes: &[u32],
+) -> BTreeMap<u32, Vec<SocketAddr>> {
     let all = |node: u32| {
-        let ports = reservation.ports(node).into_iter();
-        ports.map(|port| SocketAddr::new(reservation.block.node(node), port)).collect()
+        let NodeAddress { host, mut ports } = target.profile().node_address(reservation, node);
+        ports.retain(|(name, _)| !target.capabilities().service_ports.contains(name));
+        ports.into_iter().map(|(_, port)| SocketAddr::new(host, port)).collect()
     };
     nodes.iter().map(|node| (*node, all(*node))).collect()
 }
@@ -532,6 +539,9 @@ fn node_setup(
 fn reserve(config: &RunConfig, profile: &Profile) -> Result<Reservation, SetupError> {
     let ports = profile.ports_from(config.options.port);
     if config.options.tier == Tier::Namespaces {
+        if !config.target.capabilities().service_ports.is_empty() {
+            return Err(SetupError::Usage("with --tier namespaces, each node has its own network and cannot reach [services]; use --tier redirect".into()));
+        }
         ports.check_derived(1).map_err(SetupError::Usage)?;
         return Ok(Reservation::alone(ports));
     }

@@ -62,6 +62,15 @@ pub(crate) enum Need {
 }
 
 impl WorkloadSpec {
+    /// Whether a target has a single-key request for each operation that the workload needs.
+    pub(crate) fn is_native_to(&self, supported: &SupportedOperations) -> bool {
+        self.kinds.iter().all(|kind| match kind.needs {
+            Need::Required(operation) | Need::OrCas(operation) => supported.has(operation),
+            Need::Nothing | Need::Optional(_) => true,
+            Need::Transactions => false,
+        })
+    }
+
     /// Whether the workload has a read-only operation.
     pub(crate) fn has_reads(&self) -> bool {
         self.final_read == Some(Action::Read)
@@ -80,8 +89,16 @@ impl WorkloadSpec {
 static REGISTER: WorkloadSpec = WorkloadSpec {
     name: "register",
     kinds: &[
-        WeightedOperation { function: "read", percent: 50, needs: Need::Nothing },
-        WeightedOperation { function: "write", percent: 30, needs: Need::Nothing },
+        WeightedOperation {
+            function: "read",
+            percent: 50,
+            needs: Need::Required(OperationKind::Read),
+        },
+        WeightedOperation {
+            function: "write",
+            percent: 30,
+            needs: Need::Required(OperationKind::Write),
+        },
         WeightedOperation {
             function: "cas",
             percent: 20,
@@ -120,7 +137,11 @@ fn change(kind: fn(Bytes) -> Change, number: u64) -> Action {
 static APPEND: WorkloadSpec = WorkloadSpec {
     name: "append",
     kinds: &[
-        WeightedOperation { function: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation {
+            function: "read",
+            percent: 50,
+            needs: Need::Required(OperationKind::Read),
+        },
         WeightedOperation {
             function: "append",
             percent: 50,
@@ -146,7 +167,11 @@ static APPEND: WorkloadSpec = WorkloadSpec {
 static SET: WorkloadSpec = WorkloadSpec {
     name: "set",
     kinds: &[
-        WeightedOperation { function: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation {
+            function: "read",
+            percent: 50,
+            needs: Need::Required(OperationKind::Read),
+        },
         WeightedOperation { function: "add", percent: 50, needs: Need::OrCas(OperationKind::Add) },
     ],
     next: |_, fresh, _, rng| match rng.one_in(2) {
@@ -167,7 +192,11 @@ static SET: WorkloadSpec = WorkloadSpec {
 static COUNTER: WorkloadSpec = WorkloadSpec {
     name: "counter",
     kinds: &[
-        WeightedOperation { function: "read", percent: 50, needs: Need::Nothing },
+        WeightedOperation {
+            function: "read",
+            percent: 50,
+            needs: Need::Required(OperationKind::Read),
+        },
         WeightedOperation {
             function: "add",
             percent: 50,
@@ -282,12 +311,18 @@ static TEST_DEFINED: WorkloadSpec = WorkloadSpec {
     tolerates_contention: false,
 };
 
-/// The workload that every target has.
+/// The workload of a key-value store.
 pub(crate) const DEFAULT: &str = "register";
 
 /// The default workloads of a target. An entry that is applied twice rarely changes a register, so
 /// they include an operation that is not idempotent if the target has one.
 pub(crate) fn default_for(supported: &SupportedOperations) -> &'static str {
+    if !REGISTER.is_native_to(supported) {
+        return WORKLOADS
+            .iter()
+            .find(|spec| spec.is_native_to(supported))
+            .map_or(TXN, |spec| spec.name);
+    }
     match [OperationKind::Append, OperationKind::Increment].map(|kind| supported.has(kind)) {
         [true, _] => "register,append",
         [false, true] => "register,counter",

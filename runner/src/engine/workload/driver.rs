@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use whitewater_processes::monotonic_ns;
 
-use super::{Call, Client, Input, Reply, SharedWorkload, Step};
+use super::{Call, Client, Input, Reply, SharedWorkload, Step, Work};
 use crate::engine::record::Recorder;
 
 /// A client with its connections and recorder.
@@ -54,6 +54,13 @@ impl ClientPool {
         }
     }
 
+    /// Starts the load again after it was stopped.
+    pub(crate) fn resume_load(&mut self) {
+        locked(&self.shared).work = Work::Load;
+        self.is_idle();
+        self.work(None);
+    }
+
     pub(crate) async fn abort(&mut self) {
         self.is_idle();
         self.busy.shutdown().await;
@@ -79,20 +86,25 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker
                 }
                 Input::Woken
             }
-            Step::Send { node, request, deadline_ns } => {
-                let connections = &mut worker.connections;
-                let time = time_until(deadline_ns);
-                Input::Response(match request {
-                    Call::Single(it) => connections.ask(node, it, time).await.map(Reply::Single),
-                    Call::Custom(key, it) => {
-                        connections.invoke(node, key, it.invocation, time).await.map(Reply::Custom)
-                    }
-                    Call::Transaction(it) => {
-                        connections.transact(node, it, time).await.map(Reply::Committed)
-                    }
-                })
-            }
+            Step::Send { node, request, deadline_ns } => Input::Response(
+                send(&mut *worker.connections, node, request, time_until(deadline_ns)).await,
+            ),
         };
+    }
+}
+
+pub(super) async fn send(
+    connections: &mut dyn whitewater_target::Client,
+    node: u32,
+    call: Call,
+    time: Duration,
+) -> Result<Reply, whitewater_target::ClientError> {
+    match call {
+        Call::Single(it) => connections.ask(node, it, time).await.map(Reply::Single),
+        Call::Custom(key, it) => {
+            connections.invoke(node, key, it.invocation, time).await.map(Reply::Custom)
+        }
+        Call::Transaction(it) => connections.transact(node, it, time).await.map(Reply::Committed),
     }
 }
 

@@ -9,11 +9,14 @@ mod client;
 mod custom;
 mod driver;
 mod generator;
+mod patience;
 mod plan;
 mod probing;
+pub(crate) mod scripted;
 mod shared;
 mod tally;
 mod transactions;
+pub(crate) mod trial;
 
 use bytes::Bytes;
 use serde_json::Value;

@@ -27,11 +27,11 @@ pub(crate) enum WorkloadError {
     TooFewKeys { name: String, workloads: usize },
     #[error(
         "--workload {name} needs a target whose clients can {}{}; add that request to the target \
-         file, or use --workload register",
+         file, or use --workload {instead}",
         operation.name(),
         if *can_use_cas { ", or cas" } else { "" }
     )]
-    Unsupported { name: String, operation: OperationKind, can_use_cas: bool },
+    Unsupported { name: String, operation: OperationKind, can_use_cas: bool, instead: &'static str },
 }
 
 /// The workload section of a plan.
@@ -155,13 +155,17 @@ pub(crate) fn adapt_to_target(
             Need::Optional(operation) | Need::OrCas(operation) | Need::Required(operation)
                 if supported.has(operation) => {}
             Need::Optional(_) => without.push(kind.function.to_owned()),
-            Need::OrCas(_) if supported.has(OperationKind::Cas) => {
+            Need::OrCas(_)
+                if supported.has(OperationKind::Cas) && supported.has(OperationKind::Write) =>
+            {
                 by_cas.push(kind.function.to_owned())
             }
             Need::OrCas(operation) | Need::Required(operation) => {
-                let can_use_cas = kind.needs == Need::OrCas(operation);
+                let can_use_cas =
+                    kind.needs == Need::OrCas(operation) && supported.has(OperationKind::Write);
                 let name = workload.name;
-                return Err(WorkloadError::Unsupported { name, operation, can_use_cas });
+                let instead = catalogue::default_for(supported);
+                return Err(WorkloadError::Unsupported { name, operation, can_use_cas, instead });
             }
         }
     }

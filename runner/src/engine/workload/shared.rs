@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::generator::Generator;
+use super::patience::Patience;
 use super::{Operation, Tally, WorkloadPlan};
 
 /// The most failed final operations that are described in the report.
@@ -24,6 +25,7 @@ pub(crate) struct SharedWorkload {
     /// The latest burst that a fault has asked for.
     pub(crate) burst: Option<Burst>,
     pub(crate) load: Load,
+    pub(crate) patience: Patience,
 }
 
 /// How much the clients write. A fault sequence can change it for some of its stages.
@@ -76,6 +78,7 @@ impl SharedWorkload {
             failures: Vec::new(),
             burst: None,
             load: Load::Usual,
+            patience: Patience::default(),
         }
     }
 

@@ -12,7 +12,7 @@ use whitewater_client::{AdminRequest, Answered, Change, ListValue, Next, Request
 use super::decided;
 use crate::harness::{Bench, WHITEWATER, lines};
 
-struct Grpc(whitewater_client::Node<Channel>);
+pub(super) struct Grpc(whitewater_client::Node<Channel>);
 
 impl Client for Grpc {
     async fn connect(node: &Node) -> Result<Self, ClientError> {
@@ -65,7 +65,7 @@ impl Transactions for Grpc {
     }
 }
 
-fn test(arguments: &str) -> ChaosTest {
+pub(super) fn test(arguments: &str) -> ChaosTest {
     let server = Server::new(WHITEWATER)
         .args("server --node-id {id} --listen {host}:{port} --data-dir {dir} {others.peer}")
         .args(arguments)
@@ -80,7 +80,7 @@ fn test(arguments: &str) -> ChaosTest {
     })
 }
 
-async fn admin(leader: &Node, request: AdminRequest) -> Result<(), ClientError> {
+pub(super) async fn admin(leader: &Node, request: AdminRequest) -> Result<(), ClientError> {
     Ok(Grpc::connect(leader).await?.0.send_admin(request, "", None).await?)
 }
 
@@ -119,7 +119,7 @@ async fn status_and_admin_requests_in_rust_drive_their_faults_inside_a_runtime()
 }
 
 /// Acknowledges some writes without sending them.
-struct Lossy(Grpc);
+pub(super) struct Lossy(Grpc);
 
 impl Client for Lossy {
     async fn connect(node: &Node) -> Result<Self, ClientError> {

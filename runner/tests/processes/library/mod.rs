@@ -7,6 +7,7 @@ mod clients;
 #[path = "../../../examples/fenced_lock/main.rs"]
 mod fenced_lock;
 mod model;
+mod scenario;
 mod server_limits;
 mod settings;
 

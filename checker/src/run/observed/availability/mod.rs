@@ -22,7 +22,7 @@ use std::collections::HashMap;
 use whitewater_history::internal::{MILLISECOND, seconds};
 
 use super::Observed;
-use super::liveness::{OUTAGE_OPERATIONS_MIN, SLOW_ADVICE, Stretches, gaps};
+use super::liveness::{OUTAGE_OPERATIONS_MIN, SLOW_ADVICE, STOPPED, Stretches, gaps, load_spans};
 use crate::recording::fault::FaultRecord;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::recording::spans::{Span, length_ns, overlap_ns, union, without};
@@ -67,7 +67,8 @@ impl Availability {
         moments.push(span.0);
         moments.extend(observed.faults.iter().filter_map(|fault| leader_loss_ns(fault, &gaps)));
         let losses = moments.iter().filter(|at_ns| was_served(**at_ns, &gaps)).count() as u64;
-        let with_majority: Vec<Span> = stretches.healthy(span).collect();
+        let with_majority: Vec<Span> =
+            without(stretches.healthy(span), &load_spans(history, &[STOPPED]));
         let recoveries = moments.into_iter().map(|at_ns| (at_ns, at_ns + allowance_ns)).collect();
         let expected = without(with_majority.iter().copied(), &union(recoveries));
         let long: Vec<Span> = gaps

@@ -69,7 +69,13 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
         );
     };
     let stretches = Stretches::new(processes, &observed.faults, &observed.nodes);
-    let all = Outages::of(observed, history, &history.operations, &stretches, &[]);
+    let all = Outages::of(
+        observed,
+        history,
+        &history.operations,
+        &stretches,
+        &load_spans(history, &[STOPPED]),
+    );
     let writes = Outages::of_writes(observed, history, &stretches, &all, leader_ms * MILLISECOND);
     let mut summary = format!("longest outage with a healthy majority {}", seconds(all.longest_ns));
     if writes.longest_ns > all.longest_ns {
@@ -93,7 +99,8 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
 /// The result if no outage was too long. The check holds only if it could examine at least half of
 /// the time in which clients ran and a majority was healthy.
 fn as_far_as_examined(summary: String, history: &History, stretches: &Stretches) -> Assessment {
-    let healthy: Vec<Span> = stretches.healthy(client_span(history)).collect();
+    let healthy: Vec<Span> =
+        without(stretches.healthy(client_span(history)), &load_spans(history, &[STOPPED]));
     let healthy_ns = length_ns(&healthy);
     if healthy_ns == 0 {
         let why = "no majority was healthy while the clients ran";
@@ -180,7 +187,13 @@ impl Outages {
         let is_counted = |it: &&Operation| is_write(it) && it.outcome != Outcome::Rejected;
         let writes: Vec<Operation> =
             history.operations.iter().filter(is_counted).copied().collect();
-        let own = Outages::of(observed, history, &writes, stretches, &read_only_spans(history));
+        let own = Outages::of(
+            observed,
+            history,
+            &writes,
+            stretches,
+            &load_spans(history, &[STOPPED, "read-only"]),
+        );
         let span = |it: &Finding| (it.at_ns.unwrap_or(0), it.until_ns.unwrap_or(0));
         let is_new = |finding: &Finding, reported: &[&[Finding]]| {
             let own = span(finding);
@@ -206,12 +219,15 @@ impl Outages {
 const NO_CHANGE: &str =
     "A healthy majority served reads, but completed no write within the time limit.";
 
-/// The intervals in which a fault sequence had stopped the clients' writes.
-fn read_only_spans(history: &History) -> Vec<Span> {
+/// The load while a scenario has stopped the clients.
+pub(super) const STOPPED: &str = "stopped";
+
+/// The intervals in which the clients were asked for one of these loads.
+pub(super) fn load_spans(history: &History, loads: &[&str]) -> Vec<Span> {
     let changes = history.nemesis.iter().map(|(_, event)| event).filter(|event| event.f == "load");
     let ends = changes.clone().skip(1).map(|event| event.time_ns).chain([u64::MAX]);
-    let read_only = changes.zip(ends).filter(|(event, _)| event.value == "read-only");
-    read_only.map(|(event, end_ns)| (event.time_ns, end_ns)).collect()
+    let own = changes.zip(ends).filter(|(event, _)| loads.iter().any(|it| event.value == *it));
+    own.map(|(event, end_ns)| (event.time_ns, end_ns)).collect()
 }
 
 /// Whether enough of these operations were invoked in `span` for it to count as an outage.

@@ -122,6 +122,7 @@ fn a_majority_that_serves_only_reads_is_a_violation() {
     assert_eq!(found.state, CheckState::Broken, "{found:?}");
     assert_eq!((found.findings[0].anomaly.as_str(), found.findings.len()), ("no-change", 1));
     assert_eq!(checked(10..15, &[]).state, CheckState::Holds);
+    assert_eq!(checked(10..18, &[(11, "stopped"), (16, "usual")]).state, CheckState::Holds);
     let paused = [(11, "read-only"), (16, "usual")];
     assert_eq!(checked(10..18, &paused).state, CheckState::Holds);
     assert_eq!(checked(10..25, &paused).state, CheckState::Broken);

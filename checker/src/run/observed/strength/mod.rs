@@ -4,6 +4,7 @@
 //! makes the run undecided. It is never a violation.
 
 pub(super) mod contention;
+pub(crate) mod outage;
 pub(super) mod required_faults;
 
 use std::borrow::Cow;
@@ -117,14 +118,20 @@ pub(crate) fn strength(observed: &Observed) -> Assessment {
     let mut reasons = Vec::from_iter(too_little_contention(required, &counts));
     reasons.extend(without_effect(required, observed));
     reasons.extend(leader_spared_or_hit(required, &observed.faults));
-    reasons.extend(shortfalls(&observed.required_faults, &observed.faults, observed.history()));
+    let lacking = shortfalls(&observed.required_faults, &observed.faults, observed.history());
+    reasons.extend(lacking.iter().map(|(text, _)| text.clone()));
     let served = Availability::measure(observed);
+    let (too_few, unavailable) = (too_few(required, &counts), served.and_then(|it| it.shortfall()));
+    let is_short = unavailable.is_some() || too_few.iter().any(|it| !it.has_other_cause);
+    let mut times = lacking.iter().filter_map(|it| it.1).map(Some).chain(is_short.then_some(None));
+    let outage = times.find_map(|during| outage::outage(observed.history()?, during));
     HEADING
         .holds(summary(required, &counts, &observed.faults, served))
-        .with(too_few(required, &counts))
+        .with(outage.map(|it| Problem::new(CheckState::Undecided, it)))
+        .with(too_few)
         .with(reasons.into_iter().map(weakness))
         .with(skipped(required, &observed.faults))
-        .with(served.and_then(|served| served.shortfall()).map(weakness))
+        .with(unavailable.map(weakness))
 }
 
 /// Checks that a new leader was elected after a fault hit the leader. Election bugs cannot show up

@@ -6,6 +6,7 @@ use whitewater_history::history::{Function, History, Outcome};
 use whitewater_history::internal::seconds;
 
 use crate::recording::fault::FaultRecord;
+use crate::recording::spans::Span;
 
 /// A fault that must have had an effect at least once. Plans list these in `requirements.faults`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,12 +47,12 @@ struct Planned {
     fault: String,
 }
 
-/// Describes each required fault that the run lacks.
+/// Describes each required fault that the run lacks. If only its failover is missing, also returns when it was active.
 pub(crate) fn shortfalls(
     plan: &RequiredFaults,
     faults: &[FaultRecord],
     history: Option<&History>,
-) -> Vec<String> {
+) -> Vec<(String, Option<Span>)> {
     let shortfall = |required: &RequiredFault| {
         let is_it = |record: &&FaultRecord| {
             let is_planned_so = |it: &Planned| it.id == record.id && it.fault == required.fault;
@@ -59,23 +60,27 @@ pub(crate) fn shortfalls(
         };
         let own: Vec<&FaultRecord> = faults.iter().filter(is_it).collect();
         let Some(first) = own.first() else {
-            return Some(format!(
-                "The required fault `{}` never had an effect. Look at the fault table in the \
+            return Some((
+                format!(
+                    "The required fault `{}` never had an effect. Look at the fault table in the \
                  report for the reason.",
-                required.fault
+                    required.fault
+                ),
+                None,
             ));
         };
         let is_met =
             |it: &&FaultRecord| history.is_some_and(|history| has_failed_over(it, history));
         let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.effective_at_ns?);
         (required.failover && !own.iter().any(is_met)).then(|| {
-            format!(
+            let text = format!(
                 "No other leader acknowledged a write during the fault `{}`, which lasted up to \
                  {}. If the server needs longer to fail over, raise `[times] election` in the \
                  target file; otherwise look at the client errors in the report.",
                 first.name,
                 seconds(own.iter().filter_map(lasted).max().unwrap_or(0)),
-            )
+            );
+            (text, first.effective_at_ns.zip(first.healed_at_ns))
         })
     };
     plan.requirements.iter().flat_map(|it| &it.faults).filter_map(shortfall).collect()
@@ -109,6 +114,9 @@ mod tests {
         events.operation((from_s * S, to_s * S + 1), &format!("{f} 1 ok {node}"));
         let pause = FaultRecord { effective: is_effective, ..fault("pause", &[1], 2, Some(4)) };
         shortfalls(&serde_json::from_str(plan).unwrap(), &[pause], Some(&events.source().history))
+            .into_iter()
+            .map(|it| it.0)
+            .collect()
     }
 
     #[test]

@@ -17,8 +17,9 @@ use crate::template::{AllowedNames, NODE_WORDS};
 const REQUEST_KEYS: &str = "get put post delete patch body headers port run resp shim ok before";
 const MEMBERS_KEYS: &str = "get post body headers port run resp shim voters learners outgoing node \
                             id learner index committed";
+const AUTOMATIC: &str = "automatic";
 /// The name under which the `snapshot` request is listed as a custom fault.
-const SNAPSHOT: &str = "snapshot";
+pub(crate) const SNAPSHOT: &str = "snapshot";
 
 /// The admin requests and custom faults of a target file.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +28,8 @@ pub(crate) struct AdminSection {
     pub(crate) requests: BTreeMap<&'static str, Exchange>,
     pub(crate) members: Option<MembersSource>,
     pub(crate) rejoin: Rejoin,
+    /// Whether an empty node becomes a voter without `add` and `promote`.
+    pub(crate) joins_by_itself: bool,
     /// Extra arguments for every start of a node after it was wiped.
     pub(crate) rejoin_arguments: Option<Arguments>,
     pub(crate) faults: Vec<FaultRequests>,
@@ -85,11 +88,14 @@ impl Reader<'_> {
             ("with-data", Rejoin::WithData),
             ("start-empty-then-add", Rejoin::StartEmptyThenAdd),
             ("add-then-start-empty", Rejoin::AddThenStartEmpty),
+            (AUTOMATIC, Rejoin::StartEmptyThenAdd),
         ];
         let arguments = |arguments| self.arguments(arguments, &self.node_names());
         Ok(AdminSection {
             requests,
             members,
+            joins_by_itself: table.get("rejoin").and_then(|it| it.get_ref().as_str())
+                == Some(AUTOMATIC),
             rejoin: optional(table, "rejoin", |it| self.choice(it, &rejoins))?.unwrap_or_default(),
             rejoin_arguments: optional(table, "rejoin_arguments", arguments)?,
             faults,

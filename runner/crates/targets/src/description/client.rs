@@ -8,7 +8,7 @@ use super::error::FileError;
 use super::notation::Arguments;
 use super::reader::{Reader, Value, optional};
 use super::request::{Exchange, RequestTemplate};
-use crate::profile::OperationKind;
+use crate::profile::{OperationKind, SupportedOperations};
 
 #[derive(Clone, Debug)]
 pub(crate) enum ClientSection {
@@ -31,12 +31,28 @@ pub(crate) const READ_LOCAL: &str = "read_local";
 pub(crate) const TXN: &str = "txn";
 
 impl ClientSection {
-    /// Whether it has the operation with this name. Read and write need not be listed.
+    pub(super) fn operations(&self) -> SupportedOperations {
+        SupportedOperations::only(
+            OperationKind::ALL.into_iter().filter(|(name, _)| self.has(name)).map(|(_, kind)| kind),
+        )
+    }
+
+    fn has_workload(&self) -> bool {
+        let has_update = ["write", "append", "add", "increment"].iter().any(|it| self.has(it));
+        self.has("read") && has_update
+            || self.has("enqueue") && self.has("dequeue")
+            || self.has("acquire") && self.has("release")
+            || self.has(TXN)
+    }
+
+    /// Whether it has the operation with this name.
     pub(crate) fn has(&self, operation: &str) -> bool {
         match self {
             ClientSection::Requests(requests) => requests.contains_key(operation),
             ClientSection::Shim(_, operations) => operations.contains(&operation),
-            ClientSection::Etcd(_) => ["cas", READ_LOCAL, TXN].contains(&operation),
+            ClientSection::Etcd(_) => {
+                ["read", "write", "cas", READ_LOCAL, TXN].contains(&operation)
+            }
             #[cfg(feature = "postgres")]
             ClientSection::Postgres(section) => match operation {
                 TXN => section.begin.is_some(),
@@ -73,6 +89,8 @@ impl EtcdReads {
     }
 }
 
+const WORKLOADS_HELP: &str = "a client needs the operations of one workload: `read` with `write`, `append`, `add` or `increment`; \
+                              `enqueue` and `dequeue`; `acquire` and `release`; or `txn`";
 const KINDS: [&str; 6] = ["http", "resp", "shim", "command", "etcd", "postgres"];
 const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped before";
 const COMMAND_KEYS: &str = "run value absent ok swapped before";
@@ -117,16 +135,7 @@ impl Reader<'_> {
             "http" => self.requests(own, None, has_mismatch_rule)?,
             "resp" => self.requests(own, Some(RequestTemplate::Redis), has_mismatch_rule)?,
             "command" => self.requests(own, Some(RequestTemplate::Program), has_mismatch_rule)?,
-            "shim" => {
-                let table = self.table(own, "to command operations")?;
-                let names: Vec<_> = operations().map(|(name, _)| (name, name)).collect();
-                let operations = |list| self.list(list, |kind| self.choice(kind, &names));
-                // The default is read, write and cas, as in etcd and Maelstrom's lin-kv.
-                let operations = optional(table, "operations", operations)?.unwrap_or(vec!["cas"]);
-                let command = self.required(table, "command", own.span())?;
-                let words = self.arguments(command, &self.request_names(&["here"]))?;
-                (ClientSection::Shim(words, operations), command.span())
-            }
+            "shim" => self.shim_client(own)?,
             #[cfg(not(feature = "etcd"))]
             "etcd" => {
                 return Err(self.error(span, crate::missing_feature("[client.etcd]", "etcd")));
@@ -152,6 +161,17 @@ impl Reader<'_> {
             }
             other => return Err(self.unknown_value(other, span, &KINDS)),
         };
+        if !client.has_workload() {
+            let missing = if client.has("read") { "write" } else { "read" };
+            let error = FileError::missing((self.file, self.text), Some(own.span()), missing);
+            let example = error
+                .help
+                .clone()
+                .filter(|_| name == "http")
+                .map(|it| it + "; ")
+                .unwrap_or_default();
+            return Err(error.with_help(example + WORKLOADS_HELP));
+        }
         if to_leader == Some(true) && !leads {
             let error =
                 self.error(span, "`to = \"leader\"` needs a status that reports the leader");
@@ -161,7 +181,32 @@ impl Reader<'_> {
         Ok((client, to_leader == Some(true)))
     }
 
-    /// Parses the requests. Also returns the span of the `read` request.
+    /// Parses `[client.shim]`. Also returns the span of its command.
+    fn shim_client(
+        &self,
+        value: &Value<'_>,
+    ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
+        let table = self.table(value, "to command operations only")?;
+        let names: Vec<_> = operations().map(|(name, _)| (name, name)).collect();
+        let list =
+            |key| optional(table, key, |all| self.list(all, |kind| self.choice(kind, &names)));
+        let operations = match (list("operations")?, list("only")?) {
+            (None, Some(only)) => only,
+            // The default is read, write and cas, as in etcd and Maelstrom's lin-kv.
+            (more, None) => [vec!["read", "write"], more.unwrap_or(vec!["cas"])].concat(),
+            _ => {
+                return Err(self.error(
+                    table["only"].span(),
+                    "`only` replaces `operations`; keep one of them",
+                ));
+            }
+        };
+        let command = self.required(table, "command", value.span())?;
+        let words = self.arguments(command, &self.request_names(&["here"]))?;
+        Ok((ClientSection::Shim(words, operations), command.span()))
+    }
+
+    /// Parses the requests. Also returns the span of the `read` request, or else of the section.
     fn requests(
         &self,
         value: &Value<'_>,
@@ -172,30 +217,21 @@ impl Reader<'_> {
         let (others, keys) =
             if run.is_none() { ("to headers", HTTP_KEYS) } else { ("to", COMMAND_KEYS) };
         let table = self.table(value, &format!("{others} {names}"))?;
-        let shared = self.headers(table, &self.request_names(&["here"]))?;
+        let headers = self.headers(table, &self.request_names(&["here"]))?;
+        let reader = Reader { headers, ..self.clone() };
         let mut requests = BTreeMap::new();
         for (name, kind) in operations() {
             let Some((key, request)) = table.get_key_value(name) else { continue };
             let known = self.request_names(placeholders_for(name, kind));
-            let mut exchange = self.exchange((name, key.span()), request, run, keys, &known)?;
+            let exchange = reader.exchange((name, key.span()), request, run, keys, &known)?;
             self.check_complete(kind, &exchange, has_mismatch_rule)?;
             if let Some(before) = exchange.before.as_ref().filter(|_| name == TXN) {
                 let error = self.error(before.exchange.span.clone(), "`txn` cannot have `before`");
                 return Err(error.with_help("use a shim if a transaction needs several requests"));
             }
-            let before = exchange.before.as_mut().map(|before| &mut before.exchange.request);
-            for request in before.into_iter().chain([&mut exchange.request]) {
-                let RequestTemplate::Http { headers, .. } = request else { continue };
-                // A request's own header overrides a shared one.
-                for (name, text) in &shared {
-                    headers.entry(name.clone()).or_insert_with(|| text.clone());
-                }
-            }
             requests.insert(name, exchange);
         }
-        self.required(table, "read", value.span())?;
-        self.required(table, "write", value.span())?;
-        let span = requests["read"].span.clone();
+        let span = requests.get("read").map_or(value.span(), |read| read.span.clone());
         Ok((ClientSection::Requests(requests), span))
     }
 

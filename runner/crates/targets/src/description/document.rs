@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -16,14 +17,16 @@ use super::error::FileError;
 use super::events::EventsSection;
 use super::notation::{Arguments, READINESS, SIGNAL, TIME, readiness, signal, time};
 use super::reader::{Reader, Value, optional};
-use super::request::{ErrorClass, ErrorRule, Exchange};
+use super::request::{Before, ErrorClass, ErrorRule, Exchange, RequestTemplate};
+use super::setup::{ServiceSection, service_port};
 use super::status::StatusSource;
 use crate::faults::FaultPolicy;
 use crate::node::SetupStep;
 use crate::profile::{Lifecycle, OperationKind, Profile, Readiness, StatusFields};
 use crate::template::{
-    AllowedNames, List, Scope, Template, canonical, is_identifier, split_offset,
+    AllowedNames, List, Scope, Template, Variables, canonical, is_identifier, split_offset,
 };
+use crate::tls::Tls;
 
 /// The JSON schema of target files, for editors. `tests/descriptions.rs` keeps it in sync with the
 /// parser.
@@ -51,7 +54,7 @@ const PANICS: [&str; 4] =
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
                     lists env stop stop_within ready panics client errors status state promises times build \
-                    events admin faults skip known sync_first_boot";
+                    events admin faults skip known sync_first_boot headers tls services";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
@@ -68,6 +71,13 @@ pub struct TargetFile {
     /// Commands to run before a node's first start: for the first node, and for the others.
     pub(crate) prepare: [Vec<Arguments>; 2],
     pub(crate) steps: BTreeMap<SetupStep, Vec<Arguments>>,
+    /// The steps that are written as requests instead.
+    pub(crate) setup_requests: BTreeMap<SetupStep, Vec<Before>>,
+    pub(crate) services: Vec<ServiceSection>,
+    pub(crate) variables: Variables,
+    pub(crate) tls: Option<Arc<Tls>>,
+    /// The request of an HTTP readiness check, if it needs TLS or headers.
+    pub(crate) ready_request: Option<Exchange>,
     /// The path and contents of each file to write.
     pub(crate) files: Vec<(Template, Template)>,
     pub(crate) lists: BTreeMap<String, List>,
@@ -94,6 +104,26 @@ pub struct TargetFile {
 }
 
 impl TargetFile {
+    /// The TLS settings of the clients' port.
+    #[cfg(any(feature = "etcd", feature = "postgres"))]
+    pub(crate) fn client_tls(&self) -> Option<Arc<Tls>> {
+        self.tls.clone().filter(|tls| tls.ports.contains(&self.profile.ports[0]))
+    }
+
+    /// Every request that the file defines.
+    pub(super) fn exchanges(&self) -> impl Iterator<Item = &Exchange> {
+        let mut all: Vec<&Exchange> =
+            self.admin.requests.values().chain(&self.state).chain(&self.ready_request).collect();
+        if let Some(ClientSection::Requests(requests)) = &self.client {
+            all.extend(requests.values());
+        }
+        all.extend(self.status.iter().filter_map(StatusSource::request));
+        all.extend(self.admin.members.iter().map(|it| &it.exchange));
+        all.extend(self.admin.faults.iter().flat_map(|it| it.stop.iter().chain([&it.start])));
+        all.extend(self.setup_requests.values().flatten().map(|it| &it.exchange));
+        all.into_iter().flat_map(|it| it.before.iter().map(|before| &before.exchange).chain([it]))
+    }
+
     /// Whether a node's commands, environment or files use the built-in placeholder `{word}`.
     pub(crate) fn uses(&self, word: &str) -> bool {
         let is_declared =
@@ -126,7 +156,7 @@ pub fn from_toml<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, FileE
     toml::from_str(text).map_err(|error| FileError::from_toml(file, text, &error))
 }
 
-fn check_size(file: &str, text: &str) -> Result<(), FileError> {
+pub(super) fn check_size(file: &str, text: &str) -> Result<(), FileError> {
     let bytes = text.len();
     if bytes <= FILE_BYTES_MAX {
         return Ok(());
@@ -165,9 +195,17 @@ pub(crate) fn read_without_client(
 ) -> Result<TargetFile, FileError> {
     check_size(file, text)?;
     let whole = DeTable::parse(text).map_err(|error| FileError::from_toml(file, text, &error))?;
-    let table = whole.get_ref();
-    let (ports, lists) = (Vec::new(), Vec::new());
-    let mut reader = Reader { file, text, environment, ports, lists, shim: None };
+    read_table(file, text, whole.get_ref(), environment)
+}
+
+/// Reads a parsed document, whose spans refer to `text`.
+pub(super) fn read_table(
+    file: &str,
+    text: &str,
+    table: &DeTable<'_>,
+    environment: &dyn Fn(&str) -> Option<String>,
+) -> Result<TargetFile, FileError> {
+    let mut reader = Reader::new(file, text, environment);
     reader.has_only(table, KEYS)?;
     let kinds = [("server", false), ("maelstrom", true)];
     let is_wired = optional(table, "kind", |kind| reader.choice(kind, &kinds))?.unwrap_or(false);
@@ -184,7 +222,9 @@ pub(crate) fn read_without_client(
         }
         false => {}
     }
+    reader.declare_cluster_variables(table)?;
     let mut description = reader.description(table, is_wired)?;
+    reader.check_consistent(table, &description)?;
     reader.report_unused_keys(table, &mut description);
     Ok(description)
 }
@@ -247,11 +287,11 @@ impl Reader<'_> {
             _ => 0,
         };
         let counted = ["lists", "files", "errors", "panics", "env", "faults", "known"];
-        if ports.len() + derived.len() > PORTS_MAX
+        if ports.len() + derived.len() + count("services") > PORTS_MAX
             || counted.iter().any(|key| count(key) > ENTRIES_MAX)
         {
             let message = format!(
-                "too many entries: the limits are {PORTS_MAX} ports, and {ENTRIES_MAX} each of \
+                "too many entries: the limits are {PORTS_MAX} ports and services, and {ENTRIES_MAX} each of \
                  lists, files, variables, errors, panics, faults and known findings"
             );
             return Err(FileError::whole(self.file, message, None));
@@ -270,6 +310,9 @@ impl Reader<'_> {
             ("state", "remove it: Maelstrom nodes cannot be queried for their state"),
             ("admin", "remove it: Maelstrom has no admin requests"),
             ("faults", "remove it: Maelstrom nodes have no address to send a request to"),
+            ("headers", "remove it: Maelstrom nodes get no HTTP requests"),
+            ("tls", "remove it: Maelstrom nodes have no connections"),
+            ("services", "remove it: Maelstrom nodes can only talk to each other"),
             ("ready", "remove it: a node is ready when it has replied to `init`"),
         ] {
             let Some((name, value)) = table.get_key_value(key) else { continue };
@@ -294,40 +337,43 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn description(
-        &mut self,
-        table: &DeTable<'_>,
-        is_wired: bool,
-    ) -> Result<TargetFile, FileError> {
+    fn description(&self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
+        let mut requests = self.for_requests(table)?;
         let errors = |rules| self.list(rules, |rule| self.error_rule(rule));
         let errors: Vec<ErrorRule> = optional(table, "errors", errors)?.unwrap_or_default();
-        let status = optional(table, "status", |status| self.status(status, is_wired))?.flatten();
+        let status =
+            optional(table, "status", |status| requests.status(status, is_wired))?.flatten();
         let (status, status_fields) =
             status.map(|(status, status_fields)| (Some(status), status_fields)).unwrap_or_default();
         let has_mismatch_rule = errors.iter().any(|rule| rule.means == ErrorClass::Mismatch);
-        let client = |client| self.client(client, status_fields.leads, has_mismatch_rule);
+        let client = |client| requests.client(client, status_fields.leads, has_mismatch_rule);
         let (client, to_leader) = optional(table, "client", client)?.unzip();
         if let Some(ClientSection::Shim(command, _)) = &client {
-            self.shim = Some(command.clone());
+            requests.shim = Some(command.clone());
         }
         let known = self.node_names();
         let commands = |key: &str| optional(table, key, |it| self.commands(it, &known));
-        let profile = self.profile(table, is_wired, client.as_ref(), status_fields)?;
+        let mut profile = self.profile(table, is_wired, client.as_ref(), status_fields)?;
+        let services = self.services(table)?;
+        let declared = self.ports.iter().filter(|port| split_offset(port).is_none()).count();
+        profile.ports.splice(declared..declared, services.iter().map(|it| service_port(&it.name)));
         let is_stale = profile.promised.reads == Reads::Stale;
         let consistency = self.consistency(table, client.as_ref(), is_stale)?;
-        let state = |state| self.state(state, status.is_some(), is_stale);
+        let state = |state| requests.state(state, status.is_some(), is_stale);
         let state = optional(table, "state", state)?.flatten();
         let others = commands("prepare")?.unwrap_or_default();
         let first = commands("prepare_first")?.unwrap_or_else(|| others.clone());
-        let mut steps = BTreeMap::new();
-        for step in SetupStep::ALL {
-            steps.extend(commands(step.key())?.map(|commands| (step, commands)));
-        }
+        let (steps, setup_requests) = requests.setup_steps(table)?;
         let env = optional(table, "env", |env| self.entries(env))?.into_iter().flatten();
         let env = env.map(|(name, it)| Ok((name.get_ref().to_string(), self.text(it, &known)?)));
         let times = table.get("times").and_then(|times| times.get_ref().as_table());
-        let admin = self.admin(table, status.as_ref(), status_fields)?;
-        let description = TargetFile {
+        let admin = requests.admin(table, status.as_ref(), status_fields)?;
+        Ok(TargetFile {
+            ready_request: requests.ready_request(&profile.manner.ready),
+            variables: requests.variables,
+            tls: requests.tls,
+            setup_requests,
+            services,
             events: optional(table, "events", |events| self.events(events))?.unwrap_or_default(),
             policy: self.fault_policy(table, profile.promised.persistent, &admin)?,
             admin,
@@ -353,13 +399,34 @@ impl Reader<'_> {
             status,
             state,
             build: optional(table, "build", |build| self.build(build))?,
+        })
+    }
+
+    fn ready_request(&self, ready: &Readiness) -> Option<Exchange> {
+        let Readiness::Answers { path, .. } = ready else { return None };
+        let (tls, headers) = (self.tls_for(None), self.headers.clone());
+        let is_needed = tls.is_some() || !headers.is_empty();
+        let request = RequestTemplate::Http {
+            method: "GET",
+            path: Template::literal(path),
+            body: None,
+            headers,
         };
+        is_needed.then(|| Exchange { tls, ..Exchange::new("ready", request, 0..0) })
+    }
+
+    /// Rejects sections that do not fit together.
+    fn check_consistent(
+        &self,
+        table: &DeTable<'_>,
+        description: &TargetFile,
+    ) -> Result<(), FileError> {
         let trace = table.get("events").and_then(|events| events.get_ref().get("trace"));
         if let Some(trace) = trace.filter(|_| !description.uses("trace")) {
             let error = self.error(trace.span(), "the nodes are not told where to write the trace");
             return Err(error.with_help("use {trace} in `command`, `env` or [files]"));
         }
-        self.check_client(table, &description).map(|()| description)
+        self.check_client(table, description)
     }
 
     /// Parses `consistency` in `[promises]`. Maelstrom nodes have no client section, and have
@@ -445,14 +512,11 @@ impl Reader<'_> {
         Ok(Profile {
             ports: self.ports.clone(),
             ports_apart: !is_wired,
-            // Maelstrom's lin-kv has a cas, but its txn-list-append does not.
-            offers: OperationKind::ALL
-                .into_iter()
-                .filter(|(name, _)| {
-                    client.map_or(*name == "cas" && is_lin_kv, |client| client.has(name))
-                })
-                .map(|(_, operation)| operation)
-                .collect(),
+            offers: match client {
+                Some(client) => client.operations(),
+                // Maelstrom's lin-kv has a cas, but its txn-list-append does not.
+                None => is_lin_kv.then_some(OperationKind::Cas).into_iter().collect(),
+            },
             tells: status_fields,
             // Maelstrom nodes are assumed to keep their state in memory only.
             promised: Guarantees {

@@ -103,10 +103,7 @@ impl Reader<'_> {
         let text = self.choice(value, &PRESETS)?;
         let file = &format!("preset {}", self.string(value, "a string")?);
         let table = DeTable::parse(text).map_err(|it| FileError::from_toml(file, text, &it))?;
-        let environment = self.environment;
-        let ports = Vec::new();
-        let lists = Vec::new();
-        Reader { file, text, environment, ports, lists, shim: None }.events_table(table.get_ref())
+        Reader::new(file, text, self.environment).events_table(table.get_ref())
     }
 
     fn guarantees(&self, table: &DeTable<'_>) -> Result<Option<Vec<Guarantee>>, FileError> {

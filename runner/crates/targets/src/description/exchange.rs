@@ -39,6 +39,17 @@ const MEANINGS: [(&str, ErrorClass); 5] = [
     ("mismatch", ErrorClass::Mismatch),
 ];
 
+/// Whether the text of `key` is a regular expression, although it could be a JSON pointer. A mistyped
+/// pointer, such as `is_leader` or `$.term`, must stay an error.
+fn is_pattern(key: &str, text: &str) -> bool {
+    match key {
+        _ if text.starts_with(['/', '$']) || text.ends_with("|base64") => false,
+        "groups" | "learner" | "swapped" => false,
+        "leads" => text.contains([' ', '^', '\\', ':', '=']),
+        _ => text.contains('('),
+    }
+}
+
 impl Reader<'_> {
     /// Parses the request `name`, which may have the given `keys`. `run` builds it from a command;
     /// `None` means an HTTP request or a request to the shim.
@@ -54,7 +65,8 @@ impl Reader<'_> {
             if !value.get_ref().is_array() {
                 self.string(value, "a command: a string, an array, or a table with `run`")?;
             }
-            return Ok(Exchange::new(name, run(self.arguments(value, known)?), value.span()));
+            let exchange = Exchange::new(name, run(self.arguments(value, known)?), value.span());
+            return Ok(Exchange { tls: self.tls_for(None), ..exchange });
         }
         let table = self.table(value, keys)?;
         let before = optional(table, "before", |it| self.before(name, it, run, keys, known))?;
@@ -78,7 +90,8 @@ impl Reader<'_> {
             (None, None) => self.request(name, table_span, table, known)?,
         };
         let before = before.map(Box::new);
-        Ok(Exchange { port, extractors, hex, before, ..Exchange::new(name, request, span) })
+        let tls = self.tls_for(port.as_ref());
+        Ok(Exchange { tls, port, extractors, hex, before, ..Exchange::new(name, request, span) })
     }
 
     /// Parses a request whose own keys choose the protocol. A string or an array is a command.
@@ -122,7 +135,7 @@ impl Reader<'_> {
         given.map(|(key, value)| Ok((key, self.extractor(key, value, is_json, known)?))).collect()
     }
 
-    fn port(&self, value: &Value<'_>) -> Result<String, FileError> {
+    pub(super) fn port(&self, value: &Value<'_>) -> Result<String, FileError> {
         let name = self.string(value, "a string")?;
         if !self.ports.iter().any(|port| port == name) {
             let error = self.error(value.span(), format!("unknown port `{name}`"));
@@ -150,24 +163,37 @@ impl Reader<'_> {
             true => !table.contains_key("run") && !table.contains_key("resp"),
             false => run.is_none(),
         };
-        let given = optional(table, "capture", |captures| self.entries(captures))?;
-        let mut captures = Vec::new();
-        for (word, source) in given.into_iter().flatten() {
-            let span = word.span();
-            let word = word.get_ref().to_string();
-            let is_taken = ["id", "name", "host"].iter().chain(known.words).any(|it| *it == word)
-                || self.ports.iter().chain(&self.lists).any(|it| *it == word);
-            if is_taken || !is_identifier(&word) {
-                let error = self.error(span, format!("`{word}` cannot name a captured value"));
-                return Err(error.with_help("use a word that is not a placeholder yet"));
-            }
-            captures.push((word, self.capture(source, is_json, known)?));
-        }
+        let is_taken = |word: &str| {
+            ["id", "name", "host"].iter().chain(known.words).any(|it| *it == word)
+                || self.ports.iter().chain(&self.lists).any(|it| *it == word)
+        };
+        let captures = self.captures(Some(table), is_json, known, is_taken)?;
         let exchange = match is_any {
             true => self.any_exchange(name, value, keys, known)?,
             false => self.exchange((name, value.span()), value, run, keys, known)?,
         };
         Ok(Before { exchange, captures })
+    }
+
+    /// Parses the `capture` table of a request.
+    pub(super) fn captures(
+        &self,
+        request: Option<&DeTable<'_>>,
+        is_json: bool,
+        known: &AllowedNames<'_>,
+        is_taken: impl Fn(&str) -> bool,
+    ) -> Result<Vec<(String, Capture)>, FileError> {
+        let given = optional(request, "capture", |captures| self.entries(captures))?;
+        let mut captures = Vec::new();
+        for (word, source) in given.into_iter().flatten() {
+            if is_taken(word.get_ref()) || !is_identifier(word.get_ref()) {
+                let error =
+                    self.error(word.span(), format!("`{word}` cannot name a captured value"));
+                return Err(error.with_help("use a word that is not a placeholder yet"));
+            }
+            captures.push((word.to_string(), self.capture(source, is_json, known)?));
+        }
+        Ok(captures)
     }
 
     fn capture(
@@ -240,16 +266,18 @@ impl Reader<'_> {
         Ok((RequestTemplate::Http { method, path, body, headers }, span))
     }
 
+    /// The headers in `table`, and the shared ones that it does not override.
     pub(super) fn headers(
         &self,
         table: &DeTable<'_>,
         known: &AllowedNames<'_>,
     ) -> Result<BTreeMap<String, Template>, FileError> {
         let headers = optional(table, "headers", |headers| self.entries(headers))?;
-        let headers = headers.into_iter().flatten();
-        headers
-            .map(|(name, it)| Ok((name.get_ref().to_lowercase(), self.text(it, known)?)))
-            .collect()
+        let mut all = self.headers.clone();
+        for (name, value) in headers.into_iter().flatten() {
+            all.insert(name.get_ref().to_lowercase(), self.text(value, known)?);
+        }
+        Ok(all)
     }
 
     /// Parses an extractor. Depending on the key, a string is an exact text, a JSON pointer or a
@@ -284,7 +312,13 @@ impl Reader<'_> {
             "hash" | "at" => "expected a JSON pointer, such as \"/hash\"",
             "capture" => "expected a JSON pointer such as \"/version\", or { header = \"ETag\" }",
             "voters" | "learners" | "outgoing" => "expected a JSON pointer, such as \"/members\"",
-            _ => "expected a JSON pointer, such as \"/term\"",
+            "leads" => {
+                "expected a JSON pointer such as \"/is_leader\", or a regular expression such as '^is_leader 1'"
+            }
+            "groups" | "learner" => "expected a JSON pointer, which starts with /",
+            _ => {
+                "expected a JSON pointer such as \"/term\", or a regular expression with a group, such as '^term (\\d+)'"
+            }
         };
         match key {
             "ok" => {
@@ -293,7 +327,9 @@ impl Reader<'_> {
                     .with_help("for example ok = { status = 200 }, or ok = { body = \"^done\" }"))
             }
             "absent" => self.text(value, known).map(Extractor::Text),
-            _ if !is_json => self.pattern(value, known).map(Extractor::Pattern),
+            _ if !is_json || is_pattern(key, text) => {
+                self.pattern(value, known).map(Extractor::Pattern)
+            }
             "value" if location == "text" => Ok(Extractor::Json { pointer: None, is_base64 }),
             _ => {
                 let pointer = self.pointed(location, value.span(), known, message)?;

@@ -12,8 +12,7 @@ use super::reader::{Reader, Value, optional};
 /// Fails if the file is not TOML, or if an entry is invalid.
 pub fn known_entries(file: &str, text: &str) -> Result<Vec<KnownFinding>, FileError> {
     let whole = DeTable::parse(text).map_err(|error| FileError::from_toml(file, text, &error))?;
-    let (ports, lists) = (Vec::new(), Vec::new());
-    Reader { file, text, environment: &|_| None, ports, lists, shim: None }.known(whole.get_ref())
+    Reader::new(file, text, &|_| None).known(whole.get_ref())
 }
 
 impl Reader<'_> {

@@ -13,16 +13,18 @@ mod error;
 mod events;
 mod exchange;
 pub(crate) mod known;
+mod merge;
 mod notation;
 mod policy;
 #[cfg(feature = "postgres")]
 mod postgres;
 mod reader;
 mod request;
+mod setup;
 mod status;
 mod unused;
 
-pub(crate) use admin::FaultRequests;
+pub(crate) use admin::{FaultRequests, SNAPSHOT};
 pub use client::EtcdReads;
 pub(crate) use client::{ClientSection, READ_LOCAL, TXN};
 pub(crate) use document::{BuildSection, read_without_client};
@@ -30,12 +32,14 @@ pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};
 pub(crate) use events::LinePattern;
 pub(crate) use exchange::NUMBER_FIELDS;
+pub(crate) use merge::read_merged;
 pub(crate) use notation::{Arguments, Pattern, PatternError};
 #[cfg(feature = "postgres")]
 pub(crate) use postgres::{PostgresSection, Statement};
 pub(crate) use request::{
     Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule,
 };
+pub(crate) use setup::service_port;
 pub(crate) use status::{StatusSource, WireStatus};
 
 #[doc(hidden)]

@@ -67,15 +67,8 @@ impl Reader<'_> {
         };
         let user = text("user")?.unwrap_or_else(|| "postgres".to_owned());
         let (password, database) = (text("password")?, text("database")?);
-        for (key, example) in [
-            ("read", "SELECT v FROM kv WHERE k = {key}"),
-            (
-                "write",
-                "INSERT INTO kv VALUES ({key}, {value}) ON CONFLICT (k) DO UPDATE SET v = {value}",
-            ),
-        ] {
-            let help = format!("add its statement: {key} = \"{example}\"");
-            self.required(table, key, value.span()).map_err(|error| error.with_help(help))?;
+        if table.contains_key("begin") {
+            self.required(table, "read", value.span())?;
         }
         if let Some(begin) = table.get("begin").filter(|_| !table.contains_key("append")) {
             let error = self.error(begin.span(), "transactions need an `append` statement");

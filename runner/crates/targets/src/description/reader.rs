@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -9,12 +10,16 @@ use toml::de::{DeTable, DeValue};
 use super::error::{FileError, quoted, suggest_names};
 use super::notation::{Arguments, NotationError, Pattern, split};
 use crate::node::NodeAddress;
-use crate::template::{AllowedNames, FIRST_DIR, List, NODE_WORDS, Scope, Template};
+use crate::template::{
+    AllowedNames, CLUSTER_DIR, FIRST_DIR, List, NODE_WORDS, Scope, Template, Variables,
+};
+use crate::tls::Tls;
 
 /// A TOML value with its location.
 pub(super) type Value<'t> = Spanned<DeValue<'t>>;
 
 /// The file being parsed, and the names that its placeholders can use.
+#[derive(Clone)]
 pub(super) struct Reader<'t> {
     pub(super) file: &'t str,
     pub(super) text: &'t str,
@@ -23,6 +28,27 @@ pub(super) struct Reader<'t> {
     pub(super) lists: Vec<String>,
     /// The command of `[client.shim]`, which other requests can use too.
     pub(super) shim: Option<Arguments>,
+    pub(super) variables: Variables,
+    /// The headers of every HTTP request.
+    pub(super) headers: BTreeMap<String, Template>,
+    pub(super) tls: Option<Arc<Tls>>,
+}
+
+impl<'t> Reader<'t> {
+    pub(super) fn new(
+        file: &'t str,
+        text: &'t str,
+        environment: &'t dyn Fn(&str) -> Option<String>,
+    ) -> Self {
+        let (ports, lists, variables, headers) = Default::default();
+        Self { file, text, environment, ports, lists, shim: None, variables, headers, tls: None }
+    }
+
+    /// The TLS settings of a port, which is the first one if it has no name.
+    pub(super) fn tls_for(&self, port: Option<&String>) -> Option<Arc<Tls>> {
+        let port = port.or(self.ports.first())?;
+        self.tls.clone().filter(|tls| tls.ports.contains(port))
+    }
 }
 
 /// Applies `read` to the value of `key`, if the table and the key exist.
@@ -195,6 +221,10 @@ impl Reader<'_> {
         span: Range<usize>,
         known: &AllowedNames<'_>,
     ) -> Result<Template, FileError> {
+        // Other templates are expanded while the file is read.
+        if known.node || known.words.contains(&CLUSTER_DIR) {
+            text.bind(&self.variables);
+        }
         let Err(error) = text.check(known, self.environment) else { return Ok(text) };
         let mut same = self.text[span.clone()].match_indices(&error.source);
         let own_span = same.nth(error.before).map(|(at, it)| {

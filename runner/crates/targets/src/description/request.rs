@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use regex::Regex;
 
 use super::notation::{Arguments, Pattern};
 use crate::template::{Prefix, Template};
+use crate::tls::Tls;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {
@@ -22,9 +24,10 @@ pub(crate) struct Exchange {
     /// The extractors whose numbers are hexadecimal.
     pub(crate) hex: Vec<&'static str>,
     pub(crate) before: Option<Box<Before>>,
+    pub(crate) tls: Option<Arc<Tls>>,
 }
 
-/// A request that is sent first, and whose response provides placeholders for the main request.
+/// A request that is sent first, and whose response provides placeholders for later requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Before {
     pub(crate) exchange: Exchange,
@@ -128,6 +131,16 @@ impl RequestTemplate {
         self.has(|text| text.uses(word))
     }
 
+    /// A placeholder outside its headers that has no value yet.
+    pub(crate) fn unset_variable(&self) -> Option<&str> {
+        let (first, rest) = match self {
+            RequestTemplate::Http { path, body, .. } => (Some(path), body.as_slice()),
+            RequestTemplate::Redis(run) | RequestTemplate::Program(run) => (None, &run.words[..]),
+            RequestTemplate::Shim { body, .. } => (None, body.as_slice()),
+        };
+        first.into_iter().chain(rest).flat_map(Template::unset_variables).next()
+    }
+
     /// Whether its response is read with JSON pointers, and not with regular expressions.
     pub(super) fn answers_json(&self) -> bool {
         matches!(self, RequestTemplate::Http { .. } | RequestTemplate::Shim { .. })
@@ -139,7 +152,7 @@ impl Exchange {
         let name = name.to_owned();
         let extractors = BTreeMap::new();
         let hex = Vec::new();
-        Self { name, request, span, port: None, extractors, hex, before: None }
+        Self { name, request, span, port: None, extractors, hex, before: None, tls: None }
     }
 
     fn requests(&self) -> impl Iterator<Item = &RequestTemplate> {
@@ -149,6 +162,15 @@ impl Exchange {
     /// Whether the request, or the one before it, uses the placeholder `{word}`.
     pub(crate) fn uses(&self, word: &str) -> bool {
         self.requests().any(|request| request.names(word))
+    }
+
+    /// Whether an admin request says which member it is about.
+    pub(crate) fn names_member(&self) -> bool {
+        let names = |it: &RequestTemplate| {
+            matches!(it, RequestTemplate::Shim { .. })
+                || it.has(|text| text.uses_prefix(&Prefix::Member))
+        };
+        self.uses("member_id") || self.requests().any(names)
     }
 
     /// Whether it has placeholders that come from the list of members.

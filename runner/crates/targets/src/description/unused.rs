@@ -59,6 +59,13 @@ impl Reader<'_> {
         }
         unused.client(&top("client"), &top("errors"), file);
         unused.status(&top("status"), &top("state"));
+        for step in crate::SetupStep::ALL.map(|step| top(step.key())) {
+            let requests = step.value.and_then(super::setup::requests_in).into_iter().flatten();
+            requests.for_each(|it| unused.transport(&Key { value: Some(it), ..step.clone() }));
+        }
+        if !file.exchanges().any(|it| matches!(it.request, RequestTemplate::Http { .. })) {
+            unused.add(&top("headers"), "the file has no HTTP request");
+        }
         unused.admin(&top("admin"));
         unused.faults(&top("faults"), file.profile.tells.leads);
         unused.0.sort_by_key(|(_, offset, _)| *offset);

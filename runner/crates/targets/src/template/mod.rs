@@ -20,6 +20,7 @@
 
 #[cfg(feature = "postgres")]
 mod parameters;
+mod variables;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -28,6 +29,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::node::NodeAddress;
+use variables::Variable;
+pub(crate) use variables::{CAPTURED, CLUSTER_DIR, Variables};
 
 /// The placeholders that every node has.
 const NODE_PLACEHOLDERS: [&str; 3] = ["id", "name", "host"];
@@ -77,6 +80,7 @@ pub(crate) enum Prefix {
     Member,
     Voters,
     Environment,
+    Variable(Variable),
     Unknown(String),
 }
 
@@ -175,6 +179,11 @@ impl Template {
         Self::read(text, false)
     }
 
+    /// A text without placeholders.
+    pub(crate) fn literal(text: &str) -> Self {
+        Self { parts: vec![Part::Literal(text.to_owned())], is_pattern: false }
+    }
+
     /// Parses a regular expression, in which braces after `\p` and similar escapes are not
     /// placeholders.
     pub(crate) fn parse_pattern(text: &str) -> Self {
@@ -205,6 +214,28 @@ impl Template {
             parts.push(Part::Text(plain));
         }
         Self { parts, is_pattern }
+    }
+
+    /// Connects the placeholders that name one of `variables` to it, unless their braces are doubled.
+    pub(crate) fn bind(&mut self, variables: &Variables) {
+        for at in 0..self.parts.len() {
+            if !self.is_between(at, '{', '}')
+                && let Part::Placeholder(placeholder) = &mut self.parts[at]
+                && let Some(variable) = variables.find(&placeholder.inner())
+            {
+                placeholder.prefix = Prefix::Variable(variable);
+            }
+        }
+    }
+
+    /// The placeholders whose variable has no value yet, with their braces.
+    pub(crate) fn unset_variables(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Placeholder(Placeholder { prefix: Prefix::Variable(it), source, .. }) => {
+                it.get().is_none().then_some(source.as_str())
+            }
+            _ => None,
+        })
     }
 
     /// Validates the placeholders and looks up environment variables. Returns the first problem.
@@ -441,6 +472,14 @@ impl Placeholder {
         let message = format!("unknown placeholder `{}`", self.source);
         match (&self.prefix, known.others) {
             (Prefix::Own, _) => names.extend(shared.into_iter().chain(own)),
+            (Prefix::Variable(_), _) => return None,
+            (Prefix::Unknown(prefix), _) if prefix == CAPTURED => {
+                let help = format!(
+                    "a setup request must have capture = {{ {} = \"/pointer\" }}; the value is then available in requests, but not in what starts a node",
+                    self.name
+                );
+                return Some((message, help));
+            }
             (Prefix::Member | Prefix::Voters, _) if !known.member => {
                 let help =
                     "it is available only in add, promote, remove and transfer under [admin]";
@@ -525,6 +564,9 @@ impl Placeholder {
 
     /// The values, one for each node that the placeholder refers to, and their separator.
     fn values(&self, scope: &Scope<'_>) -> (Vec<String>, String) {
+        if let Prefix::Variable(variable) = &self.prefix {
+            return (Vec::from_iter(variable.get()), String::new());
+        }
         if let Some(value) = &self.fixed {
             return (vec![value.clone()], String::new());
         }

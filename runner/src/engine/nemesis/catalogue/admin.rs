@@ -9,7 +9,11 @@ use crate::engine::nemesis::trigger::PlannedFault;
 
 /// The slug of the fault that wipes a node although it could rejoin with its data.
 pub(crate) const REPLACE: &str = "membership-replace-follower";
-const REMOVE: &str = "membership-remove-follower";
+pub(crate) const REMOVE: &str = "membership-remove-follower";
+pub(crate) const TRANSFER_ANY: &str = "transfer-any";
+pub(crate) const TRANSFER_CHOSEN: &str = "transfer-follower";
+pub(crate) const CUSTOM_BY_ROLE: &str = "custom-by-role";
+pub(crate) const CUSTOM_RANDOM: &str = "custom-random";
 
 /// Membership changes, as when a machine is repaired or replaced. Every fault restores the original
 /// membership: the removed node is added as a learner and then promoted.
@@ -80,7 +84,7 @@ pub(crate) static TRANSFER: Family = Family {
     needs: Requirement::Requests,
     faults: &[
         Fault {
-            slug: "transfer-any",
+            slug: TRANSFER_ANY,
             victims: LEADER,
             effect: whole(2, "{} transfers leadership", |roster, nodes, _| {
                 let acts = vec![Act::Admin(AdminOperation::Transfer(None))];
@@ -88,13 +92,17 @@ pub(crate) static TRANSFER: Family = Family {
             }),
         },
         Fault {
-            slug: "transfer-follower",
+            slug: TRANSFER_CHOSEN,
             victims: LEADER,
             effect: whole(
                 2,
                 "{} transfers leadership to a chosen follower",
                 |roster, nodes, rng| {
-                    let to = roster.followers(1, rng)?[0];
+                    // A plan that names a node other than the leader names the successor.
+                    let leader = roster.leader()?;
+                    let to =
+                        if nodes == [leader] { roster.followers(1, rng)?[0] } else { nodes[0] };
+                    let nodes = vec![leader];
                     let acts = vec![Act::Admin(AdminOperation::Transfer(Some(to)))];
                     Ok(transfer(roster, nodes, &format!("n{to}"), acts))
                 },
@@ -141,7 +149,7 @@ pub(crate) static CUSTOM: Family = Family {
     needs: Requirement::Requests,
     faults: &[
         Fault {
-            slug: "custom-by-role",
+            slug: CUSTOM_BY_ROLE,
             victims: NodeSelector {
                 label: "a node in the role that it asks for",
                 has_leader: None,
@@ -154,7 +162,7 @@ pub(crate) static CUSTOM: Family = Family {
             },
             effect: FROM_TARGET_FILE,
         },
-        Fault { slug: "custom-random", victims: ANYBODY, effect: FROM_TARGET_FILE },
+        Fault { slug: CUSTOM_RANDOM, victims: ANYBODY, effect: FROM_TARGET_FILE },
     ],
 };
 
@@ -172,6 +180,8 @@ pub(crate) struct AdminSupport {
     pub(crate) has_failing_requests: bool,
     /// Whether a transfer may leave the choice of the new leader to the server.
     pub(crate) transfers_to_any: bool,
+    /// Whether a transfer can name the new leader.
+    pub(crate) transfers_to_chosen: bool,
     pub(crate) rejoin: Rejoin,
     /// Whether a removed node may be wiped.
     pub(crate) replaces: bool,
@@ -182,6 +192,7 @@ impl Default for AdminSupport {
         Self {
             has_failing_requests: true,
             transfers_to_any: true,
+            transfers_to_chosen: true,
             rejoin: Rejoin::WithData,
             replaces: true,
         }
@@ -194,6 +205,7 @@ impl AdminSupport {
         Self {
             has_failing_requests: target.profile().traces,
             transfers_to_any: admin.supports(AdminRequest::Transfer(None)),
+            transfers_to_chosen: admin.supports(AdminRequest::Transfer(Some(1))),
             rejoin: admin.rejoin(),
             replaces: replacement_omitted_reason(target).is_none(),
         }
@@ -202,10 +214,15 @@ impl AdminSupport {
     /// Whether this fault can be injected, and its effect observed.
     pub(crate) fn allows(self, fault: &Fault) -> bool {
         match fault.slug {
+            TRANSFER_CHOSEN | "transfer-paused" | "transfer-cut-off"
+                if !self.transfers_to_chosen =>
+            {
+                false
+            }
             "transfer-paused" | "transfer-cut-off" | "membership-cut-off-leader" => {
                 self.has_failing_requests
             }
-            "transfer-any" => self.transfers_to_any,
+            TRANSFER_ANY => self.transfers_to_any,
             REPLACE => self.replaces,
             _ => true,
         }
@@ -229,11 +246,13 @@ pub(crate) fn without_replacements(faults: &mut [PlannedFault]) {
 
 /// Whether the target has every request that this family needs.
 pub(super) fn has_requests_for(family: &Family, target: &dyn Target) -> bool {
-    let needed: &[AdminRequest] = match family.scope {
-        Scope::Members => &[AdminRequest::Remove(1), AdminRequest::AddLearner(1)],
-        Scope::Leadership => &[AdminRequest::Transfer(Some(1))],
-        _ => return !target.custom_faults().is_empty(),
-    };
     let admin = target.operator(BTreeMap::new());
-    admin.is_some_and(|admin| needed.iter().all(|request| admin.supports(*request)))
+    let has = |request| admin.as_ref().is_some_and(|admin| admin.supports(request));
+    match family.scope {
+        Scope::Members => has(AdminRequest::Remove(1)) && has(AdminRequest::AddLearner(1)),
+        Scope::Leadership => {
+            has(AdminRequest::Transfer(Some(1))) || has(AdminRequest::Transfer(None))
+        }
+        _ => !target.custom_faults().is_empty(),
+    }
 }

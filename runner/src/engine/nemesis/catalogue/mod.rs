@@ -40,6 +40,15 @@ use selectors::*;
 use storage::{CORRUPTION, POWER};
 pub(crate) use storage::{DISK, POWER_STRICT};
 
+/// The faults that scenarios and `whitewater try` inject by name.
+pub(crate) mod slugs {
+    pub(crate) use super::admin::{
+        CUSTOM_BY_ROLE, CUSTOM_RANDOM, REMOVE, TRANSFER_ANY, TRANSFER_CHOSEN,
+    };
+    pub(crate) use super::partition::PLAIN_PARTITION;
+    pub(crate) use super::process::{PLAIN_KILL, PLAIN_PAUSE};
+}
+
 /// A family of faults. Its scope determines how reports draw its faults and how checks interpret
 /// them.
 #[derive(Debug)]
@@ -282,6 +291,18 @@ impl Fault {
     /// The description if the fault hits these nodes.
     pub(super) fn name_for(&self, label: &str) -> String {
         self.effect.words.replace("{}", label)
+    }
+
+    /// Whether a plan may name this many nodes for the fault. Some effects depend on the whole cluster.
+    pub(crate) fn accepts_nodes(&self, count: usize) -> bool {
+        match self.effect.kind {
+            EffectKind::Whole(_) => {
+                count == 1
+                    && (self.slug == slugs::TRANSFER_CHOSEN
+                        || self.effect.words.contains("{}") && !self.effect.words.starts_with("{}"))
+            }
+            _ => true,
+        }
     }
 
     pub(crate) fn nodes_min(&self) -> u32 {

@@ -52,7 +52,7 @@ pub(crate) static PARTITION: Family = Family {
         Fault { slug: "partition-ring", victims: ALL_BUT_ONE, effect: IN_A_RING },
         Fault { slug: "partition-bridge", victims: ALL_BUT_ONE, effect: BRIDGED },
         Fault {
-            slug: "partition-isolate-random",
+            slug: PLAIN_PARTITION,
             victims: NodeSelector {
                 choose: |roster, rng| Ok(roster.random_nodes(1, rng)),
                 ..ANYBODY
@@ -131,6 +131,8 @@ const BRIDGED: Effect = whole(3, "bridge, two halves share one node", |roster, n
     cut_pairs(roster, nodes, &line, &format!("bridged by n{}", line[bridge]), is_cut)
 });
 
+/// The slug of a partition without a role.
+pub(crate) const PLAIN_PARTITION: &str = "partition-isolate-random";
 const ISOLATED: Effect = cuts("isolate {}", Cut::BothWays);
 
 /// Cuts each pair of nodes for which `is_cut` returns true, given their positions in `row` in

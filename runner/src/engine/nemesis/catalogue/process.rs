@@ -17,7 +17,7 @@ pub(crate) static KILL: Family = Family {
         Fault { slug: "kill-healthy-follower", victims: HEALTHY_FOLLOWER, effect: KILLED },
         Fault { slug: "kill-healthy-followers", victims: HEALTHY_FOLLOWERS, effect: KILLED },
         Fault { slug: "kill-random-majority", victims: RANDOM_MAJORITY, effect: KILLED },
-        Fault { slug: "kill-random", victims: ANYBODY, effect: KILLED },
+        Fault { slug: PLAIN_KILL, victims: ANYBODY, effect: KILLED },
         Fault { slug: "kill-all", victims: EVERYBODY, effect: KILLED },
     ],
 };
@@ -38,7 +38,7 @@ pub(super) static PAUSE: Family = Family {
         Fault { slug: "pause-minority", victims: MINORITY, effect: PAUSED },
         Fault { slug: "pause-majority", victims: MAJORITY, effect: PAUSED },
         Fault { slug: "pause-followers", victims: FOLLOWERS, effect: PAUSED },
-        Fault { slug: "pause-random", victims: ANYBODY, effect: PAUSED },
+        Fault { slug: PLAIN_PAUSE, victims: ANYBODY, effect: PAUSED },
         Fault { slug: "pause-all", victims: EVERYBODY, effect: PAUSED },
     ],
 };
@@ -78,3 +78,7 @@ pub(crate) static SWAP: Family = Family {
 pub(crate) const SWAP_NEXT: &str = "swap-next";
 
 const SWAPPED: Effect = each(2, "restart {} with the other build", Act::Swap);
+
+/// The slugs of a kill and a pause without a role.
+pub(crate) const PLAIN_KILL: &str = "kill-random";
+pub(crate) const PLAIN_PAUSE: &str = "pause-random";

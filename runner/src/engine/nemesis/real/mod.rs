@@ -124,7 +124,6 @@ impl RealBackend {
         traces: &Path,
         updates: &mpsc::UnboundedSender<FaultUpdate>,
     ) {
-        let mut backend = self;
         let mut sources: Option<TriggerSources<'_>> = None;
         let mut files: Option<mpsc::UnboundedReceiver<FileEvent>> = None;
         let mut file_event: Option<TriggerEvent> = None;
@@ -140,7 +139,7 @@ impl RealBackend {
             for trigger_event in halted.into_iter().chain(trigger_events) {
                 injector.on_event(monotonic_ns(), &trigger_event);
             }
-            let step_ns = injector.step(&mut backend, &mut self.active_acts());
+            let step_ns = self.step(injector);
             self.cluster.file_calls.wait_for(injector.awaited_step());
             let mut again_ns = IDLE_NS + monotonic_ns();
             let awaited: Vec<TriggerKind> = injector.awaited().collect();
@@ -159,12 +158,7 @@ impl RealBackend {
                 self.sequences().clone_from(injector.completed_sequences());
             }
             for note in injector.take_updates() {
-                if let Some(event) = note.event() {
-                    recorder.event(event);
-                }
-                if let FaultUpdate::Over(record) = &note {
-                    recorder.fault(record);
-                }
+                note.record(recorder);
                 // The receiver may be gone.
                 let _ = updates.send(note);
             }
@@ -178,6 +172,11 @@ impl RealBackend {
                 trigger_event = next_file_event(&mut files) => file_event = Some(trigger_event),
             }
         }
+    }
+
+    /// Lets an injector do the work that is due. Returns the time of its next step.
+    pub(crate) fn step(&self, injector: &mut Injector) -> Option<u64> {
+        injector.step(&mut { self }, &mut self.active_acts())
     }
 
     /// Makes [`RealBackend::run`] heal and record its active faults, and return.

@@ -15,7 +15,7 @@ const CHOSEN_SIDE: &[Role] = &[Role::Chosen, Role::Others];
 const ALL: &[Role] = &[Role::Leader, Role::Followers];
 
 pub(in crate::engine::plan) const POWER_LOSS: &str = "power-random";
-pub(in crate::engine::plan) const PLAIN_KILL: &str = "kill-random";
+pub(in crate::engine::plan) const PLAIN_KILL: &str = crate::engine::nemesis::slugs::PLAIN_KILL;
 
 const NONE: Time = Time::ZERO;
 /// The downtime of an immediate restart, or the time for a few writes.

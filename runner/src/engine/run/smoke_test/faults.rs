@@ -47,8 +47,8 @@ impl SmokeTest<'_> {
             self.until(*node, |state| *state == ProcessState::Stopped).await?;
         }
         let names: Vec<String> = stopped.iter().map(|node| node_name(*node)).collect();
-        let key = self.fresh_key();
-        let result = self.send_once(contacted, put(&key, "1")).await;
+        let write = self.any_write();
+        let result = self.send_once(contacted, write).await;
         check_without_majority(&mut self.facts, &names.join(" "), self.keeper, &result);
         for node in &stopped {
             cluster.resume(*node)?;
@@ -63,7 +63,7 @@ impl SmokeTest<'_> {
         let leader = self.await_leader().await;
         let node = leader.unwrap_or(self.nodes[0]);
         let key = self.fresh_key();
-        let wrote = self.write_anywhere(&key, "41").await;
+        let wrote = self.has_registers() && self.write_anywhere(&key, "41").await;
         let before = self.term();
         let start = Instant::now();
         self.kill(&[node]).await?;
@@ -87,6 +87,9 @@ impl SmokeTest<'_> {
         let when = format!("after restarting n{node}");
         if !self.facts.passed() || !self.start_again(&[node], &when).await? {
             return Ok(());
+        }
+        if !self.has_registers() {
+            self.await_service_from(node).await;
         }
         if wrote {
             let result = self.read_until(node, &key, "41", None).await;
@@ -166,12 +169,12 @@ impl SmokeTest<'_> {
     /// Tests that an acknowledged write survives killing all nodes.
     async fn all_killed(&mut self) -> Result<(), SmokeTestError> {
         let key = self.fresh_key();
-        if !self.write_anywhere(&key, "42").await {
+        if self.has_registers() && !self.write_anywhere(&key, "42").await {
             return Ok(());
         }
         let nodes = self.nodes.clone();
         self.kill(&nodes).await?;
-        if self.start_again(&nodes, "after kill -9 of every node").await? {
+        if self.start_again(&nodes, "after kill -9 of every node").await? && self.has_registers() {
             let result = self.read_anywhere(&key, "42", None).await;
             let what = "an acknowledged write, read after kill -9 of every node";
             check_durable(&mut self.facts, what, "42", &result);

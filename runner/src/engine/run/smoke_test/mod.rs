@@ -1,8 +1,8 @@
 //! The smoke test behind `whitewater try`: starts a cluster once and tests each part of its target
 //! file.
 //!
-//! This file has the sequence of tests. The tests themselves are in `operations`, `transactions`,
-//! `status`, `faults`, `network`, `events` and `processes`. The sequence stops after the first group with
+//! This file has the sequence of tests. The tests themselves are in its modules.
+//! The sequence stops after the first group with
 //! a failure, because later tests would only wait for their timeouts.
 
 use std::io;
@@ -21,6 +21,7 @@ use processes::{report_panics, report_shutdown, unexpected_exit};
 pub(crate) use results::TestResults;
 use waiting::Wait;
 
+mod admin;
 mod events;
 mod faults;
 mod network;
@@ -32,6 +33,7 @@ mod results;
 mod status;
 mod transactions;
 mod waiting;
+mod workloads;
 
 /// Why the smoke test could not go on. A test that fails is a result, not an error.
 #[derive(Debug, thiserror::Error)]
@@ -153,12 +155,17 @@ impl<'a> SmokeTest<'a> {
     }
 
     async fn tests(&mut self) -> Result<(), SmokeTestError> {
-        self.through_each_node().await;
+        if self.has_registers() {
+            self.through_each_node().await;
+        }
         if !self.may_go_on("reads and writes must work first") {
             return Ok(());
         }
-        self.absent_key().await;
-        self.cas().await;
+        if self.has_registers() {
+            self.absent_key().await;
+            self.cas().await;
+        }
+        self.other_workloads().await;
         self.transactions().await;
         self.report_status().await;
         self.report_states().await;
@@ -168,6 +175,7 @@ impl<'a> SmokeTest<'a> {
         self.faults().await?;
         if self.may_go_on("the cluster may no longer be healthy") {
             self.report_network();
+            self.admin_requests().await;
         }
         self.report_events();
         Ok(())

@@ -34,6 +34,7 @@ impl SmokeTest<'_> {
             true => format!("write: check the request and the port; {rest}"),
             false => format!(
                 "[client.…]: check the program, and that it writes its responses to stdout; \
+                 if a shim has no `write`, list its operations in `only`; \
                  {rest}"
             ),
         };

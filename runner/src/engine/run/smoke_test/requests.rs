@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use whitewater_processes::monotonic_ns;
-use whitewater_target::{Answered, Change, ClientError, Next, Reads, Request};
+use whitewater_target::{
+    Answer, Answered, Change, ClientError, Next, Reads, Request, Transaction, TransactionStep,
+};
 
 use super::responses::{RequestResult, describe, is_foreign_value, is_redirect};
 use super::waiting::{Wait, seconds_waited};
@@ -57,6 +59,15 @@ impl SmokeTest<'_> {
     }
 
     pub(super) async fn send_once(&mut self, node: u32, mut request: Request) -> RequestResult {
+        // Only a target with nothing but transactions is sent a write that it does not have.
+        if let Request::Write { key, change: Change::Put(_), .. } = &request
+            && !self.has_registers()
+        {
+            let append =
+                Transaction::new(vec![TransactionStep::Append { key: key.clone(), element: 1 }]);
+            let committed = self.client.transact(node, append, REQUEST).await?;
+            return Ok(Answer { result: Answered::Written, node, term: committed.term });
+        }
         let Request::Write { command, .. } = &mut request else {
             return self.client.ask(node, request, REQUEST).await;
         };
@@ -84,7 +95,7 @@ impl SmokeTest<'_> {
     async fn send_until(
         &mut self,
         node: Option<u32>,
-        request: Request,
+        mut request: Request,
         within: Duration,
         mut is_enough: impl FnMut(u32, &RequestResult) -> bool,
     ) -> RequestResult {
@@ -97,6 +108,10 @@ impl SmokeTest<'_> {
             let mut last = Err(ClientError::unreachable(false, "there is no node"));
             let mut is_definite = self.has_written || self.leader().is_some();
             for node in node.map_or_else(|| self.in_turn(), |node| vec![node]) {
+                // An earlier attempt may have taken the lock.
+                if let Request::Write { key, change: Change::Acquire(_), .. } = &mut request {
+                    *key = self.fresh_key();
+                }
                 last = self.send_once(node, request.clone()).await;
                 // The result of an earlier request, which was really sent, is more informative.
                 let is_informative =
@@ -149,6 +164,16 @@ impl SmokeTest<'_> {
         self.send_until(Some(node), request, within, is_enough).await
     }
 
+    /// Waits until a restarted node acknowledges a write or names the leader. It may never do either.
+    pub(super) async fn await_service_from(&mut self, node: u32) {
+        let _ = self.context.cluster.ready(node).await;
+        let write = self.any_write();
+        let is_up = |_, it: &RequestResult| {
+            matches!(it, Ok(_) | Err(ClientError { next: Next::Leader { .. }, .. }))
+        };
+        let _ = self.send_until(Some(node), write, self.settling(), is_up).await;
+    }
+
     /// Whether the target allows stale reads.
     pub(super) fn is_stale(&self) -> bool {
         self.context.profile.promised.reads == Reads::Stale
@@ -193,7 +218,7 @@ impl SmokeTest<'_> {
         start: Instant,
         within: Duration,
     ) -> Result<(u32, u128), BTreeMap<u32, ClientError>> {
-        let write = put(&self.fresh_key(), "1");
+        let write = self.any_write();
         let mut answers = BTreeMap::new();
         let mut by = 0;
         let is_done = |node, response: &RequestResult| {

@@ -184,7 +184,7 @@ impl SmokeTest<'_> {
         }
         let Some((leader, term)) = view.leader(now_ns) else { return };
         let differs = view.fresh(now_ns).find_map(|(node, status)| {
-            let is_unnamed = fields.in_log && status.term == 0;
+            let is_unnamed = fields.in_log && status.term < term && !status.is_leader();
             let of_term = fields.term && status.term != term && !is_unnamed;
             let other = status.leader.map_or("nobody".to_owned(), node_name);
             match (of_term, fields.leader && status.leader != Some(leader)) {

@@ -33,6 +33,8 @@ pub(super) struct Invocation {
     pub(super) trusts_errors: bool,
     /// When the whole operation times out.
     pub(super) deadline_ns: u64,
+    /// The shortest timeout of an attempt.
+    pub(super) patience_ns: u64,
     /// The node of the current attempt.
     pub(super) node: u32,
     /// The number of attempts so far.

@@ -67,7 +67,9 @@ impl Client {
         invocation.attempts += 1;
         self.sent_ns = now_ns;
         let deadline_ns = match self.attempt_timeout_ns(&invocation) {
-            Some(timeout_ns) => invocation.deadline_ns.min(now_ns.saturating_add(timeout_ns)),
+            Some(timeout_ns) => invocation
+                .deadline_ns
+                .min(now_ns.saturating_add(timeout_ns.max(invocation.patience_ns))),
             None => invocation.deadline_ns,
         };
         let step = Step::Send { node: invocation.node, request: invocation.request(), deadline_ns };
@@ -105,6 +107,10 @@ impl Client {
         invocation: Invocation,
         result: Result<Reply, ClientError>,
     ) -> Step {
+        let timeout_ns = ATTEMPT_TIMEOUT_NS.max(invocation.patience_ns);
+        let has_timed_out =
+            result.is_err() && context.now_ns + ATTEMPT_MIN_NS >= self.sent_ns + timeout_ns;
+        context.shared.patience.note(context.now_ns, result.is_ok(), has_timed_out);
         match result {
             Ok(reply) => self.handle_reply(context, invocation, reply),
             // The loop's CAS was rejected, but the response lacks the value that the next one needs.

@@ -106,6 +106,7 @@ impl Client {
         let prefers_leader =
             operation.action == Action::Read && self.rng.one_in(LEADER_ONLY_ONCE_IN);
         let progress = OperationProgress::new(&operation.action, operation.method);
+        let patience_ns = context.shared.patience.least(self.setup.deadline_ns);
         let mut invocation = Invocation {
             origin,
             change: progress.change(&operation.action).unwrap_or_default(),
@@ -114,7 +115,8 @@ impl Client {
             progress,
             leader_only: prefers_leader && operation.node.is_none(),
             trusts_errors: self.is_trusting && is_write && origin == Origin::Load,
-            deadline_ns: context.now_ns + self.setup.deadline_ns,
+            deadline_ns: context.now_ns + self.setup.deadline_ns.max(patience_ns),
+            patience_ns,
             node: operation.node.unwrap_or(self.node),
             attempts: 0,
             may_have_taken_effect: false,
@@ -124,7 +126,7 @@ impl Client {
         // watchers' reads do, so that some are pending when the node resumes and others are recent.
         if invocation.is_probe() && (!self.is_watcher || self.rng.one_in(2)) {
             invocation.deadline_ns =
-                invocation.deadline_ns.min(context.now_ns + ATTEMPT_TIMEOUT_NS);
+                invocation.deadline_ns.min(context.now_ns + ATTEMPT_TIMEOUT_NS.max(patience_ns));
         }
         invocation
     }

@@ -235,6 +235,13 @@ impl Generator {
         Some(self.read(key))
     }
 
+    /// Adds a key of a test's script to those that are read at the end.
+    pub(crate) fn adopt(&mut self, key: &str) {
+        if !self.keys.used.iter().any(|used| used == key) {
+            self.keys.used.push(key.to_owned());
+        }
+    }
+
     /// Every key that has been used and can be read, oldest first.
     pub(crate) fn readable_keys(&self) -> Vec<String> {
         match self.has_reads() && self.custom.is_none() {
