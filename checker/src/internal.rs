@@ -19,4 +19,5 @@ pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::coverage::{DurabilityStep, FaultCoverage, StepCoverage};
 pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, TURNS};
 pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};
+pub use crate::store::statistics::key_times::KeyTimes;
 pub use crate::store::statistics::stale_reads::StaleRead;

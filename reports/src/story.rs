@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::path::Path;
 
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::KeyTimes;
 use whitewater_checker::internal::evidence_check;
 use whitewater_checker::internal::{EXECUTION, ExactRun, OUTAGE};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
@@ -19,6 +20,7 @@ use crate::explanation::advice::StartedBy;
 use crate::explanation::causes::{Causes, known_in_words};
 use crate::explanation::client_errors::{ErrorDigest, refused_write};
 use crate::explanation::correlation::{self, Correlation};
+use crate::explanation::damaged_key;
 use crate::explanation::pattern::Pattern;
 use crate::format::words::{Clock, clean, counted, dotted, duration, group_by_key, thousands};
 use crate::load::Run;
@@ -165,7 +167,32 @@ impl<'a> Story<'a> {
             self.correlation.sentences.splice(..0, refused.sentences);
             self.correlation.fault = self.correlation.fault.or(refused.fault);
         }
+        match self.damaged_key(folder, statistics, Clock(record.origin_ns)) {
+            Some(hint) if hint.fault.is_some() => self.correlation = hint,
+            Some(hint) => self.correlation.sentences.extend(hint.sentences),
+            None => {}
+        }
         self
+    }
+
+    fn damaged_key(
+        &self,
+        folder: &Path,
+        statistics: &Statistics,
+        clock: Clock,
+    ) -> Option<Correlation> {
+        if let Some(finding) = self.finding.filter(|it| it.anomaly == "states-diverge") {
+            let (key, node) = finding.key.as_ref().zip(finding.nodes.first())?;
+            return damaged_key::differing(
+                key,
+                node,
+                KeyTimes::read(folder, key),
+                statistics,
+                clock,
+            );
+        }
+        let key = self.errors.as_ref()?.key.as_ref()?;
+        damaged_key::failing(key, KeyTimes::read(folder, key), statistics, clock)
     }
 
     /// The node whose log is most likely to show the cause, and the time at which its trouble began.

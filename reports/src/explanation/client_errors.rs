@@ -21,6 +21,8 @@ const PERIODS_MAX: usize = 3;
 #[derive(Debug)]
 pub(crate) struct ErrorDigest {
     pub(crate) title: String,
+    /// The key, if all of the errors are about the same.
+    pub(crate) key: Option<String>,
     /// How often, where and when each error occurred, and its text.
     pub(crate) errors: Vec<(String, String)>,
 }
@@ -56,8 +58,12 @@ impl ErrorDigest {
                 (occurrence(it, Clock(record.origin_ns)), shortened(&it.example, TEXT_MAX))
             };
             let errors: Vec<_> = groups.iter().take(GROUPS_MAX).map(error).collect();
-            (!errors.is_empty())
-                .then(|| ErrorDigest { title: format!("Client errors{when}{more}:"), errors })
+            let key = groups
+                .first()?
+                .key
+                .clone()
+                .filter(|_| groups.iter().all(|it| it.key == groups[0].key));
+            Some(ErrorDigest { title: format!("Client errors{when}{more}:"), key, errors })
         })
     }
 

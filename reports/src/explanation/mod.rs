@@ -4,5 +4,6 @@ pub(crate) mod advice;
 pub(crate) mod causes;
 pub(crate) mod client_errors;
 pub(crate) mod correlation;
+pub(crate) mod damaged_key;
 pub(crate) mod isolation;
 pub(crate) mod pattern;

@@ -60,3 +60,18 @@ fn client_errors_stand_beside_an_undecided_verdict_as_text() {
     );
     assert!(!first_screen.contains("holds another value") && rest.contains("holds another value"));
 }
+
+#[test]
+fn a_key_that_fails_at_the_end_is_traced_to_the_fault_of_its_first_failure() {
+    let run = Reported::new(Shape::Undecided, OPERATIONS);
+    std::fs::write(run.folder.join("history.jsonl"), "").unwrap();
+    append(&run, 1_000, ("n2", "write", 1), Some("gone"));
+    append(&run, 2_000, ("n2", "write", 2), None);
+    for at_ms in [9_000, 50_000] {
+        append(&run, at_ms, ("n2", "read", 0), Some("gone"));
+    }
+    run.report();
+    let summary = run.read("summary.md");
+    let hint = "No operation on x succeeded from 9.000 s on. Fault 1 (isolate leader, n1) began";
+    assert!(summary.contains(hint), "{summary}");
+}

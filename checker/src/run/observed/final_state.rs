@@ -13,7 +13,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::history::History;
 use whitewater_history::internal::{Assessment, Heading};
 
 use crate::recording::observation::StatusPoll;
@@ -113,32 +112,6 @@ pub(crate) fn nodes_if_equal(polls: &[(u32, StatusPoll)]) -> BTreeSet<String> {
         finals.map(|poll| (&poll.node, (&poll.state_hash, &poll.chain))).collect();
     let is_equal = last.values().all(|state| Some(state) == last.values().next());
     last.keys().filter(|_| is_equal).map(|node| (*node).clone()).collect()
-}
-
-/// Adds the keys whose values differ and the nodes' builds to a finding, as far as the run recorded them.
-pub(crate) fn with_differing_keys(mut check: Assessment, history: Option<&History>) -> Assessment {
-    let events = history.into_iter().flat_map(|history| &history.nemesis);
-    let events = events.map(|(_, event)| event);
-    let differing = events.clone().filter(|event| event.f == "replicas-differ");
-    let describe = |event: &whitewater_history::event::Event| {
-        let values = event.value["values"].as_object()?.iter();
-        let values: Vec<String> =
-            values.map(|(node, value)| format!("{value} on {node}")).collect();
-        Some(format!(" The key {} is {}.", event.value["key"].as_str()?, values.join(", ")))
-    };
-    let mut keys: String = differing.clone().filter_map(describe).collect();
-    let count = differing.filter_map(|event| event.value["count"].as_u64()).next();
-    keys.extend(count.filter(|it| *it > 1).map(|count| format!(" In all, {count} keys differ.")));
-    let mut builds = BTreeMap::<&str, Vec<&str>>::new();
-    for (node, build) in
-        events.filter(|it| it.f == "builds").filter_map(|it| it.value.as_object()).flatten()
-    {
-        builds.entry(build.as_str().unwrap_or_default()).or_default().push(node);
-    }
-    keys.extend(builds.iter().map(|(build, nodes)| format!(" {} ran {build}.", nodes.join(", "))));
-    let diverged = check.findings.iter_mut().find(|it| it.anomaly == "states-diverge");
-    diverged.into_iter().for_each(|finding| finding.explanation.push_str(&keys));
-    check
 }
 
 /// Compares nodes at the same applied index with the state that most of them have.

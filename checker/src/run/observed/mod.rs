@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod advice_tests;
 pub(crate) mod availability;
+mod differing_keys;
 mod ending;
 mod final_reads;
 mod final_state;
@@ -122,7 +123,7 @@ impl Observed {
             outside::excuse(exits, &outside),
             outside::excuse(recovery::recovery(history, &self.faults), &outside),
             liveness::liveness(self),
-            final_state::with_differing_keys(
+            differing_keys::with_differing_keys(
                 final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
                 history,
             ),

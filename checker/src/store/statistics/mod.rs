@@ -6,6 +6,7 @@
 
 pub(crate) mod client_errors;
 mod coverage;
+pub(crate) mod key_times;
 mod recording;
 mod roles;
 pub(crate) mod stale_reads;
