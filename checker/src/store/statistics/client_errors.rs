@@ -11,7 +11,7 @@ use crate::store::run_folder::HISTORY;
 
 /// Errors with further texts share one group.
 const TEXTS_MAX: usize = 200;
-/// The number of words by which texts are told apart. A long text is often cut at a varying point.
+/// The number of words that distinguish one text from another. A long text is often cut at a varying point.
 const WORDS_MAX: usize = 20;
 /// A longer time without the error ends a period.
 const GAP_NS: u64 = 4_000_000_000;
