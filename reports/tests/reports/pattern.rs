@@ -75,3 +75,19 @@ fn a_key_that_fails_at_the_end_is_traced_to_the_fault_of_its_first_failure() {
     let hint = "No operation on x succeeded from 9.000 s on. Fault 1 (isolate leader, n1) began";
     assert!(summary.contains(hint), "{summary}");
 }
+
+#[test]
+fn a_differing_key_is_traced_to_a_fault_of_the_odd_node() {
+    let mut run = Reported::new(Shape::StaleRead, OPERATIONS);
+    append(&run, 15_990, ("n1", "write", 1), None);
+    for (node, is_blamed) in [("n4", true), ("n3", false)] {
+        for finding in run.record.analysis.checks.iter_mut().flat_map(|it| &mut it.findings) {
+            (finding.anomaly, finding.witness) = ("states-diverge".into(), None);
+            (finding.key, finding.nodes) = (Some("x".into()), vec![node.into()]);
+        }
+        whitewater_reports::write_with(&run.folder, &run.record).unwrap();
+        let summary = run.read("summary.md");
+        assert!(summary.contains("Clients wrote x at 16.0 s."), "{summary}");
+        assert_eq!(summary.contains("Fault 2 (kill -9 leader, restart, n4) began"), is_blamed);
+    }
+}
