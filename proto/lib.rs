@@ -24,3 +24,9 @@ pub mod admin {
 pub mod etcd {
     include!("generated/etcdserverpb.rs");
 }
+
+/// The subset of etcd's v3 API used by the watch and lease workloads.
+#[doc(hidden)]
+pub mod etcd_coordination {
+    include!("generated/etcd_coordination.rs");
+}

@@ -21,3 +21,12 @@ pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, TURNS};
 pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};
 pub use crate::store::statistics::key_times::KeyTimes;
 pub use crate::store::statistics::stale_reads::StaleRead;
+
+/// Watches and leases.
+pub mod coordination {
+    pub use crate::recording::coordination::{Entry, KeyChange, LEASE, Record, WATCH};
+    pub use crate::run::check::check_recorded_with;
+    pub use crate::run::coordination::exhibit::{Cell, Column, Exhibit, witness_file};
+    pub use crate::run::coordination::file::{check_coordination, is_coordination};
+    pub use crate::run::coordination::leases::TTL_FACTOR_MAX;
+}

@@ -16,6 +16,10 @@ fn generated_code_is_that_of_the_definitions() {
         builder.out_dir(&fresh).compile_fds(descriptors).expect("code");
     };
     compile(&["kv.proto", "raft.proto", "admin.proto"], true);
+    // Both of etcd's files have the same package, which names the output.
+    compile(&["etcd_coordination.proto"], false);
+    fs::rename(fresh.path().join("etcdserverpb.rs"), fresh.path().join("etcd_coordination.rs"))
+        .expect("code");
     compile(&["etcd.proto"], false);
     let committed = root.join("proto/generated");
     for entry in fs::read_dir(&fresh).expect("the code") {

@@ -15,6 +15,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::store::run_folder::{
     EXPLANATION, FIGURES, JUNIT, REPORT, RunRecord, SUMMARY, WITNESS, write_json, write_whole,
 };
@@ -172,7 +173,13 @@ pub fn sentences(record: &RunRecord) -> (String, String) {
 fn write_witness(run: &Run, story: &Story<'_>) -> Result<(), ReportError> {
     let files = [
         (run.folder.join(EXPLANATION), text_output::terminal::explanation(run, story)),
-        (WITNESS.path(&run.folder), load::witness_history(run, story.witnessed())),
+        (
+            WITNESS.path(&run.folder),
+            story
+                .witnessed()
+                .and_then(witness_file)
+                .or_else(|| load::witness_history(run, story.witnessed())),
+        ),
     ];
     for (path, text) in files.into_iter().filter_map(|(path, text)| Some((path, text?))) {
         let folder = path.parent().unwrap_or(&run.folder);

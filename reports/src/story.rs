@@ -6,6 +6,7 @@ use std::path::Path;
 
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::KeyTimes;
+use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::internal::evidence_check;
 use whitewater_checker::internal::{EXECUTION, ExactRun, OUTAGE};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
@@ -145,6 +146,10 @@ impl<'a> Story<'a> {
             return self;
         }
         self.started_by = StartedBy::of(folder, record);
+        // Watches and leases have clients of their own, which are not in the history.
+        if self.finding.and_then(witness_file).is_some() {
+            return self;
+        }
         self.errors = ErrorDigest::read(folder, record);
         self.pattern = Pattern::read(folder, record, statistics);
         if let Some((pattern, finding)) = self.pattern.as_ref().zip(self.finding) {
@@ -215,7 +220,7 @@ impl<'a> Story<'a> {
     /// client-visible one.
     pub(crate) fn witnessed(&self) -> Option<&'a Finding> {
         let seen = self.client_impact.as_ref().map(|seen| seen.finding);
-        [self.finding, seen].into_iter().flatten().find(|finding| finding.witness.is_some())
+        [self.finding, seen].into_iter().flatten().find(|finding| has_witness(finding))
     }
 
     /// The number of [other](Self::others) findings, including unlisted ones.
@@ -228,6 +233,10 @@ impl<'a> Story<'a> {
     pub(crate) fn repeat(&self) -> Option<&str> {
         self.commands.first().map(|(_, line)| line.as_str())
     }
+}
+
+fn has_witness(finding: &Finding) -> bool {
+    finding.witness.is_some() || witness_file(finding).is_some()
 }
 
 /// The duration of a run. For a simulated run it is labelled as virtual time.
@@ -441,7 +450,7 @@ fn commands_to_repeat(
 /// if only a test has the code to check it.
 fn witness_arguments(analysis: &Analysis, path: &str) -> Option<String> {
     let shown = [ranking::leading(analysis), ranking::seen_by_clients(analysis)];
-    let (check, _) = shown.into_iter().flatten().find(|(_, finding)| finding.witness.is_some())?;
+    let (check, _) = shown.into_iter().flatten().find(|(_, finding)| has_witness(finding))?;
     let level = check.levels().map(|levels| levels.required).filter(|it| *it != Level::default());
     let level = level.map(|level| format!("--consistency {level} ")).unwrap_or_default();
     (!custom::is_stored(check)).then(|| format!("{level}{path}/{WITNESS}"))

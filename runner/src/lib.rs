@@ -119,8 +119,8 @@ mod sim;
 
 pub use api::{
     ChaosTest, Check, Client, ClientError, Cluster, Error, Fault, FaultHandle, Finding, Generator,
-    InjectedFault, KeyValue, MembershipChange, Node, Operations, Outcome, Pending, Preset, Server,
-    Status, Transactions,
+    InjectedFault, KeyValue, Leases, MembershipChange, Node, Operations, Outcome, Pending, Preset,
+    Server, Status, Transactions, Watches,
 };
 #[cfg(feature = "cli")]
 #[doc(hidden)]
@@ -133,3 +133,5 @@ pub use whitewater_history::custom::{Call, CallOutcome, Model, Violation};
 pub use whitewater_history::txn::Level;
 #[doc(inline)]
 pub use whitewater_target::TransactionStep;
+#[doc(inline)]
+pub use whitewater_target::coordination::{Grant, Lease, Notification, Watch, WatchEvent};

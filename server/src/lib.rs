@@ -22,6 +22,8 @@ pub mod clock;
 pub mod command;
 mod compat;
 mod config;
+#[doc(hidden)]
+pub mod coordination;
 mod event_loop;
 pub mod intake;
 pub mod journal;

@@ -10,7 +10,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use whitewater_raft::{Chain, Index, NodeId};
 
-use crate::command::{Command, DecodeError, SessionId, decode};
+use crate::command::{Command, DecodeError, Operation, SessionId, decode};
+use crate::coordination::events::EventLog;
+use crate::coordination::{
+    self, CoordinationRules, Correct, Event, Proposal, Response, Watch, leases,
+};
 use crate::kv::{Effect, Kv};
 use crate::session::{CommandStatus, CorrectSessions, Session, SessionTable, Sessions};
 use crate::transaction::{self, Executor, Serial, Step, Transaction};
@@ -47,6 +51,8 @@ pub struct Machine {
     table: SessionTable,
     sessions: Box<dyn Sessions>,
     executor: Box<dyn Executor>,
+    pub(crate) coordination: &'static dyn CoordinationRules,
+    events: EventLog,
     addresses: BTreeMap<NodeId, String>,
     /// The log time: the highest timestamp in any applied entry. It never decreases, even if
     /// leaders' clocks do.
@@ -79,6 +85,8 @@ impl Machine {
             table,
             sessions,
             executor: Box::new(Serial),
+            coordination: &Correct,
+            events: EventLog::default(),
             addresses,
             time_ms: 0,
             applied: 0,
@@ -125,6 +133,10 @@ impl Machine {
             Some(&transaction::VERSION) => {
                 Transaction::decode(payload).map(|it| self.transact(&it))
             }
+            Some(&coordination::VERSION) => Proposal::decode(payload).map(|it| Applied {
+                reply: Reply::Effect(self.coordinate(it).to_effect()),
+                command: None,
+            }),
             _ => Command::decode(payload).map(|command| self.apply_command(index, command)),
         };
         applied.unwrap_or_else(|error| Applied {
@@ -136,8 +148,67 @@ impl Machine {
     fn transact(&mut self, transaction: &Transaction) -> Applied {
         let Transaction { time_ms, session, sequence, .. } = *transaction;
         self.apply_once(time_ms, (session, sequence), |machine| {
-            machine.executor.execute(transaction, &mut machine.kv)
+            let before = transaction::values_of(&transaction.steps, &machine.kv);
+            let effect = machine.executor.execute(transaction, &mut machine.kv);
+            for (key, value) in before {
+                if machine.kv.get(&key) != value.as_ref() {
+                    machine.announce(key);
+                }
+            }
+            effect
         })
+    }
+
+    fn coordinate(&mut self, proposal: Proposal) -> Response {
+        match proposal {
+            Proposal::Compact(revision) if revision > self.applied => Response::Refused,
+            Proposal::Compact(revision) => {
+                self.events.compact(revision, |it| self.coordination.keeps(it, revision));
+                Response::Done
+            }
+            Proposal::Lease { request, expired } => {
+                let value = self.kv.get(&request.key).map(|it| &it[..]);
+                let (response, change) =
+                    leases::decide(&request, expired, value, self.applied, self.coordination);
+                if let Some(change) = change {
+                    self.write(request.key, &change);
+                }
+                response
+            }
+        }
+    }
+
+    fn write(&mut self, key: String, operation: &Operation) -> Effect {
+        let effect = self.kv.apply(&key, operation);
+        match effect {
+            Effect::Written { previous: None } if self.kv.get(&key).is_none() => {}
+            Effect::Done | Effect::Written { .. } => self.announce(key),
+            Effect::Mismatch { .. } | Effect::TooLong { .. } => {}
+        }
+        effect
+    }
+
+    /// Stores the watch event for a key that has just changed.
+    fn announce(&mut self, key: String) {
+        self.events.push(Event { value: self.kv.get(&key).cloned(), key, revision: self.applied });
+    }
+
+    /// The revision at which a new watch starts.
+    pub(crate) fn watch_start(&self, from: Index) -> Index {
+        if from == 0 {
+            self.applied + 1
+        } else {
+            self.coordination.start(from, self.events.oldest, self.applied)
+        }
+    }
+
+    /// The events that a watch can get now.
+    pub(crate) fn watch(&self, watch: &Watch) -> Response {
+        let Some(mut batch) = self.events.read(watch, self.applied) else {
+            return Response::Compacted { oldest: self.events.oldest };
+        };
+        self.coordination.finish(&mut batch, self.applied, &self.kv);
+        Response::Events(batch)
     }
 
     /// Calls `change`, unless the session shows that this command must not be applied.
@@ -174,7 +245,7 @@ impl Machine {
                 Applied { reply: Reply::Opened(index), command: None }
             }
             Command::Write { time_ms, session, sequence, key, operation } => {
-                self.apply_once(time_ms, (session, sequence), |it| it.kv.apply(&key, &operation))
+                self.apply_once(time_ms, (session, sequence), |it| it.write(key, &operation))
             }
             Command::Address { node, address } => {
                 self.addresses.insert(node, address);
@@ -229,6 +300,7 @@ impl Machine {
         self.addresses = image.addresses;
         self.time_ms = image.time_ms;
         self.applied = image.applied;
+        self.events = EventLog::starting_at(image.applied + 1);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! The runner writes these types, [`crate::run`] checks them, and [`crate::store`] puts them in files.
 
 pub mod bounds;
+pub(crate) mod coordination;
 pub mod fact;
 pub mod fault;
 pub(crate) mod legacy;

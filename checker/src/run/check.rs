@@ -15,12 +15,14 @@ use whitewater_history::{CheckError, HistoryReport, Newer, Options, txn};
 use whitewater_raft::event::Record;
 
 use crate::recording::bounds::LivenessBounds;
+use crate::recording::coordination::{LEASE, Record as CoordinationRecord, WATCH};
 use crate::recording::fault::{FaultRecord, Scope, add_unrecorded};
 use crate::recording::legacy::{self, facts_of_record};
 use crate::recording::observation::{ProcessEvent, StatusPoll};
 use crate::recording::raft_event::{EventRecord, EventSources, Reduction};
 use crate::recording::starvation::Starvation;
 use crate::run::conformance::{self, JournalReplay, Journals};
+use crate::run::coordination::{self, Circumstances};
 use crate::run::custom::StoredResults;
 use crate::run::observed::strength::Requirements;
 use crate::run::observed::{
@@ -33,8 +35,8 @@ use crate::run::raft::{
 use crate::run::ranking::{KnownFinding, Operations, apply_known, look_past};
 use crate::store::objectives::Outcomes;
 use crate::store::run_folder::{
-    CONFORMANCE, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS, Settings,
-    TRACES, event_sources, recorded, trace,
+    CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS,
+    Settings, TRACES, event_sources, recorded, trace,
 };
 use crate::store::statistics::Statistics;
 
@@ -164,6 +166,13 @@ fn context(declared: EventSources, faults: &[FaultRecord]) -> EventContext {
 fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
     // Read the record first: if it is from a newer version, so are all other files.
     let (settings, record) = recorded(folder)?.unzip();
+    // In a run that is still going, the history then has the clock faults that these calls met.
+    let path = COORDINATION.path(folder);
+    let (coordination, torn) = path
+        .exists()
+        .then(|| coordination::file::read(&path, options))
+        .transpose()?
+        .unwrap_or_default();
     let path = HISTORY.path(folder);
     let history = path.exists().then(|| read_file(&path, options)).transpose()?;
     let faults = FAULTS.read(folder)?.unwrap_or_default();
@@ -172,7 +181,12 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
     add_unrecorded(&mut faults, nemesis.map(|(_, event)| event));
     let plan = PlanOutline::read(folder)?;
     let (is_planned, plan) = (plan.is_some(), plan.unwrap_or_default());
-    let (missing, traced) = missing_files(&plan, settings.as_ref(), folder);
+    let (mut missing, traced) = missing_files(&plan, settings.as_ref(), folder);
+    if coordination.is_empty()
+        && plan.workload.name.split(',').any(|it| [WATCH, LEASE].contains(&it))
+    {
+        missing.push(format!("{COORDINATION} is missing or empty"));
+    }
     let planned = plan.requirements.map_or(RunRequirements::Nothing, RunRequirements::For);
     Ok(Observed {
         history,
@@ -191,7 +205,8 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         // killed run.
         record: record.filter(|it| !has_found(it, CUT_OFF)).map(|record| facts_of_record(&record)),
         missing,
-        torn: torn_ends(folder)?,
+        torn: torn_ends(folder)?.into_iter().chain(torn).collect(),
+        coordination,
         traced,
         ..Observed::default()
     })
@@ -285,6 +300,18 @@ pub struct Recorded<'a> {
 /// # Errors
 /// Fails if correct clients cannot have recorded the history.
 pub fn check_recorded(recorded: &Recorded<'_>, options: &Options) -> Result<Analysis, CheckError> {
+    check_recorded_with(recorded, &[], options)
+}
+
+/// Like [`check_recorded`], with the calls of the watch and lease workloads.
+///
+/// # Errors
+/// See [`check_recorded`].
+pub fn check_recorded_with(
+    recorded: &Recorded<'_>,
+    coordination: &[CoordinationRecord],
+    options: &Options,
+) -> Result<Analysis, CheckError> {
     in_pool(options, || {
         let nodes: BTreeSet<u64> = recorded.trace.iter().map(|record| record.node).collect();
         let nodes: Vec<u64> = nodes.into_iter().collect();
@@ -299,7 +326,8 @@ pub fn check_recorded(recorded: &Recorded<'_>, options: &Options) -> Result<Anal
                 |location: &LineLocation| Some((*location, recorded.line(*location, &nodes)?));
             Ok(locations.iter().filter_map(line).collect())
         };
-        let observed = recorded.observed(options)?;
+        let observed =
+            Observed { coordination: coordination.to_vec(), ..recorded.observed(options)? };
         check_all(observed, (EventSources::default(), records), nodes.len() as u32, fetch, options)
             .map(|(analysis, _)| analysis)
     })
@@ -436,6 +464,15 @@ fn client_checks(
             assess_transactions(name, &without(ignored), observed.consistency, &options).ok()?
         }));
     }
+    if !observed.coordination.is_empty() {
+        let circumstances =
+            Circumstances::new(&observed.faults, Starvation::from_history(Some(history)));
+        checks.extend(coordination::assess(
+            &COORDINATION.to_string(),
+            &observed.coordination,
+            &circumstances,
+        )?);
+    }
     checks.extend(observed.stored.checks(history.has(OperationKind::Custom)));
     (report.operations, report.keys) = (history.operations.len() as u64, history.keys() as u64);
     report.notes.extend(observed.stored.note());
@@ -458,7 +495,11 @@ pub fn check_names() -> Vec<String> {
     let checks = checked.map(|(analysis, _)| analysis.checks).unwrap_or_default();
     let of_history =
         [whitewater_history::internal::HEADING.name, txn::CHECK_NAME].map(str::to_owned);
-    of_history.into_iter().chain(checks.into_iter().map(|check| check.name)).collect()
+    of_history
+        .into_iter()
+        .chain(coordination::CHECKS.map(|it| it.name.to_owned()))
+        .chain(checks.into_iter().map(|check| check.name))
+        .collect()
 }
 
 /// The anomaly for a run whose files are partly missing.

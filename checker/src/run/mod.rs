@@ -6,6 +6,7 @@
 pub mod certainty;
 pub(crate) mod check;
 pub mod conformance;
+pub(crate) mod coordination;
 pub mod custom;
 pub(crate) mod evidence;
 pub(crate) mod observed;

@@ -41,7 +41,15 @@ pub(crate) fn story_of<'a>(run: &'a Run, command: &str) -> Story<'a> {
     story.correlation = Correlation::default();
     story.signature = None;
     story.commands = vec![("Check this history again", command.to_owned())];
-    if story.finding.is_none() {
+    if story.finding.is_none()
+        && figures.operations.total() == 0
+        && run.record.verdict == whitewater_checker::Verdict::Pass
+    {
+        // A file of watches or leases has no operations of a history.
+        story.headline = "No violation found".to_owned();
+        story.explanation =
+            "Each check below says what it examined. The verdict covers only this file.".to_owned();
+    } else if story.finding.is_none() {
         let held = run.record.analysis.verdict == whitewater_checker::Verdict::Pass;
         story.headline = match held {
             true => {
@@ -62,7 +70,7 @@ pub(crate) fn story_of<'a>(run: &'a Run, command: &str) -> Story<'a> {
 /// The sections specific to a history: a picture of one key if there is no finding, and the
 /// verdicts of all keys. Transactions span keys, so a history with them has neither.
 pub(crate) fn sections(run: &Run, history: &History) -> Html {
-    if history.has(OperationKind::Transaction) {
+    if history.has(OperationKind::Transaction) || history.operations.is_empty() {
         return Html::default();
     }
     [picture(run, history).unwrap_or_default(), keys(&run.record.analysis, history)].into()

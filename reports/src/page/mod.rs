@@ -6,6 +6,7 @@
 
 mod banner;
 mod client_errors;
+mod coordination;
 mod coverage;
 mod faults;
 mod figures;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 use whitewater_checker::store::run_folder::{
-    FAULTS, HISTORY, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
+    COORDINATION, FAULTS, HISTORY, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
 };
 
 use super::logs;
@@ -100,7 +100,11 @@ fn files(run: &Run) -> Vec<String> {
     let is_there = |name: &String| folder.join(name).is_file();
     let mut files: Vec<String> = nodes.iter().map(|node| log(node)).filter(is_there).collect();
     files.extend(nodes.iter().filter_map(|node| kept(&trace(node), folder)));
-    files.extend([kept(&HISTORY, folder), kept(&STATUS, folder)].into_iter().flatten());
+    files.extend(
+        [kept(&HISTORY, folder), kept(&COORDINATION, folder), kept(&STATUS, folder)]
+            .into_iter()
+            .flatten(),
+    );
     let others = [FAULTS.to_string(), PROCESSES.to_string(), PLAN.to_owned(), RUN.to_owned()];
     files.extend(others.into_iter().chain([WITNESS.to_string()]).filter(is_there));
     files

@@ -37,7 +37,9 @@ pub(super) fn clients(run: &Run, story: &Story<'_>) -> Option<Html> {
         text(format!(" {} ", finding.explanation)),
         tag("span.muted", &seen.relation),
     ];
-    let drawing = witness.and_then(|_| draw("clients-picture", run, finding));
+    let drawing = witness
+        .and_then(|_| draw("clients-picture", run, finding))
+        .or_else(|| Some(super::coordination::picture("clients-picture", run, finding)?.0));
     let drawing = drawing.map(|it| scrolled("div.scroll", "The operations on a time axis", it));
     let row = |one: &WitnessOperation| {
         let blocked = if is_blocked(one, finding) { " ✕" } else { "" };
@@ -69,14 +71,15 @@ pub(super) fn clients(run: &Run, story: &Story<'_>) -> Option<Html> {
 
 pub(super) fn picture(run: &Run, story: &Story<'_>) -> Option<Html> {
     let finding = story.finding?;
-    let drawing = draw("witness-picture", run, finding)?;
+    let (drawing, note) = super::coordination::picture("witness-picture", run, finding)
+        .or_else(|| Some((draw("witness-picture", run, finding)?, note(run, finding))))?;
     let title = match run.record.verdict {
         _ if finding.until_ns.is_some() && finding.witness.is_none() => "The outage",
         Verdict::Violation => "The violation",
         _ => "The finding",
     };
     let drawing = scrolled("div.card.scroll", "Timeline of the violation", drawing);
-    Some(section("witness", title, note(run, finding), drawing))
+    Some(section("witness", title, note, drawing))
 }
 
 fn note(run: &Run, finding: &Finding) -> String {

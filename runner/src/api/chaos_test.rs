@@ -10,6 +10,7 @@ use whitewater_target::Level;
 
 use super::adapter::{Callback, RustParts, SharedState, Workload};
 use super::client::{KeyValue, Operations, Transactions};
+use super::coordination::{Leases, Watches};
 use super::error::{ClientError, Error};
 use super::fault::Fault;
 use super::harness::Harness;
@@ -90,6 +91,18 @@ impl ChaosTest {
     /// Reads and writes keys with the client `C`, and checks that the history is linearizable.
     pub fn key_value<C: KeyValue>(mut self) -> Self {
         self.0.parts.set_workload(Workload::key_value::<C>(self.0.shared.clone()));
+        self
+    }
+
+    /// Like [`Self::key_value`], and also checks that watches deliver the right changes in the right order.
+    pub fn watches<C: Watches>(mut self) -> Self {
+        self.0.parts.set_workload(Workload::watches::<C>(self.0.shared.clone()));
+        self
+    }
+
+    /// Like [`Self::key_value`], and also checks that a lock has one holder at a time, and that it expires.
+    pub fn leases<C: Leases>(mut self) -> Self {
+        self.0.parts.set_workload(Workload::leases::<C>(self.0.shared.clone()));
         self
     }
 

@@ -4,6 +4,7 @@
 mod adapter;
 mod chaos_test;
 mod client;
+mod coordination;
 mod error;
 mod fault;
 mod harness;
@@ -16,6 +17,7 @@ mod test_runs;
 
 pub use chaos_test::ChaosTest;
 pub use client::{Client, Generator, KeyValue, Operations, Transactions};
+pub use coordination::{Leases, Watches};
 pub use error::{ClientError, Error};
 pub use fault::Fault;
 pub use node::{MembershipChange, Node, Status};

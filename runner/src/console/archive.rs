@@ -17,9 +17,9 @@ use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
 use whitewater_checker::internal::{EXECUTION, FaultCoverage, TURNS};
 use whitewater_checker::store::run_folder::{
-    BACKGROUND_FAULTS, CONFORMANCE, EVENT_SOURCES, EVENTS, EXPLANATION, FAULTS, FIGURES, HISTORY,
-    JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY,
-    TEST, TRACES, WITNESS, log, plain_name, trace,
+    BACKGROUND_FAULTS, CONFORMANCE, COORDINATION, EVENT_SOURCES, EVENTS, EXPLANATION, FAULTS,
+    FIGURES, HISTORY, JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN,
+    STATUS, SUMMARY, TEST, TRACES, WITNESS, log, plain_name, trace,
 };
 
 use crate::console::exit::SetupError;
@@ -69,6 +69,7 @@ pub(crate) fn is_listed(name: &str) -> bool {
         STATUS.to_string(),
         FAULTS.to_string(),
         PROCESSES.to_string(),
+        COORDINATION.to_string(),
         EVENTS.to_string(),
         CONFORMANCE.to_string(),
         WITNESS.to_string(),

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use anyhow::Context;
 use whitewater_checker::store::run_folder::{
-    BACKGROUND_FAULTS, DATA, FAULTS, HISTORY, PLAN, PROCESSES, STATUS, log, trace, write_whole,
+    BACKGROUND_FAULTS, COORDINATION, DATA, FAULTS, HISTORY, PLAN, PROCESSES, STATUS, log, trace,
+    write_whole,
 };
 use whitewater_checker::{Options, check_run};
 use whitewater_processes::OWN_PROGRAM;
@@ -62,6 +63,9 @@ pub(crate) fn save(
     folder.write_json(PLAN, plan)?;
     folder.write_json(BACKGROUND_FAULTS, &Conditions::for_plan(plan))?;
     HISTORY.write(&folder.path, &recording.history)?;
+    if !recording.coordination.is_empty() {
+        COORDINATION.write(&folder.path, &recording.coordination)?;
+    }
     FAULTS.write(&folder.path, &recording.faults)?;
     STATUS.write(&folder.path, &recording.status)?;
     PROCESSES.write(&folder.path, &recording.processes)?;

@@ -23,8 +23,9 @@ mod world;
 
 use std::collections::BTreeSet;
 
+use whitewater_checker::internal::coordination::check_recorded_with;
 use whitewater_checker::store::statistics::{Recording as Cluster, StateCoverage, Statistics};
-use whitewater_checker::{Options, Recorded, check_recorded};
+use whitewater_checker::{Options, Recorded};
 use whitewater_history::analysis::Analysis;
 use whitewater_server::AnyMutant;
 
@@ -104,7 +105,8 @@ pub(crate) fn check(plan: &Plan, run: &Simulated) -> Analysis {
     };
     // Runs are small, and a batch already checks one run per thread.
     let options = Options { threads: 1, ..Options::default() };
-    check_recorded(&recorded, &options).expect("a simulated history is well-formed")
+    check_recorded_with(&recorded, &recording.coordination, &options)
+        .expect("a simulated history is well-formed")
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context;
+use whitewater_checker::internal::coordination;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::recording::observation::{ProcessEvent, StatusPoll};
 use whitewater_checker::store::run_folder::JOURNALS;
@@ -25,6 +26,7 @@ pub(super) struct Recording {
     pub(super) history: Vec<Event>,
     /// The trace records of all nodes, in time order.
     pub(super) trace: Vec<Record>,
+    pub(super) coordination: Vec<coordination::Record>,
     pub(super) faults: Vec<FaultRecord>,
     pub(super) processes: Vec<ProcessEvent>,
     pub(super) status: Vec<StatusPoll>,
@@ -50,6 +52,10 @@ pub(super) struct Now<'a> {
 }
 
 impl HistoryWriter for Now<'_> {
+    fn coordination(&mut self, record: coordination::Record) {
+        self.recording.coordination.push(coordination::Record { time_ns: self.now_ns, ..record });
+    }
+
     fn event(&mut self, event: Event) -> u64 {
         let event = Event { time_ns: self.now_ns, ..event };
         self.recording.hash.add(&event);

@@ -57,6 +57,18 @@ fn etcd_passes_a_run_with_faults_of_every_default_kind() {
     }
 }
 
+/// Older releases have watch bugs that a run finds, so watches get only the smoke test here.
+#[test]
+fn etcd_has_watches_and_leases() {
+    let Some(etcd) = installed("WHITEWATER_TEST_ETCD", "etcd", &["--version"]) else { return };
+    let _slots = crate::harness::small_cluster();
+    let tried = Bench::new().call(&format!("try etcd --nodes 1{etcd}")).expect(0).stdout;
+    assert!(
+        tried.contains("ok       --workload watch") && tried.contains("ok       --workload lease"),
+        "{tried}"
+    );
+}
+
 #[test]
 fn etcd_that_reads_from_any_member_is_caught() {
     let Some(etcd) = installed("WHITEWATER_TEST_ETCD", "etcd", &["--version"]) else { return };

@@ -193,3 +193,15 @@ fn a_test_can_have_several_runs() {
     let [first, again, other] = [1, 1, 2].map(run).map(|folder| recording(&folder));
     assert!(first == again && first != other);
 }
+
+#[test]
+fn a_seed_repeats_watches_and_leases() {
+    let Some(bench) = bench() else { return };
+    let [first, second] = [(); 2].map(|()| {
+        bench
+            .call(&format!("{RUN} --rate 200 --time 5s --faults kill --workload watch,lease"))
+            .expect(0);
+        bench.read("coordination.jsonl")
+    });
+    assert!(first == second && first.lines().count() > 500);
+}

@@ -8,6 +8,7 @@ mod campaign;
 mod ci_jobs;
 mod cli;
 mod comparison;
+mod coordination;
 mod deterministic;
 mod errors;
 mod evidence;

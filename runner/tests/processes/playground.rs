@@ -52,6 +52,18 @@ fn a_person_starts_a_cluster_talks_to_it_and_leaves_nothing() {
     assert!(playground.kv("txn get a append b").expect(2).stderr.contains("at `append b`"));
     playground.kv("delete greeting").expect(0);
     assert!(playground.kv("get greeting").expect(1).stderr.contains("not found"));
+    let mut watch = bench
+        .command(&format!(
+            "kv --timeout 60s --endpoints 127.0.0.1:{BASE_PORT} watch gree --prefix --from 1"
+        ))
+        .spawn()
+        .unwrap();
+    let lines = std::io::BufRead::lines(std::io::BufReader::new(watch.stdout.take().unwrap()));
+    let changes: Vec<_> =
+        lines.map(Result::unwrap).take_while(|it| !it.ends_with(" delete \"greeting\"")).collect();
+    assert!(changes.last().unwrap().ends_with(" put \"greeting\" \"bye!\""), "{changes:?}");
+    signal(&watch, Signal::SIGINT);
+    assert!(watch.wait().unwrap().success());
     playground.kv("cas other 1 --expect-absent").expect(0);
     let status = playground.kv("status --json").expect(0);
     assert_eq!(status.stdout.lines().count(), 3, "{status:?}");

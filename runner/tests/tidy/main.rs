@@ -73,6 +73,8 @@ fn generated_types_stay_in_the_rpc_layer() {
         "server/src/rpc/",
         "runner/crates/client/src/node.rs",
         "runner/crates/client/src/member.rs",
+        "runner/crates/client/src/coordination/bundled.rs",
+        "runner/crates/client/src/coordination/etcd.rs",
         "proto/",
     ];
     assert_no_source("generated types used outside the RPC layer", |path, text| {

@@ -25,6 +25,7 @@ pub(crate) struct Client {
 pub(crate) enum ClientRequest {
     Write { command: Command, client: Client },
     Transact { transaction: Transaction, client: Client },
+    Coordinate { request: crate::coordination::Request, client: Client },
     Read { key: String, leader_only: bool, client: Client },
     Transfer { target: Option<NodeId>, client: Client },
     Membership { change: MembershipChange, address: Option<String>, client: Client },

@@ -361,6 +361,11 @@ impl Loop {
                     self.node.transact(transaction, client);
                 }
             }
+            ClientRequest::Coordinate { request, client } => {
+                if let Some(client) = in_time(client) {
+                    self.node.coordinate(request, client);
+                }
+            }
             ClientRequest::Read { key, leader_only, client } => {
                 if let Some(client) = in_time(client) {
                     self.node.read(key, leader_only, client);

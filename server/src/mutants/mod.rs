@@ -7,9 +7,10 @@
 //! of its trace.
 //!
 //! Each mutant has a [`MutantSpec`] that describes it. To add one, write an entry in `catalogue`.
-//! Bugs in transactions are listed separately, in [`TransactionMutant`].
+//! [`TransactionMutant`] and [`CoordinationMutant`] list the bugs that need a workload of their own.
 
 mod catalogue;
+mod coordination;
 mod transactions;
 
 use std::fmt;
@@ -24,6 +25,7 @@ use crate::session::{CorrectSessions, Sessions};
 use crate::storage::{Disk, FileDisk};
 
 pub use catalogue::{CATALOGUE, Mutant};
+pub use coordination::CoordinationMutant;
 pub use transactions::TransactionMutant;
 
 /// Describes a mutant and holds its bug.
@@ -202,19 +204,24 @@ fn known_names() -> String {
     AnyMutant::all().map(AnyMutant::name).collect::<Vec<_>>().join(", ")
 }
 
-/// A mutant from either list. This is what `--mutant` names.
+/// A mutant from any list. This is what `--mutant` names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum AnyMutant {
     /// A bug that single-key workloads can expose.
     General(Mutant),
     Transaction(TransactionMutant),
+    Coordination(CoordinationMutant),
 }
 
 impl AnyMutant {
     pub fn all() -> impl Iterator<Item = AnyMutant> {
         let transactions = TransactionMutant::ALL.iter().copied().map(Self::Transaction);
-        CATALOGUE.map(|spec| Self::General(spec.mutant)).into_iter().chain(transactions)
+        CATALOGUE
+            .map(|spec| Self::General(spec.mutant))
+            .into_iter()
+            .chain(transactions)
+            .chain(coordination::SPECS.iter().map(|it| Self::Coordination(it.mutant)))
     }
 
     /// The name used on the command line.
@@ -222,6 +229,7 @@ impl AnyMutant {
         match self {
             Self::General(mutant) => mutant.spec().name,
             Self::Transaction(mutant) => mutant.name(),
+            Self::Coordination(mutant) => mutant.spec().name,
         }
     }
 
@@ -230,21 +238,26 @@ impl AnyMutant {
         match self {
             Self::General(mutant) => mutant.spec().broken,
             Self::Transaction(mutant) => mutant.broken(),
+            Self::Coordination(mutant) => mutant.spec().broken,
         }
     }
 
     pub fn general(self) -> Option<Mutant> {
         match self {
             Self::General(mutant) => Some(mutant),
-            Self::Transaction(_) => None,
+            Self::Transaction(_) | Self::Coordination(_) => None,
         }
     }
 
     /// Returns an empty state machine, with the mutant's bug if it is in that layer.
     pub fn machine(mutant: Option<AnyMutant>) -> Machine {
-        let machine = Machine::new(Mutant::sessions(mutant.and_then(Self::general)));
+        let mut machine = Machine::new(Mutant::sessions(mutant.and_then(Self::general)));
         match mutant {
             Some(Self::Transaction(mutant)) => machine.with_executor(mutant.executor()),
+            Some(Self::Coordination(mutant)) => {
+                machine.coordination = &mutant.spec().mutant;
+                machine
+            }
             _ => machine,
         }
     }

@@ -9,6 +9,7 @@ use whitewater_raft::{Entry, Input, Payload};
 use super::responses::lost_leadership;
 use super::{Effects, Node};
 use crate::answer::Outcome;
+use crate::coordination::Proposal;
 use crate::kv;
 use crate::machine::Reply;
 
@@ -43,6 +44,7 @@ impl<E: Effects> Node<E> {
                 self.fail(pending.client, lost_leadership());
             }
         }
+        self.serve_watches();
         self.snapshot_if_due();
     }
 
@@ -59,6 +61,9 @@ impl<E: Effects> Node<E> {
         };
         self.bytes_since_snapshot += payload.len() as u64;
         let applied = self.machine.apply(entry.index, payload);
+        if let Ok(Proposal::Lease { request, .. }) = Proposal::decode(payload) {
+            self.time_lease(&request.key);
+        }
         if applied.reply == Reply::Noted {
             self.learn_addresses();
         }

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod apply;
+mod coordination;
 mod effects;
 mod lease_clock;
 mod reads;
@@ -35,6 +36,7 @@ use crate::journal::{Core, Recorder};
 use crate::machine::Machine;
 use crate::storage::Recovered;
 use addresses::{Hint, hints_in};
+use coordination::{LeaseTimer, PendingWatch};
 pub use effects::Effects;
 use lease_clock::LeaseClock;
 use reads::PendingRead;
@@ -111,6 +113,8 @@ pub struct Node<E: Effects> {
     /// The proposed commands, by log index.
     pending: BTreeMap<Index, Pending<E::Client>>,
     reads: BTreeMap<u64, PendingRead<E::Client>>,
+    watches: Vec<PendingWatch<E::Client>>,
+    lease_timers: BTreeMap<String, LeaseTimer>,
     next_read: u64,
     /// Ordered by persist number.
     after_persist: VecDeque<AfterPersist>,
@@ -177,6 +181,8 @@ impl<E: Effects> Node<E> {
             seq: 0,
             pending: BTreeMap::new(),
             reads: BTreeMap::new(),
+            watches: Vec::new(),
+            lease_timers: BTreeMap::new(),
             next_read: 0,
             after_persist: VecDeque::new(),
             persist_begun: 0,
@@ -233,6 +239,7 @@ impl<E: Effects> Node<E> {
     /// Advances time by one tick.
     pub fn tick(&mut self) {
         self.tick_core(1);
+        self.serve_watches();
         if let Some(clock) = &mut self.lease_clock {
             clock.tick();
         }

@@ -58,7 +58,11 @@ impl<E: Effects> Node<E> {
     }
 
     /// Appends an entry to the log. If that is refused, answers the client and returns `None`.
-    fn propose(&mut self, payload: Arc<[u8]>, client: E::Client) -> Option<(Position, E::Client)> {
+    pub(super) fn propose(
+        &mut self,
+        payload: Arc<[u8]>,
+        client: E::Client,
+    ) -> Option<(Position, E::Client)> {
         let bytes = payload.len() as u64;
         let raft = &self.raft;
         let leads = raft.leader() == Some(self.id);
@@ -116,7 +120,7 @@ impl<E: Effects> Node<E> {
         self.raft.transfer_leadership(None).is_ok()
     }
 
-    fn wait(&mut self, position: Position, client: E::Client) {
+    pub(super) fn wait(&mut self, position: Position, client: E::Client) {
         let displaced =
             self.pending.insert(position.index, Pending { term: position.term, client });
         if let Some(displaced) = displaced {

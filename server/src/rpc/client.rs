@@ -24,7 +24,7 @@ const DEADLINE_MAX: Duration = Duration::from_secs(60);
 pub(super) struct KvService(pub(super) ServiceContext);
 
 impl KvService {
-    async fn submit(
+    pub(super) async fn submit(
         &self,
         deadline_ms: u32,
         is_write: bool,
@@ -37,7 +37,7 @@ impl KvService {
         self.0.submit(time, is_write, request).await
     }
 
-    fn failure(&self, failure: Failure, term: u64) -> wire::Failure {
+    pub(super) fn failure(&self, failure: Failure, term: u64) -> wire::Failure {
         let leader = failure.leader.map(|node_id| {
             let address = self.0.addresses.client_address(node_id);
             wire::Leader { node_id, address, term }
@@ -50,7 +50,7 @@ impl KvService {
         }
     }
 
-    fn invalid(&self, why: InvalidRequest) -> wire::Failure {
+    pub(super) fn invalid(&self, why: InvalidRequest) -> wire::Failure {
         self.failure(Failure::definite(FailureKind::Invalid, why.to_string()), 0)
     }
 
@@ -192,7 +192,7 @@ fn transaction(request: wire::TransactRequest) -> Result<Transaction, InvalidReq
     Ok(Transaction::new(clock::wall_ms(), (session, sequence), steps))
 }
 
-fn unexpected_outcome(outcome: &Outcome) -> Status {
+pub(super) fn unexpected_outcome(outcome: &Outcome) -> Status {
     Status::internal(format!("unexpected outcome from the node: {outcome:?}"))
 }
 
@@ -216,7 +216,7 @@ fn command(request: wire::WriteRequest) -> Result<Command, InvalidRequest> {
     Ok(Command::Write { time_ms: clock::wall_ms(), session, sequence, key, operation })
 }
 
-fn check_key(key: &str) -> Result<(), InvalidRequest> {
+pub(super) fn check_key(key: &str) -> Result<(), InvalidRequest> {
     match key.len() {
         0 => Err(InvalidRequest::EmptyKey),
         length if length > KEY_BYTES_MAX => Err(InvalidRequest::KeyTooLong),
@@ -226,7 +226,7 @@ fn check_key(key: &str) -> Result<(), InvalidRequest> {
 
 /// Why a request is rejected before it is queued.
 #[derive(Debug, thiserror::Error)]
-enum InvalidRequest {
+pub(super) enum InvalidRequest {
     #[error("a transaction must have 1 to 128 steps")]
     StepCount,
     #[error("a session's sequence numbers begin at 1")]
@@ -237,6 +237,8 @@ enum InvalidRequest {
     NoOperation,
     #[error("the value is longer than 4 MiB")]
     ValueTooLong,
+    #[error("a lease needs a holder of 1 to 4,096 bytes, and a time to live to be acquired")]
+    Lease,
     #[error("the key is empty")]
     EmptyKey,
     #[error("the key is longer than 4 KiB")]

@@ -30,6 +30,7 @@ use crate::mutants::AnyMutant;
 mod admin;
 mod client;
 mod convert;
+mod coordination;
 mod link;
 mod peer;
 
@@ -126,6 +127,8 @@ pub(crate) async fn serve(
     let transactions =
         kv_proto::transactions_server::TransactionsServer::new(client::KvService(context.clone()))
             .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let coordination =
+        kv_proto::coordination_server::CoordinationServer::new(client::KvService(context.clone()));
     let raft = raft_proto::raft_server::RaftServer::new(peer::RaftService::new(context.clone()))
         .max_decoding_message_size(MESSAGE_BYTES_MAX);
     let admin = admin_proto::admin_server::AdminServer::new(admin::AdminService(context));
@@ -140,6 +143,7 @@ pub(crate) async fn serve(
         .http2_keepalive_timeout(Some(Duration::from_secs(5)))
         .add_service(kv)
         .add_service(transactions)
+        .add_service(coordination)
         .add_service(raft)
         .add_service(admin)
         .serve_with_incoming_shutdown(incoming, stop)

@@ -55,6 +55,8 @@ pub(crate) struct Observed {
     pub(crate) status: Option<Numbered<StatusPoll>>,
     pub(crate) processes: Option<Numbered<ProcessEvent>>,
     pub(crate) faults: Vec<FaultRecord>,
+    /// The calls of the watch and lease workloads.
+    pub(crate) coordination: Vec<crate::recording::coordination::Record>,
     pub(crate) requirements: RunRequirements,
     pub(crate) required_faults: RequiredFaults,
     /// The target's liveness guarantees.

@@ -51,15 +51,25 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 18] = [
+const LATE: [(&str, CheckLevel); 28] = [
     ("linearizability", CheckLevel::Clients),
     (whitewater_history::txn::CHECK_NAME, CheckLevel::Clients),
     ("agreement", CheckLevel::Clients),
     ("durability", CheckLevel::Clients),
+    ("watch-events", CheckLevel::Clients),
+    ("watch-order", CheckLevel::Clients),
+    ("watch-complete", CheckLevel::Clients),
+    ("watch-resume", CheckLevel::Clients),
+    ("watch-progress", CheckLevel::Clients),
+    ("lease-expiry", CheckLevel::Clients),
+    ("lease-exclusion", CheckLevel::Clients),
+    ("lease-fencing", CheckLevel::Clients),
     (crate::run::observed::scenario::SCENARIO, CheckLevel::Clients),
     ("liveness", CheckLevel::Service),
     ("recovery", CheckLevel::Service),
     ("final-state", CheckLevel::Service),
+    ("watch-catch-up", CheckLevel::Service),
+    ("lease-release", CheckLevel::Service),
     ("conformance", CheckLevel::Run),
     // An outage is often why the following checks are undecided.
     ("strength/outage", CheckLevel::Run),

@@ -68,6 +68,10 @@ pub const STATUS: Stream<StatusPoll> = Stream::large(Cow::Borrowed("status.jsonl
 pub const PROCESSES: Stream<ProcessEvent> = Stream::named("processes.jsonl");
 /// The Raft events and assertions of a third-party server, in the order in which they were read.
 pub const EVENTS: Stream<EventRecord> = Stream::large(Cow::Borrowed("events.jsonl"));
+/// The calls of the watch and lease workloads.
+#[doc(hidden)]
+pub const COORDINATION: Stream<crate::recording::coordination::Record> =
+    Stream::large(Cow::Borrowed("coordination.jsonl"));
 /// The result of replaying each journal.
 pub const CONFORMANCE: Stream<JournalReplay> = Stream::named("conformance.jsonl");
 /// The smallest failing set of operations.

@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 use whitewater_history::CheckError;
 use whitewater_history::internal::{file, without_location};
 
-use super::{EVENTS, HISTORY, STATUS, traces};
+use super::{COORDINATION, EVENTS, HISTORY, STATUS, traces};
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -274,11 +274,15 @@ const LEVEL: u32 = 4;
 /// unchanged.
 pub fn compress(folder: &Path) -> io::Result<()> {
     let traces = traces(folder)?.into_iter().map(|trace| trace.plain_path(folder));
-    let paths: Vec<PathBuf> =
-        [HISTORY.plain_path(folder), STATUS.plain_path(folder), EVENTS.plain_path(folder)]
-            .into_iter()
-            .chain(traces)
-            .collect();
+    let paths: Vec<PathBuf> = [
+        HISTORY.plain_path(folder),
+        STATUS.plain_path(folder),
+        EVENTS.plain_path(folder),
+        COORDINATION.plain_path(folder),
+    ]
+    .into_iter()
+    .chain(traces)
+    .collect();
     paths
         .par_iter()
         .filter(|path| path.is_file())

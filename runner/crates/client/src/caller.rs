@@ -12,6 +12,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use tonic::transport::{Channel, Endpoint};
 
+use crate::coordination::{self, Notification, Watch};
 use crate::transaction::{ListValue, Transaction, TransactionStep};
 use crate::{AdminRequest, Answer, Answered, Change, ClientError, Next, Node, NodeStatus, Request};
 
@@ -121,6 +122,17 @@ impl ClusterClient {
         }
         let sent = self.retry(async |mut node, time| node.transact(&transaction, Some(time)).await);
         Ok(sent.await?.reads)
+    }
+
+    /// Returns the next notifications of a watch, from any node.
+    #[doc(hidden)]
+    pub async fn watch(&mut self, watch: &Watch) -> Result<Vec<Notification>, CallError> {
+        let request =
+            |time| coordination::Request::Watch(Watch { wait: time / 2, ..watch.clone() });
+        match self.retry(async |mut node, time| node.coordinate(request(time), time).await).await? {
+            coordination::Response::Notified(notifications) => Ok(notifications),
+            other => Err(CallError::Refused(format!("unexpected response to a watch: {other:?}"))),
+        }
     }
 
     async fn open_session(&mut self) -> Result<u64, CallError> {

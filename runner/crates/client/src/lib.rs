@@ -8,6 +8,8 @@
 #[cfg(feature = "grpc")]
 mod caller;
 mod compat;
+#[doc(hidden)]
+pub mod coordination;
 mod legacy;
 #[cfg(feature = "grpc")]
 mod member;

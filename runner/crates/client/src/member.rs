@@ -236,7 +236,7 @@ fn answer(result: Answered, header: Option<&ResponseHeader>) -> Answer {
 /// Classifies an error from etcd (see its package api/v3rpc/rpctypes) or from the transport. A
 /// write definitely failed only if it was never sent, or if etcd rejected it before proposing or
 /// instead of applying it.
-fn lost(status: &Status, is_change: bool) -> ClientError {
+pub(crate) fn lost(status: &Status, is_change: bool) -> ClientError {
     let reason = format!("{:?}: {}", status.code(), status.message());
     let next = match status.code() {
         Code::Unimplemented

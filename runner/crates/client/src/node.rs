@@ -15,6 +15,7 @@ use whitewater_proto::admin::change_membership_request::Change as MemberChange;
 use whitewater_proto::admin::{
     ChangeMembershipRequest, ChangeReply, StatusReply, StatusRequest, TransferLeadershipRequest,
 };
+use whitewater_proto::kv::coordination_client::CoordinationClient;
 use whitewater_proto::kv::kv_client::KvClient;
 use whitewater_proto::kv::transactions_client::TransactionsClient;
 use whitewater_proto::kv::{
@@ -54,8 +55,9 @@ impl<T> Transport for T where
 /// A connection to a node. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Node<T> {
-    kv: KvClient<T>,
+    pub(crate) kv: KvClient<T>,
     transactions: TransactionsClient<T>,
+    pub(crate) coordination: CoordinationClient<T>,
     admin: AdminClient<T>,
 }
 
@@ -72,6 +74,8 @@ impl<T: Transport> Node<T> {
         Self {
             transactions: transactions.max_decoding_message_size(REPLY_BYTES_MAX),
             kv: kv.max_decoding_message_size(REPLY_BYTES_MAX),
+            coordination: CoordinationClient::with_origin(transport.clone(), origin.clone())
+                .max_decoding_message_size(REPLY_BYTES_MAX),
             admin: AdminClient::with_origin(transport, origin),
         }
     }
@@ -199,7 +203,7 @@ impl<T: Transport> Node<T> {
     }
 }
 
-async fn within<T>(
+pub(crate) async fn within<T>(
     time: Option<Duration>,
     is_change: bool,
     call: impl Future<Output = Result<Response<T>, Status>>,
@@ -220,7 +224,7 @@ pub(crate) async fn in_time<T>(
     }
 }
 
-fn millis(time: Duration) -> u32 {
+pub(crate) fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
@@ -268,7 +272,7 @@ pub(crate) fn has_connect_error(status: &Status) -> bool {
     })
 }
 
-fn client_error(failure: kv::Failure, is_change: bool) -> ClientError {
+pub(crate) fn client_error(failure: kv::Failure, is_change: bool) -> ClientError {
     use kv::failure::Kind;
     let (kind, leader) = (failure.kind(), failure.leader.unwrap_or_default());
     let next = match (kind, number(leader.node_id)) {
@@ -285,7 +289,7 @@ fn client_error(failure: kv::Failure, is_change: bool) -> ClientError {
     ClientError { is_indefinite: is_change && failure.indefinite, next, reason }
 }
 
-fn empty(is_change: bool) -> ClientError {
+pub(crate) fn empty(is_change: bool) -> ClientError {
     let reason = "the response has neither a result nor an error".into();
     ClientError { is_indefinite: is_change, next: Next::Later, reason }
 }

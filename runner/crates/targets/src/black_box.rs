@@ -17,6 +17,7 @@ use whitewater_processes::Launch;
 
 use crate::bundled::Bundled;
 use crate::capabilities::Capabilities;
+use crate::coordination::{self, Support};
 use crate::{
     AdminClient, Answer, Answered, BoxFuture, Client, ClientError, Committed, FaultPolicy,
     LeaderHint, Level, NodeSetup, NodeStatus, Probe, Profile, Request, ServerBuild, Target,
@@ -55,7 +56,7 @@ impl Target for BlackBox {
 
     /// The server could do more, but a target file could not declare it.
     fn capabilities(&self) -> Capabilities {
-        Capabilities { has_client: true, ..Capabilities::default() }
+        Capabilities { has_client: true, coordination: Support::BUNDLED, ..Capabilities::default() }
     }
 
     fn consistency(&self) -> Option<Level> {
@@ -117,6 +118,15 @@ impl Target for BlackBox {
 struct PlainClient(Box<dyn Client>);
 
 impl Client for PlainClient {
+    fn coordinate(
+        &mut self,
+        node: u32,
+        request: coordination::Request,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<coordination::Response, ClientError>> {
+        self.0.coordinate(node, request, deadline)
+    }
+
     fn ask(
         &mut self,
         node: u32,

@@ -16,6 +16,7 @@ use super::{
     OperationKind, Probe, Profile, Request, ServerBuild, StatusFields, Target, Transaction,
 };
 use crate::capabilities::Capabilities;
+use crate::coordination::{self, Support};
 use crate::grpc::lazy_channel;
 use crate::node::NoSuchNode;
 use whitewater_processes::{Launch, OWN_PROGRAM, server_arguments};
@@ -89,6 +90,7 @@ impl Target for Bundled {
             liveness_bounds: Some(promises),
             is_implied_by_plans: true,
             writes_journals: true,
+            coordination: Support::BUNDLED,
             ..Capabilities::default()
         }
     }
@@ -170,6 +172,18 @@ impl BundledClient {
 }
 
 impl Client for BundledClient {
+    fn coordinate(
+        &mut self,
+        node: u32,
+        request: coordination::Request,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<coordination::Response, ClientError>> {
+        Box::pin(async move {
+            let result = self.connection(node)?.coordinate(request, deadline).await;
+            result.inspect_err(|error| self.on_error(node, error))
+        })
+    }
+
     fn ask(
         &mut self,
         node: u32,

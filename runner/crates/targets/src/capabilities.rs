@@ -38,6 +38,8 @@ pub struct Capabilities {
     pub writes_journals: bool,
     /// The ports of its profile that are reserved for shared services. No fault affects them.
     pub service_ports: Vec<String>,
+    /// Its watches and leases.
+    pub coordination: crate::coordination::Support,
 }
 
 #[cfg(test)]

@@ -42,6 +42,8 @@ use whitewater_checker::recording::raft_event::{EventSources, RaftEvent, Source}
 /// The name of the bundled server, the only target that writes journals.
 pub use whitewater_checker::recording::target::BUNDLED;
 pub use whitewater_checker::recording::target::{Guarantees, Reads};
+#[doc(hidden)]
+pub use whitewater_client::coordination;
 pub use whitewater_client::{
     ANSWER_GRACE, AdminRequest, Answer, Answered, Change, ClientError, GroupStatus, Members, Next,
     NodeStatus, Request,
@@ -408,6 +410,22 @@ pub trait Client: Send {
         let reason = "the target has no custom operations".into();
         let error = ClientError { is_indefinite: false, next: Next::GiveUp, reason };
         Box::pin(std::future::ready(Err(error)))
+    }
+
+    /// Sends a request of the watch or lease workload. It must not be retried.
+    #[doc(hidden)]
+    fn coordinate(
+        &mut self,
+        _node: u32,
+        _request: coordination::Request,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<coordination::Response, ClientError>> {
+        let reason = "the target has no watches or leases".into();
+        Box::pin(std::future::ready(Err(ClientError {
+            is_indefinite: false,
+            next: Next::GiveUp,
+            reason,
+        })))
     }
 
     /// Whether the last request was not sent, because the client was still waiting for an earlier

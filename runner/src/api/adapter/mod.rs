@@ -2,6 +2,7 @@
 //! traits.
 
 mod connections;
+mod coordination;
 mod operator;
 mod target;
 mod thread;

@@ -63,7 +63,7 @@ impl TestTarget {
         let RustParts { workload, has_replaced_workload, admin, .. } = &self.parts;
         let mut warnings = Vec::new();
         if *has_replaced_workload {
-            let text = "Only the last call of `key_value`, `transactions` or `model` has an effect; \
+            let text = "Only the last call of `key_value`, `transactions`, `watches`, `leases` or `model` has an effect; \
                         use one test for each";
             warnings.push(text.to_owned());
         }
@@ -170,7 +170,11 @@ impl Target for TestTarget {
     }
 
     fn capabilities(&self) -> Capabilities {
-        self.inner.capabilities()
+        let mut capabilities = self.inner.capabilities();
+        if let Some(workload) = &self.parts.workload {
+            capabilities.coordination = workload.coordination;
+        }
+        capabilities
     }
 
     fn cluster_setup(&self) -> Option<&dyn ClusterSetup> {

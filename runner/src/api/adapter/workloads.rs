@@ -12,14 +12,17 @@ use whitewater_checker::internal::check_model_past_known;
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_history::analysis::CheckResult;
 use whitewater_history::custom::{Call, EventValue, Model};
+use whitewater_target::coordination::{self, Support, WatchSupport};
 use whitewater_target::{
     Answer, Answered, BoxFuture, Change, Client as EngineClient, ClientError, Committed, Level,
     ListValue, Next, Request, Transaction,
 };
 
 use super::connections::{Connections, SharedState};
+use super::coordination::{Handler, leases, nothing, watches};
 use super::thread::Failure;
 use crate::api::client::{Completed, Generator, KeyValue, Operations, Transactions};
+use crate::api::coordination::{Leases, Watches};
 use crate::api::error::{ClientError as UserError, Error};
 use crate::api::node::Node;
 use crate::engine::rng::SeededRng;
@@ -37,6 +40,7 @@ pub(in crate::api) struct Workload {
     /// The name of the default workload for this client.
     pub(in crate::api) name: &'static str,
     pub(super) has_cas: bool,
+    pub(super) coordination: Support,
     pub(super) isolation: Option<Level>,
     pub(super) connect: Arc<Connect>,
     pub(in crate::api) generator: Option<Arc<dyn CustomWorkload>>,
@@ -49,12 +53,47 @@ impl Workload {
         connect: impl Fn(Vec<Node>) -> E + Send + Sync + 'static,
     ) -> Self {
         let connect = Arc::new(move |nodes| Box::new(connect(nodes)) as _);
-        Self { name, has_cas: false, isolation: None, connect, generator: None, check: None }
+        Self {
+            name,
+            has_cas: false,
+            coordination: Support::default(),
+            isolation: None,
+            connect,
+            generator: None,
+            check: None,
+        }
     }
 
     pub(in crate::api) fn key_value<C: KeyValue>(shared: SharedState) -> Self {
-        let connect = move |nodes| KeyValueClient::<C>(Connections::new(nodes, &shared));
-        Self { has_cas: C::HAS_CAS, ..Self::new(catalogue::DEFAULT, connect) }
+        Self::store::<C>(catalogue::DEFAULT, shared, nothing)
+    }
+
+    pub(in crate::api) fn watches<C: Watches>(shared: SharedState) -> Self {
+        let mut workload = Self::store::<C>(catalogue::WATCH, shared, watches);
+        workload.coordination.watches = Some(WatchSupport {
+            every_change: C::EVERY_CHANGE,
+            prefixes: C::HAS_PREFIXES,
+            deletes: true,
+            compaction: C::HAS_COMPACTION,
+        });
+        workload
+    }
+
+    pub(in crate::api) fn leases<C: Leases>(shared: SharedState) -> Self {
+        const {
+            assert!(
+                matches!(C::TTL.as_millis(), 100..=60_000),
+                "`Leases::TTL` must be between 100 ms and 60 s"
+            )
+        };
+        let mut workload = Self::store::<C>(catalogue::LEASE, shared, leases);
+        workload.coordination.lease_ttl_ms = Some(C::TTL.as_millis() as u32);
+        workload
+    }
+
+    fn store<C: KeyValue>(name: &'static str, shared: SharedState, handler: Handler<C>) -> Self {
+        let connect = move |nodes| KeyValueClient(Connections::new(nodes, &shared), handler);
+        Self { has_cas: C::HAS_CAS, ..Self::new(name, connect) }
     }
 
     pub(in crate::api) fn transactions<C: Transactions>(shared: SharedState, level: Level) -> Self {
@@ -92,9 +131,22 @@ fn other_request(node: u32, request: &Request) -> Result<Answer, ClientError> {
     }
 }
 
-struct KeyValueClient<C>(Connections<C>);
+struct KeyValueClient<C>(Connections<C>, Handler<C>);
 
 impl<C: KeyValue> EngineClient for KeyValueClient<C> {
+    fn coordinate(
+        &mut self,
+        node: u32,
+        request: coordination::Request,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<coordination::Response, ClientError>> {
+        let handler = self.1;
+        Box::pin(
+            self.0
+                .request(node, within, async move |client: &mut C| handler(client, request).await),
+        )
+    }
+
     fn ask(
         &mut self,
         node: u32,

@@ -22,7 +22,7 @@ use crate::console::task_progress::TaskProgress;
 use crate::engine::machine::environment::digest;
 use crate::engine::plan::Plan;
 use crate::engine::run::relative_to_cwd;
-use crate::engine::workload::catalogue::{DEFAULT, TXN};
+use crate::engine::workload::catalogue::DEFAULT;
 use crate::sim::Batch;
 use crate::sim::{threads, workload_of};
 
@@ -149,11 +149,7 @@ impl Measurement {
             seeds: seeds.clone(),
             nodes: Some(5),
             time_ms: time.as_millis() as u64,
-            workload: workload_of(
-                if subject.needs_transactions() { TXN } else { DEFAULT },
-                10,
-                200,
-            )?,
+            workload: workload_of(subject.workload().unwrap_or(DEFAULT), 10, 200)?,
             families: crate::engine::nemesis::default_families(),
             fixed_plan: None,
             is_calm: false,
@@ -244,8 +240,8 @@ impl Measurement {
             None if subject.has_to_find == Some(false) => {}
             None => words.push(format!("--mutant={}", subject.name)),
         }
-        if subject.needs_transactions() {
-            words.push(format!("--workload={TXN}"));
+        if let Some(workload) = subject.workload() {
+            words.push(format!("--workload={workload}"));
         }
         if let Some(spec) = subject.spec().filter(|_| self.is_aimed && plan.is_none()) {
             let RunSettings { workload, faults, rate, snapshot_entries } = spec.real;

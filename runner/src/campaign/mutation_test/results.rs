@@ -124,7 +124,8 @@ impl Measured<'_> {
 pub(super) fn summary(all: &[Measured<'_>]) -> String {
     let mut bugs: BTreeMap<String, Vec<&Detection>> = BTreeMap::new();
     for measured in all.iter().filter(|it| it.subject.has_to_find.is_none()) {
-        let workload = if measured.subject.needs_transactions() { " (--workload txn)" } else { "" };
+        let workload =
+            measured.subject.workload().map(|it| format!(" (--workload {it})")).unwrap_or_default();
         for (layer, runs) in measured.layers() {
             bugs.entry(format!("{layer}{workload}")).or_default().push(runs);
         }

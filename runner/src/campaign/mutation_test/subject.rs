@@ -31,8 +31,12 @@ impl Subject {
         self.mutant?.general().map(Mutant::spec)
     }
 
-    /// Whether the bug is in transactions, so that no other workload can expose it.
-    pub(super) fn needs_transactions(&self) -> bool {
-        matches!(self.mutant, Some(AnyMutant::Transaction(_)))
+    /// The only workload that can expose the bug, unless the default one can.
+    pub(super) fn workload(&self) -> Option<&'static str> {
+        match self.mutant? {
+            AnyMutant::Transaction(_) => Some(crate::engine::workload::catalogue::TXN),
+            AnyMutant::Coordination(mutant) => Some(mutant.workload()),
+            _ => None,
+        }
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use whitewater_client::coordination::{Notification, Watch};
 use whitewater_client::{
     AdminRequest, CallError, Change, ClusterClient, NodeStatus, TransactionStep, Written,
 };
@@ -102,6 +103,17 @@ enum Request {
         /// The steps in order, each `get KEY` or `append KEY NUMBER`
         #[arg(required = true, value_name = "STEP")]
         steps: Vec<String>,
+    },
+    /// Print each change of a key with its revision, until Ctrl-C
+    Watch {
+        /// The key
+        key: String,
+        /// Watch all keys that start with KEY
+        #[arg(long)]
+        prefix: bool,
+        /// Start at this revision [default: the next change]
+        #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
+        from: Option<u64>,
     },
     /// Show the status of each node
     Status {
@@ -241,6 +253,14 @@ async fn execute(caller: &mut ClusterClient, request: Request) -> Result<Exit> {
             Ok(Exit::Pass)
         }
         Request::Status { json } => status(caller, json).await,
+        Request::Watch { key, prefix, from } => {
+            let mut watch = Watch::default();
+            (watch.key, watch.is_prefix, watch.from) = (key, prefix, from.unwrap_or(0));
+            tokio::select! {
+                _ = tokio::signal::ctrl_c() => Ok(Exit::Pass),
+                ended = print_changes(caller, watch) => ended,
+            }
+        }
         Request::WatchLeader => watch_leader(caller).await,
         Request::Transfer { node } => {
             caller.send_admin(AdminRequest::Transfer(node), "").await?;
@@ -349,6 +369,34 @@ fn table(statuses: &[(String, Result<NodeStatus, String>)]) -> String {
         format!("{}\n", cells.collect::<String>().trim_end())
     };
     rows.iter().map(line).collect()
+}
+
+async fn print_changes(caller: &mut ClusterClient, mut watch: Watch) -> Result<Exit> {
+    loop {
+        for notification in caller.watch(&watch).await? {
+            match notification {
+                Notification::Event(event) => {
+                    let change = event.value.map_or(format!("delete {:?}", event.key), |value| {
+                        format!("put {:?} {value:?}", event.key)
+                    });
+                    match writeln!(std::io::stdout(), "{} {change}", event.revision) {
+                        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {
+                            return Ok(Exit::Pass);
+                        }
+                        written => written.context("write to stdout")?,
+                    }
+                }
+                Notification::Progress(revision) => watch.from = watch.from.max(revision + 1),
+                Notification::Compacted(oldest) => {
+                    return Err(usage(format!(
+                        "revision {} has been compacted; use --from {oldest} or later",
+                        watch.from
+                    )));
+                }
+                _ => {}
+            }
+        }
+    }
 }
 
 async fn watch_leader(caller: &mut ClusterClient) -> Result<Exit> {

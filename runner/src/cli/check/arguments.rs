@@ -25,7 +25,8 @@ const OUTPUT: &str = "Output";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CheckArguments {
-    /// A history file, a Jepsen store folder, - for standard input, or a run (its folder, a prefix
+    /// A history file, a Jepsen store folder, a report of etcd's robustness tests, - for
+    /// standard input, or a run (its folder, a prefix
     /// of its ID, latest, last-failed, or an archive made by `export`)
     #[arg(value_name = "RUN|FILE")]
     pub(crate) subject: String,

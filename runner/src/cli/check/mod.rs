@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use whitewater_checker::internal::check_run_reduced_with_report;
+use whitewater_checker::internal::coordination::{check_coordination, is_coordination};
 use whitewater_checker::store::run_folder::{HISTORY, RUN};
 use whitewater_checker::{CheckError, Options, Verdict, check_run_with_report, objectives_of_run};
 use whitewater_history::generate::generate;
@@ -65,6 +66,12 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
             ));
         }
         return write_generated(path, settings);
+    }
+    if !is_standard_input
+        && !whitewater_checker::store::run_folder::is_run(path)
+        && is_coordination(path)
+    {
+        return Ok(print_outcome(arguments, &check_watches_and_leases(arguments, path)?));
     }
     let is_archive = archive::is_archive(path);
     // If a path cannot be examined, reading it gives the reason.
@@ -212,6 +219,31 @@ fn check_history_file(
         outcome.unwritten.extend(written.context("write the requested reports").err());
     }
     outcome.unwritten.extend(exported.and_then(Result::err));
+    Ok(outcome)
+}
+
+fn check_watches_and_leases(arguments: &CheckArguments, path: &Path) -> anyhow::Result<Outcome> {
+    let others = [
+        ("--write", arguments.write),
+        ("--events", arguments.events.is_some()),
+        ("--export", arguments.export.is_some()),
+    ];
+    let others = others.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));
+    if let Some(flag) = arguments.history_options().iter().map(|it| it.0).chain(others).next() {
+        return Err(usage(format!(
+            "{flag} does not apply to a file of watches or leases; remove it"
+        )));
+    }
+    let mut outcome =
+        Outcome::new(check_coordination(path, &arguments.options()).map_err(refused)?);
+    if let Some(outputs) = arguments.outputs() {
+        let again = invocation::command(["check", &arguments.subject]);
+        let mut history = History::default();
+        history.has_times = true;
+        let written =
+            write_history(&history, &outcome.analysis, (&arguments.subject, &again), outputs);
+        outcome.unwritten.extend(written.context("write the requested reports").err());
+    }
     Ok(outcome)
 }
 

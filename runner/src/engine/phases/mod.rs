@@ -212,6 +212,8 @@ enum Awaited {
     Recovery {
         was_healthy: bool,
     },
+    /// Waiting for watchers to catch up and for leases to expire. The load goes on meanwhile.
+    Coordination,
     EndOfLoad,
     LoadEnded,
     /// Waiting for nodes to reach the commit index from the start of recovery. A lagging node may
@@ -310,8 +312,9 @@ impl<'a> Phases<'a> {
             Awaited::Plan(origin_ns) => self.heal_when_done(&input, origin_ns, is_late),
             Awaited::Healing => self.recover(input, shared, history),
             Awaited::Recovery { was_healthy } => {
-                self.end_load(was_healthy, &input, is_late, shared)
+                self.end_recovery(was_healthy, &input, is_late, shared, history)
             }
+            Awaited::Coordination => self.end_load(now_ns, is_late, shared),
             // Operations that are still open are aborted, and their outcomes stay unknown.
             Awaited::EndOfLoad => (is_late || input.is_idle)
                 .then(|| self.order(PhaseCommand::AbortClients, Awaited::LoadEnded, 0)),
@@ -466,12 +469,13 @@ impl<'a> Phases<'a> {
         None
     }
 
-    fn end_load(
+    fn end_recovery(
         &mut self,
         was_healthy: bool,
         input: &PhaseInput,
         is_late: bool,
         shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
     ) -> Option<PhaseStep> {
         let (now_ns, is_healthy) = (input.now_ns, was_healthy || self.is_healthy(input));
         let commits = input.view.fresh(now_ns).map(|(_, status)| status.commit);
@@ -488,6 +492,24 @@ impl<'a> Phases<'a> {
         }
         if !has_served {
             notes.push("too few operations succeeded after the last fault".into());
+        }
+        // In a cluster that has not recovered, a stuck watch or lock would only be a consequence.
+        if shared.coordination.is_active() && has_served {
+            self.until_ns =
+                shared.coordination.finish(now_ns, self.timing.recovers_within_ms(), history);
+            self.awaited = Awaited::Coordination;
+        }
+        self.end_load(now_ns, !has_served, shared)
+    }
+
+    fn end_load(
+        &mut self,
+        now_ns: u64,
+        is_late: bool,
+        shared: &mut SharedWorkload,
+    ) -> Option<PhaseStep> {
+        if shared.coordination.is_active() && !is_late {
+            return None;
         }
         shared.work = Work::Nothing;
         let deadline_ns = self.plan.workload.operation_deadline_ms * MILLISECOND;

@@ -65,6 +65,8 @@ impl Default for Cluster {
 struct History<'a>(&'a mut Cluster);
 
 impl HistoryWriter for History<'_> {
+    fn coordination(&mut self, _: whitewater_checker::internal::coordination::Record) {}
+
     fn event(&mut self, event: Event) -> u64 {
         self.0.events.push(event);
         self.0.now_ns

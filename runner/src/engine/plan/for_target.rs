@@ -275,6 +275,7 @@ pub(crate) fn restrict_workload(mut plan: Plan, target: &dyn Target) -> Result<P
             target.name()
         )));
     }
+    plan.workload.coordinate_with(target.capabilities().coordination).map_err(usage_error)?;
     let workload = workload::adapt_to_target(plan.workload.clone(), &target.profile().offers);
     Ok(Plan { workload: workload.map_err(usage_error)?, ..plan })
 }

@@ -21,12 +21,13 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::{broadcast, watch};
+use whitewater_checker::internal::coordination::Record;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::recording::raft_event::{EventRecord, EventSources, Source};
 use whitewater_checker::store::run_folder::{
-    EVENT_SOURCES, EVENTS, FAULTS, HISTORY, Lines, PROCESSES, STATUS, write_json,
+    COORDINATION, EVENT_SOURCES, EVENTS, FAULTS, HISTORY, Lines, PROCESSES, STATUS, write_json,
 };
 use whitewater_history::event::{Event, EventType, Process};
 use whitewater_processes::monotonic_ns;
@@ -42,6 +43,9 @@ const SUBSCRIBER_LAG_MAX: usize = 1_024;
 pub(crate) trait HistoryWriter {
     /// Timestamps and writes an event, and returns the timestamp.
     fn event(&mut self, event: Event) -> u64;
+
+    /// Timestamps and writes a record of the watch or lease workload.
+    fn coordination(&mut self, record: Record);
 
     fn nemesis(&mut self, f: &str, value: Value) -> u64 {
         self.event(Event::new(Process::Nemesis, EventType::Info, f, value))
@@ -62,6 +66,12 @@ pub(crate) trait HistoryWriter {
 }
 
 impl HistoryWriter for Recorder {
+    fn coordination(&mut self, record: Record) {
+        let Some(lines) = self.files.coordination.get() else { return };
+        let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
+        self.note(lines.write(&Record { time_ns: monotonic_ns(), ..record }));
+    }
+
     fn event(&mut self, event: Event) -> u64 {
         Recorder::event(self, event)
     }
@@ -81,6 +91,8 @@ struct Files {
     faults: Mutex<Lines<FaultRecord>>,
     /// Only third-party servers have this file.
     raft_events: OnceLock<Mutex<Lines<EventRecord>>>,
+    /// Only the watch and lease workloads have this file.
+    coordination: OnceLock<Mutex<Lines<Record>>>,
     subscribers: broadcast::Sender<EventRecord>,
     /// The first successful client operation since the last call to `take_served`.
     served: Mutex<Option<Event>>,
@@ -96,6 +108,7 @@ impl Recorder {
             processes: Mutex::new(PROCESSES.create(folder)?),
             faults: Mutex::new(FAULTS.create(folder)?),
             raft_events: OnceLock::new(),
+            coordination: OnceLock::new(),
             subscribers: broadcast::Sender::new(SUBSCRIBER_LAG_MAX),
             served: Mutex::default(),
             writes: Mutex::default(),
@@ -144,6 +157,13 @@ impl Recorder {
         write_json(&folder.join(EVENT_SOURCES), sources)?;
         let lines = Mutex::new(EVENTS.create(folder)?);
         self.files.raft_events.get_or_init(|| lines);
+        Ok(())
+    }
+
+    /// Starts recording watches and leases.
+    pub(crate) fn record_coordination(&self, folder: &Path) -> io::Result<()> {
+        let lines = Mutex::new(COORDINATION.create(folder)?);
+        self.files.coordination.get_or_init(|| lines);
         Ok(())
     }
 
@@ -208,6 +228,7 @@ impl Files {
         flush(&self.status)?;
         flush(&self.processes)?;
         self.raft_events.get().map_or(Ok(()), flush)?;
+        self.coordination.get().map_or(Ok(()), flush)?;
         flush(&self.faults)
     }
 

@@ -30,7 +30,7 @@ use crate::engine::record::Recorder;
 use crate::engine::rng::SeededRng;
 use crate::engine::store::{RunFolder, Store};
 use crate::engine::workload::{
-    Client, ClientPool, ClientSetup, CustomWorkload, Routing, SharedWorkload, Worker,
+    ClientPool, CustomWorkload, Routing, SharedWorkload, Worker, actors,
 };
 use whitewater_disk::{Disks, MetadataRules};
 use whitewater_processes::SetupError;
@@ -241,6 +241,12 @@ fn configure_cluster(
         recorded.context("create the file for Raft events")?;
         cluster.folder = Some(folder.path.clone());
     }
+    if config.plan.workload.coordination() != Default::default() {
+        cluster
+            .recorder()
+            .record_coordination(&folder.path)
+            .context("create the file for watches and leases")?;
+    }
     // Intercepting syncs slows each of them down, so do it only if needed.
     let plan = &config.plan;
     let has_seccomp = !cluster.dials.is_empty();
@@ -404,9 +410,9 @@ impl RunContext {
         let probing = plan.workload.probing;
         let watchers = clients..clients + probing.watchers;
         let is_possible = |number: &u32| self.router.is_none() || !watchers.contains(number);
-        let workers =
-            (0..clients + probing.extra_clients()).filter(is_possible).map(|number| Worker {
-                client: Client::new(ClientSetup::from_plan(plan, number)),
+        let workers = (0..).zip(actors(plan, None)).filter(|it| is_possible(&it.0)).map(
+            |(number, client)| Worker {
+                client,
                 connections: match number < clients {
                     true => self.connections(number),
                     false => {
@@ -414,10 +420,12 @@ impl RunContext {
                     }
                 },
                 recorder: self.recorder.clone(),
-            });
+            },
+        );
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
         shared.generator.custom.clone_from(&self.custom_workload);
         shared.patience.is_measuring = true;
+        shared.coordination.may_lose_packets = self.network.has_packets;
         ClientPool::new(workers.collect(), shared)
     }
 }

@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use serde_json::Value;
+pub(crate) use whitewater_checker::internal::coordination::{LEASE, WATCH};
 use whitewater_target::{Change, OperationKind, SupportedOperations};
 
 use super::Action;
@@ -331,17 +332,23 @@ pub(crate) fn default_for(supported: &SupportedOperations) -> &'static str {
 }
 
 /// All workloads. The default is first.
-static WORKLOADS: [&WorkloadSpec; 7] =
+pub(crate) static WORKLOADS: [&WorkloadSpec; 7] =
     [&REGISTER, &APPEND, &SET, &COUNTER, &QUEUE, &LOCK, &TRANSACTIONS];
 
+/// The workloads with clients and keys of their own. They run beside any others, or else beside `register`.
+pub(crate) const COORDINATION: [&str; 2] = [WATCH, LEASE];
+
 pub(crate) fn names() -> Vec<&'static str> {
-    WORKLOADS.iter().map(|spec| spec.name).collect()
+    WORKLOADS.iter().map(|spec| spec.name).chain(COORDINATION).collect()
 }
 
 /// Looks up a comma-separated list of workloads, skipping unknown names.
 pub(crate) fn specs(names: &str) -> Vec<&'static WorkloadSpec> {
     let spec =
         |name: &str| WORKLOADS.into_iter().chain([&TEST_DEFINED]).find(|spec| spec.name == name);
+    if names.split(',').all(|name| COORDINATION.contains(&name)) {
+        return vec![&REGISTER];
+    }
     names.split(',').filter_map(spec).collect()
 }
 

@@ -8,12 +8,12 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use whitewater_processes::monotonic_ns;
 
-use super::{Call, Client, Input, Reply, SharedWorkload, Step, Work};
+use super::{Actor, Call, Input, Reply, SharedWorkload, Step, Work};
 use crate::engine::record::Recorder;
 
 /// A client with its connections and recorder.
 pub(crate) struct Worker {
-    pub(crate) client: Client,
+    pub(crate) client: Box<dyn Actor>,
     pub(crate) connections: Box<dyn whitewater_target::Client>,
     pub(crate) recorder: Recorder,
 }
@@ -47,9 +47,7 @@ impl ClientPool {
     /// Starts all idle clients on the current work. `timeout_ns` sets a new operation timeout.
     pub(crate) fn work(&mut self, timeout_ns: Option<u64>) {
         for mut worker in self.idle.drain(..) {
-            timeout_ns
-                .into_iter()
-                .for_each(|timeout_ns| worker.client.setup.deadline_ns = timeout_ns);
+            timeout_ns.into_iter().for_each(|timeout_ns| worker.client.set_timeout(timeout_ns));
             self.busy.spawn(drive(worker, self.shared.clone()));
         }
     }
@@ -103,6 +101,9 @@ pub(super) async fn send(
         Call::Single(it) => connections.ask(node, it, time).await.map(Reply::Single),
         Call::Custom(key, it) => {
             connections.invoke(node, key, it.invocation, time).await.map(Reply::Custom)
+        }
+        Call::Coordinate(it) => {
+            connections.coordinate(node, it, time).await.map(Reply::Coordinated)
         }
         Call::Transaction(it) => connections.transact(node, it, time).await.map(Reply::Committed),
     }

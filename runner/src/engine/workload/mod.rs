@@ -4,14 +4,17 @@
 //! the responses. A [`Client`] decides when to send them and to which node. Clients are run by the
 //! driver on a real cluster, and by the event queue in the simulator.
 
+mod actor;
 pub(crate) mod catalogue;
 mod client;
+mod coordination;
 mod custom;
 mod driver;
 mod generator;
 mod patience;
 mod plan;
 mod probing;
+mod roster;
 pub(crate) mod scripted;
 mod shared;
 mod tally;
@@ -22,12 +25,14 @@ use bytes::Bytes;
 use serde_json::Value;
 use whitewater_target::{Change, TransactionStep};
 
+pub(crate) use actor::Actor;
 use catalogue::number;
 pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Reply, Step};
 pub(crate) use custom::{CustomOperation, CustomWorkload};
 pub(crate) use driver::{ClientPool, Worker};
 pub(crate) use plan::{WorkloadError, WorkloadPlan, adapt_to_target, adaptation_note, kinds};
 pub(crate) use probing::Probing;
+pub(crate) use roster::actors;
 pub(crate) use shared::{Burst, Load, SharedWorkload, Task, Work};
 pub(crate) use tally::{Counts, Tally};
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use whitewater_reports::group_by_key;
+use whitewater_target::coordination::Support;
 use whitewater_target::{Level, OperationKind, SupportedOperations};
 
 use super::Probing;
@@ -14,6 +15,10 @@ use super::catalogue::{self, Need, WeightedOperation, WorkloadSpec};
 pub(crate) enum WorkloadError {
     #[error("workload.name `{name}` is unknown; expected one of {}", catalogue::names().join(", "))]
     Unknown { name: String },
+    #[error(
+        "--workload {0} needs a target that offers it; define [{0}] in the target file (see docs/watches-and-leases.md)"
+    )]
+    NotOffered(&'static str),
     #[error("--workload {name}: list each workload only once")]
     Repeated { name: String },
     #[error("--workload {name}: `txn` cannot be combined with other workloads; run it separately")]
@@ -67,6 +72,9 @@ pub(crate) struct WorkloadPlan {
     /// The isolation level that transactions are checked against. Other workloads have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) consistency: Option<Level>,
+    /// The target's watches and leases, if the workload uses them. `None` stands for those of the bundled server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) coordination: Option<Support>,
 }
 
 impl WorkloadPlan {
@@ -85,6 +93,7 @@ impl WorkloadPlan {
             by_cas: Vec::new(),
             reads_at_every_node: false,
             probing: Probing::default(),
+            coordination: None,
             consistency: specs.iter().any(|spec| spec.is_transactional()).then(Level::default),
         }
     }
@@ -93,13 +102,39 @@ impl WorkloadPlan {
         self.name == catalogue::TXN
     }
 
+    fn has(&self, workload: &str) -> bool {
+        self.name.split(',').any(|it| it == workload)
+    }
+
+    /// The watches and leases that the workload uses.
+    pub(crate) fn coordination(&self) -> Support {
+        let Support { watches, lease_ttl_ms } = self.coordination.unwrap_or(Support::BUNDLED);
+        Support {
+            watches: watches.filter(|_| self.has(catalogue::WATCH)),
+            lease_ttl_ms: lease_ttl_ms.filter(|_| self.has(catalogue::LEASE)),
+        }
+    }
+
+    /// Uses the watches and leases that a target offers.
+    pub(crate) fn coordinate_with(&mut self, offered: Support) -> Result<(), WorkloadError> {
+        self.coordination =
+            catalogue::COORDINATION.iter().any(|it| self.has(it)).then_some(offered);
+        let all = [
+            (catalogue::WATCH, offered.watches.is_some()),
+            (catalogue::LEASE, offered.lease_ttl_ms.is_some()),
+        ];
+        all.into_iter()
+            .find(|(name, is_offered)| self.has(name) && !is_offered)
+            .map_or(Ok(()), |it| Err(WorkloadError::NotOffered(it.0)))
+    }
+
     /// Rejects unknown workloads and invalid combinations.
     pub(crate) fn validate(&self) -> Result<(), WorkloadError> {
         let name = self.name.clone();
         let specs = catalogue::specs(&self.name);
         let workloads = self.name.split(',').count();
         let distinct: BTreeSet<&str> = self.name.split(',').collect();
-        if specs.len() < workloads {
+        if distinct.iter().any(|it| catalogue::specs(it).is_empty()) {
             Err(WorkloadError::Unknown { name })
         } else if workloads == 1 {
             Ok(())
@@ -107,10 +142,10 @@ impl WorkloadPlan {
             Err(WorkloadError::Repeated { name })
         } else if distinct.contains(catalogue::TXN) {
             Err(WorkloadError::CombinedWithTransactions { name })
-        } else if let Some(spec) = specs.iter().find(|spec| !spec.has_reads()) {
+        } else if let Some(spec) = specs.iter().find(|spec| specs.len() > 1 && !spec.has_reads()) {
             Err(WorkloadError::CombinedWithoutReads { name, without_reads: spec.name })
-        } else if (self.keys as usize) < workloads {
-            Err(WorkloadError::TooFewKeys { name, workloads })
+        } else if (self.keys as usize) < specs.len() {
+            Err(WorkloadError::TooFewKeys { name, workloads: specs.len() })
         } else {
             Ok(())
         }

@@ -71,7 +71,9 @@ impl ScriptedCall {
             (Ok(Reply::Committed(it)), Action::Transaction(steps)) => {
                 Event { value: transactions::to_history(steps, &it.reads), ..ok }
             }
-            (Ok(Reply::Committed(_)), _) => unreachable!("only a transaction commits"),
+            (Ok(Reply::Committed(_) | Reply::Coordinated(_)), _) => {
+                unreachable!("a reply is of the same kind as its call")
+            }
             (Ok(Reply::Custom(value)), _) => Event { value: value.clone(), ..ok },
             (Err(error), action) => {
                 let kind = if error.is_indefinite && !action.is_read_only() {

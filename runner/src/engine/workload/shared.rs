@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use super::coordination::Coordination;
 use super::generator::Generator;
 use super::patience::Patience;
 use super::{Operation, Tally, WorkloadPlan};
@@ -26,6 +27,7 @@ pub(crate) struct SharedWorkload {
     pub(crate) burst: Option<Burst>,
     pub(crate) load: Load,
     pub(crate) patience: Patience,
+    pub(crate) coordination: Coordination,
 }
 
 /// How much the clients write. A fault sequence can change it for some of its stages.
@@ -79,6 +81,7 @@ impl SharedWorkload {
             burst: None,
             load: Load::Usual,
             patience: Patience::default(),
+            coordination: Coordination::new(plan.coordination()),
         }
     }
 

@@ -103,6 +103,27 @@ fn only_the_isolation_check_finds_the_mutants_of_transactions() {
 }
 
 #[test]
+fn each_check_of_watches_and_leases_finds_its_mutant_and_holds_without_it() {
+    let checked = |mutant, workload, seed| {
+        let plan = batch(mutant, workload, 15_000).plan(seed).unwrap();
+        check(&plan, &simulate(&plan, mutant))
+    };
+    let correct = checked(None, "append,watch,lease", 1);
+    assert_eq!(correct.verdict, Verdict::Pass);
+    for any in AnyMutant::all() {
+        let AnyMutant::Coordination(mutant) = any else { continue };
+        let own = correct.checks.iter().find(|it| it.name == mutant.check()).unwrap();
+        assert_eq!(own.state.word(), "holds", "{own:?}");
+        assert!(
+            (1..=5).any(|seed| checked(Some(any), mutant.workload(), seed)
+                .broken()
+                .contains(&own.name)),
+            "{any}"
+        );
+    }
+}
+
+#[test]
 fn members_and_leaders_change_on_request_and_all_are_back_at_the_end() {
     assert_faults_take_effect_and_pass(&["membership", "transfer"], 4);
 }

@@ -11,10 +11,10 @@ use whitewater_server::kv::Effect;
 use whitewater_server::machine::Reply;
 use whitewater_server::transaction::{self, Verdict};
 
-use super::{Arrival, OPERATOR, SimEvent, World};
+use super::{Arrival, OPERATOR, SimEvent, World, coordination};
 use crate::engine::plan::Plan;
 use crate::engine::proxy::Endpoint;
-use crate::engine::workload::{self, Client, ClientSetup, IdlePeriod, Input, Routing, Step};
+use crate::engine::workload::{self, Actor, IdlePeriod, Input, Routing, Step};
 use crate::sim::conditions::Conditions;
 use crate::sim::host::{Call, Process, host_of};
 use whitewater_target::{
@@ -27,13 +27,13 @@ const BREAK_NS: u64 = 200_000;
 
 #[derive(Debug)]
 pub(super) struct Worker {
-    client: Client,
+    client: Box<dyn Actor>,
     /// Numbers the client's waits, so that an event for an earlier wait can be ignored.
     turn: u64,
     /// The node whose reply the client is waiting for.
     pending_node: Option<u32>,
-    /// That request is a transaction.
-    is_transacting: bool,
+    /// Converts a node's reply to that request.
+    convert: fn(u32, answer::Answer) -> Result<workload::Reply, ClientError>,
     /// The client has no work left.
     is_idle: bool,
     /// The client was stopped in the middle of an operation.
@@ -45,19 +45,15 @@ pub(super) fn workers(plan: &Plan, conditions: &Conditions) -> Vec<Worker> {
     let in_a_million = conditions.doze_in_a_million;
     let for_ns = conditions.session_expiry_ms * MILLISECOND * 5 / 4;
     let doze = (in_a_million > 0).then_some(IdlePeriod { in_a_million, for_ns });
-    let worker = |number| {
-        let client =
-            Client::new(ClientSetup { idle: doze, ..ClientSetup::from_plan(plan, number) });
-        Worker {
-            client,
-            turn: 0,
-            pending_node: None,
-            is_transacting: false,
-            is_idle: true,
-            is_gone: false,
-        }
+    let worker = |client| Worker {
+        client,
+        turn: 0,
+        pending_node: None,
+        convert: convert_reply,
+        is_idle: true,
+        is_gone: false,
     };
-    (0..plan.workload.clients + plan.workload.probing.extra_clients()).map(worker).collect()
+    workload::actors(plan, doze).map(worker).collect()
 }
 
 impl World<'_> {
@@ -66,7 +62,7 @@ impl World<'_> {
         for client in 0..self.clients.len() {
             let worker = &mut self.clients[client];
             if mem::take(&mut worker.is_idle) {
-                each_ns.into_iter().for_each(|each_ns| worker.client.setup.deadline_ns = each_ns);
+                each_ns.into_iter().for_each(|each_ns| worker.client.set_timeout(each_ns));
                 self.later(client, self.now_ns, Input::Woken);
             }
         }
@@ -118,7 +114,14 @@ impl World<'_> {
         request: workload::Call,
         deadline_ns: u64,
     ) {
-        self.clients[client].is_transacting = matches!(request, workload::Call::Transaction(_));
+        self.clients[client].convert = match &request {
+            workload::Call::Transaction(_) => convert_verdict,
+            workload::Call::Coordinate(it) if coordination::is_plain_write(it) => {
+                |_, it| convert_coordination(it, true)
+            }
+            workload::Call::Coordinate(_) => |_, it| convert_coordination(it, false),
+            _ => convert_reply,
+        };
         self.clients[client].pending_node = Some(node);
         let timeout = Duration::from_nanos(deadline_ns.saturating_sub(self.now_ns));
         let silence = Input::Response(Err(ClientError::silence(request.is_write(), timeout)));
@@ -146,10 +149,7 @@ impl World<'_> {
             return self.nemesis.answered(call.number, &answer);
         }
         // The reply to an earlier request is discarded, so its kind does not matter.
-        let result = match self.clients[call.client].is_transacting {
-            true => convert_verdict(node, answer).map(workload::Reply::Committed),
-            false => convert_reply(node, answer).map(workload::Reply::Single),
-        };
+        let result = (self.clients[call.client].convert)(node, answer);
         self.reply(node, call, result);
     }
 
@@ -197,6 +197,9 @@ pub(super) fn submit(
 ) {
     let request = match request {
         workload::Call::Single(request) => request,
+        workload::Call::Coordinate(request) => {
+            return coordination::submit(process, call, request, time_ms);
+        }
         workload::Call::Custom(..) => unreachable!("the simulator runs no test's own operations"),
         workload::Call::Transaction(sent) => {
             let step = |step: &TransactionStep| {
@@ -225,7 +228,7 @@ pub(super) fn submit(
     process.node.write(command, call);
 }
 
-fn convert_reply(node: u32, answer: answer::Answer) -> Result<Answer, ClientError> {
+fn convert_reply(node: u32, answer: answer::Answer) -> Result<workload::Reply, ClientError> {
     let result = match answer.outcome {
         Outcome::Value(value) => Answered::Value(value),
         Outcome::Reply(Reply::Opened(id)) => Answered::Opened(id),
@@ -233,10 +236,14 @@ fn convert_reply(node: u32, answer: answer::Answer) -> Result<Answer, ClientErro
         Outcome::Reply(_) | Outcome::Changed => Answered::Written,
         Outcome::Failure(failure) => return Err(client_error(failure)),
     };
-    Ok(Answer { result, node, term: (answer.term > 0).then_some(answer.term) })
+    Ok(workload::Reply::Single(Answer {
+        result,
+        node,
+        term: (answer.term > 0).then_some(answer.term),
+    }))
 }
 
-fn convert_verdict(node: u32, answer: answer::Answer) -> Result<Committed, ClientError> {
+fn convert_verdict(node: u32, answer: answer::Answer) -> Result<workload::Reply, ClientError> {
     let verdict = match answer.outcome {
         Outcome::Failure(failure) => return Err(client_error(failure)),
         Outcome::Reply(Reply::Effect(effect)) => Verdict::from_effect(&effect),
@@ -245,11 +252,30 @@ fn convert_verdict(node: u32, answer: answer::Answer) -> Result<Committed, Clien
     match verdict {
         Some(Verdict::Committed(reads)) => {
             let reads = reads.iter().map(|read| ListValue::from_stored(read.as_deref()));
-            Ok(Committed::new(reads.collect()).at(node, (answer.term > 0).then_some(answer.term)))
+            Ok(workload::Reply::Committed(
+                Committed::new(reads.collect()).at(node, (answer.term > 0).then_some(answer.term)),
+            ))
         }
         Some(Verdict::Aborted) => Err(ClientError::aborted("a conflict")),
         _ => Err(ClientError::unreachable(true, "the reply is not that of a transaction")),
     }
+}
+
+fn convert_coordination(
+    answer: answer::Answer,
+    is_plain_write: bool,
+) -> Result<workload::Reply, ClientError> {
+    let response = match answer.outcome {
+        Outcome::Failure(failure) => return Err(client_error(failure)),
+        Outcome::Reply(Reply::Effect(effect)) if is_plain_write => {
+            Some(coordination::written(&effect, answer.index))
+        }
+        Outcome::Reply(Reply::Effect(effect)) => coordination::response(&effect),
+        _ => None,
+    };
+    response
+        .map(workload::Reply::Coordinated)
+        .ok_or_else(|| ClientError::unreachable(true, "the reply is of another kind"))
 }
 
 fn client_error(failure: Failure) -> ClientError {

@@ -4,6 +4,7 @@
 //! delivers them after a virtual delay that depends on the background and planned faults.
 
 mod clients;
+mod coordination;
 mod nemesis;
 
 use std::collections::BTreeMap;

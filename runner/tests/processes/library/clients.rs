@@ -12,7 +12,7 @@ use whitewater_client::{AdminRequest, Answered, Change, ListValue, Next, Request
 use super::decided;
 use crate::harness::{Bench, WHITEWATER, lines};
 
-pub(super) struct Grpc(whitewater_client::Node<Channel>);
+pub(super) struct Grpc(pub(super) whitewater_client::Node<Channel>);
 
 impl Client for Grpc {
     async fn connect(node: &Node) -> Result<Self, ClientError> {
@@ -22,7 +22,7 @@ impl Client for Grpc {
     }
 }
 
-fn convert(error: whitewater_client::ClientError) -> ClientError {
+pub(super) fn convert(error: whitewater_client::ClientError) -> ClientError {
     match (error.is_indefinite, &error.next) {
         (true, _) => ClientError::unknown(error),
         (false, Next::Leader { node, .. }) => ClientError::not_leader(Some(*node)),

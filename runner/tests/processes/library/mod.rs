@@ -3,6 +3,7 @@
 
 mod cleanup;
 mod clients;
+mod coordination;
 #[expect(dead_code, reason = "the example's `main` is not called")]
 #[path = "../../../examples/fenced_lock/main.rs"]
 mod fenced_lock;

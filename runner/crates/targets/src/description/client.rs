@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use toml::de::DeValue;
+use whitewater_checker::internal::coordination::{LEASE, WATCH};
 
 use super::error::FileError;
 use super::notation::Arguments;
@@ -91,6 +92,8 @@ impl EtcdReads {
 
 const WORKLOADS_HELP: &str = "a client needs the operations of one workload: `read` with `write`, `append`, `add` or `increment`; \
                               `enqueue` and `dequeue`; `acquire` and `release`; or `txn`";
+/// What a shim can list in `operations` for watches and leases.
+const COORDINATION: [&str; 5] = [WATCH, "watch_prefix", "delete", "compact", LEASE];
 const KINDS: [&str; 6] = ["http", "resp", "shim", "command", "etcd", "postgres"];
 const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped before";
 const COMMAND_KEYS: &str = "run value absent ok swapped before";
@@ -187,7 +190,11 @@ impl Reader<'_> {
         value: &Value<'_>,
     ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
         let table = self.table(value, "to command operations only")?;
-        let names: Vec<_> = operations().map(|(name, _)| (name, name)).collect();
+        let names: Vec<_> = operations()
+            .map(|(name, _)| name)
+            .chain(COORDINATION)
+            .map(|name| (name, name))
+            .collect();
         let list =
             |key| optional(table, key, |all| self.list(all, |kind| self.choice(kind, &names)));
         let operations = match (list("operations")?, list("only")?) {

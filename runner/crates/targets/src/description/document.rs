@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue};
+use whitewater_checker::internal::coordination::{LEASE, WATCH};
 use whitewater_checker::recording::target::{Guarantees, Reads};
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_history::txn::Level;
 
 use super::admin::AdminSection;
 use super::client::{ClientSection, TXN};
+use super::coordination::CoordinationSection;
 use super::error::FileError;
 use super::events::EventsSection;
 use super::notation::{Arguments, READINESS, SIGNAL, TIME, readiness, signal, time};
@@ -54,7 +56,7 @@ const PANICS: [&str; 4] =
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
                     lists env stop stop_within ready panics client errors status state promises times build \
-                    events admin faults skip known sync_first_boot headers tls services";
+                    events admin faults skip known sync_first_boot headers tls services watch lease";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
@@ -83,6 +85,7 @@ pub struct TargetFile {
     pub(crate) lists: BTreeMap<String, List>,
     pub(crate) env: Vec<(String, Template)>,
     pub(crate) client: Option<ClientSection>,
+    pub(crate) coordination: CoordinationSection,
     /// The isolation level, or `None` if the client has no transactions.
     pub(crate) consistency: Option<Level>,
     /// Send requests only to the leader, because a follower's response would look like a lost
@@ -120,6 +123,7 @@ impl TargetFile {
         all.extend(self.status.iter().filter_map(StatusSource::request));
         all.extend(self.admin.members.iter().map(|it| &it.exchange));
         all.extend(self.admin.faults.iter().flat_map(|it| it.stop.iter().chain([&it.start])));
+        all.extend(self.coordination.requests.values().map(|it| &it.exchange));
         all.extend(self.setup_requests.values().flatten().map(|it| &it.exchange));
         all.into_iter().flat_map(|it| it.before.iter().map(|before| &before.exchange).chain([it]))
     }
@@ -311,6 +315,8 @@ impl Reader<'_> {
             ("admin", "remove it: Maelstrom has no admin requests"),
             ("faults", "remove it: Maelstrom nodes have no address to send a request to"),
             ("headers", "remove it: Maelstrom nodes get no HTTP requests"),
+            (WATCH, "remove it: Maelstrom has no watches"),
+            (LEASE, "remove it: Maelstrom has no leases"),
             ("tls", "remove it: Maelstrom nodes have no connections"),
             ("services", "remove it: Maelstrom nodes can only talk to each other"),
             ("ready", "remove it: a node is ready when it has replied to `init`"),
@@ -369,6 +375,7 @@ impl Reader<'_> {
         let times = table.get("times").and_then(|times| times.get_ref().as_table());
         let admin = requests.admin(table, status.as_ref(), status_fields)?;
         Ok(TargetFile {
+            coordination: requests.coordination(table, client.as_ref())?,
             ready_request: requests.ready_request(&profile.manner.ready),
             variables: requests.variables,
             tls: requests.tls,

@@ -196,7 +196,7 @@ impl Reader<'_> {
         Ok(captures)
     }
 
-    fn capture(
+    pub(super) fn capture(
         &self,
         value: &Value<'_>,
         is_json: bool,
@@ -289,6 +289,9 @@ impl Reader<'_> {
         is_json: bool,
         known: &AllowedNames<'_>,
     ) -> Result<Extractor, FileError> {
+        if key == "refused" {
+            return Ok(Extractor::Rule(Box::new(self.rule(value, known)?)));
+        }
         let may_be_rule = matches!(key, "absent" | "ok" | "swapped")
             || matches!(key, "leads" | "learner") && is_json;
         if may_be_rule && value.get_ref().is_table() {

@@ -8,6 +8,7 @@
 
 mod admin;
 mod client;
+pub(crate) mod coordination;
 mod document;
 mod error;
 mod events;

@@ -22,6 +22,7 @@ pub(crate) use results::TestResults;
 use waiting::Wait;
 
 mod admin;
+mod coordination;
 mod events;
 mod faults;
 mod network;
@@ -167,6 +168,7 @@ impl<'a> SmokeTest<'a> {
         }
         self.other_workloads().await;
         self.transactions().await;
+        self.watches_and_leases().await;
         self.report_status().await;
         self.report_states().await;
         if !self.may_go_on("they need a target file that works without faults") {

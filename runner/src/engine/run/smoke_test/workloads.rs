@@ -12,10 +12,7 @@ use crate::engine::workload::catalogue::{self, WorkloadSpec};
 use crate::engine::workload::trial::{Expected, script};
 
 fn native(supported: &SupportedOperations) -> impl Iterator<Item = &'static WorkloadSpec> {
-    catalogue::names()
-        .into_iter()
-        .flat_map(catalogue::specs)
-        .filter(|it| it.is_native_to(supported))
+    catalogue::WORKLOADS.into_iter().filter(|it| it.is_native_to(supported))
 }
 
 impl Expected {

@@ -1,6 +1,6 @@
 //! The values that pass between a client and its driver.
 
-use whitewater_target::{Answer, ClientError, Committed, Request, Transaction};
+use whitewater_target::{Answer, ClientError, Committed, Request, Transaction, coordination};
 
 use crate::engine::workload::CustomOperation;
 
@@ -12,6 +12,7 @@ pub(crate) enum Call {
     Transaction(Transaction),
     /// A test's own operation on a key.
     Custom(String, CustomOperation),
+    Coordinate(coordination::Request),
 }
 
 impl Call {
@@ -19,6 +20,7 @@ impl Call {
     pub(crate) fn is_write(&self) -> bool {
         match self {
             Call::Single(request) => matches!(request, Request::Write { .. }),
+            Call::Coordinate(request) => request.is_write(),
             Call::Custom(_, operation) => !operation.is_read_only,
             Call::Transaction(transaction) => !transaction.is_read_only(),
         }
@@ -32,6 +34,7 @@ pub(crate) enum Reply {
     Committed(Committed),
     /// The value of the completion in the history.
     Custom(serde_json::Value),
+    Coordinated(coordination::Response),
 }
 
 /// The event that ended a wait.

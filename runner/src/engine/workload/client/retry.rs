@@ -138,6 +138,7 @@ impl Client {
                 None => self.record_answer(context, invocation, answer),
             },
             Reply::Committed(committed) => self.record_commit(context, invocation, &committed),
+            Reply::Coordinated(_) => unreachable!("this client has no watches or leases"),
             Reply::Custom(value) => self.record_custom(context, invocation, value),
         }
     }

@@ -111,6 +111,8 @@ struct Script {
 }
 
 impl HistoryWriter for Vec<Event> {
+    fn coordination(&mut self, _: whitewater_checker::internal::coordination::Record) {}
+
     fn event(&mut self, event: Event) -> u64 {
         self.push(event);
         0
@@ -272,6 +274,7 @@ impl Script {
                     Call::Transaction(Transaction { steps, command, .. }) => {
                         format!("{} as {command:?}", transactions::to_history(steps, &[]))
                     }
+                    Call::Coordinate(request) => format!("{request:?}"),
                     Call::Custom(key, operation) => format!("{} on {key}", operation.invocation),
                     Call::Single(Request::OpenSession) => "a session".into(),
                     Call::Single(Request::Get { key, leader_only: true }) => {

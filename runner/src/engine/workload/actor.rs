@@ -1,0 +1,34 @@
+//! What a driver needs of a client, whatever its workload.
+
+use super::{Client, Input, SharedWorkload, Step};
+use crate::engine::record::HistoryWriter;
+
+pub(crate) trait Actor: Send + std::fmt::Debug {
+    /// Handles an input and returns the next step.
+    fn step(
+        &mut self,
+        now_ns: u64,
+        input: Input,
+        shared: &mut SharedWorkload,
+        history: &mut dyn HistoryWriter,
+    ) -> Step;
+
+    /// Sets the timeout for the final operations, if it takes part in them.
+    fn set_timeout(&mut self, _timeout_ns: u64) {}
+}
+
+impl Actor for Client {
+    fn step(
+        &mut self,
+        now_ns: u64,
+        input: Input,
+        shared: &mut SharedWorkload,
+        history: &mut dyn HistoryWriter,
+    ) -> Step {
+        Client::step(self, now_ns, input, shared, history)
+    }
+
+    fn set_timeout(&mut self, timeout_ns: u64) {
+        self.setup.deadline_ns = timeout_ns;
+    }
+}

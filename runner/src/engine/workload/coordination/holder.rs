@@ -1,0 +1,176 @@
+//! A client that competes for a lock. It renews its lease a few times, and then releases it, abandons it, or stalls and
+//! tries to renew it late.
+
+use std::time::Duration;
+
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::coordination::{Entry, TTL_FACTOR_MAX};
+use whitewater_target::coordination::{Lease, Request, Response};
+use whitewater_target::{ClientError, Next};
+
+use super::Role;
+use super::caller::{RETRY_PAUSE_NS, Turn};
+use super::shared::MARGIN_NS;
+use crate::engine::workload::Step;
+
+/// Many servers restart all timers at each election, so an abandoned lock can stay held for as long as the faults last.
+/// With this many locks, holders still find a free one.
+const LOCKS: u64 = 48;
+const RENEWALS_MAX: u64 = 12;
+/// The pause between two requests for a lock.
+const CONTEND_PAUSE_MS: (u64, u64) = (20, 200);
+/// How often a lease is renewed after it was reported as expired.
+const PROBES: u32 = 5;
+
+/// How a client chooses its locks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rivalry {
+    /// It takes any lock, and shows it to the rivals.
+    Contested,
+    /// It takes any lock, and hides it. Usually nothing but the server's timer then ends the lease.
+    Alone,
+    /// It asks for the locks that others hold.
+    Rival,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum State {
+    Contending,
+    Holding { renewals_left: u64 },
+    Releasing,
+    Expired { probes_left: u32 },
+}
+
+#[derive(Debug)]
+pub(super) struct Holder {
+    rivalry: Rivalry,
+    lock: u64,
+    lease: Lease,
+    ttl_ns: u64,
+    /// The call that acquired the lease.
+    acquire: u64,
+    state: State,
+    due_ns: u64,
+    /// Whether the latest request was sent after the last fault.
+    is_final: bool,
+}
+
+impl Holder {
+    pub(super) fn new(rivalry: Rivalry, ttl_ms: u32) -> Self {
+        let mut lease = Lease::default();
+        lease.ttl = Duration::from_millis(ttl_ms.into());
+        Self {
+            rivalry,
+            lock: 0,
+            lease,
+            ttl_ns: u64::from(ttl_ms) * MILLISECOND,
+            acquire: 0,
+            state: State::Contending,
+            due_ns: 0,
+            is_final: false,
+        }
+    }
+
+    fn choose_lock(&mut self, turn: &mut Turn<'_>) {
+        let wanted: Vec<u64> = match self.rivalry {
+            _ if self.is_final => turn.shared.unfreed.iter().copied().collect(),
+            Rivalry::Rival => turn.shared.contested.values().copied().collect(),
+            Rivalry::Contested | Rivalry::Alone => Vec::new(),
+        };
+        self.lock = if wanted.is_empty() { turn.between(1, LOCKS) } else { turn.pick(&wanted) };
+        self.lease.key = format!("lease-{}", self.lock);
+        turn.shared.unfreed.insert(self.lock);
+    }
+
+    /// The next state of a valid lease, and the pause before it.
+    fn hold(&self, turn: &mut Turn<'_>, renewals_left: u64) -> (State, u64) {
+        let usual_ns = turn.between(self.ttl_ns / 10, self.ttl_ns / 2);
+        match (renewals_left, turn.between(1, 4)) {
+            (1.., _) => (State::Holding { renewals_left: renewals_left - 1 }, usual_ns),
+            (0, 1) => (State::Releasing, usual_ns),
+            (0, 2) => (State::Contending, usual_ns),
+            (0, _) => (
+                State::Holding { renewals_left: 0 },
+                turn.between(self.ttl_ns * 3 / 4, self.ttl_ns * TTL_FACTOR_MAX + usual_ns),
+            ),
+        }
+    }
+}
+
+impl Role for Holder {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+        if let Some(finish) = turn.shared.finish {
+            let end_ns =
+                finish.since_ns + TTL_FACTOR_MAX * self.ttl_ns + finish.within_ns + MARGIN_NS;
+            if turn.shared.unfreed.is_empty() || turn.now_ns > end_ns {
+                return Step::Idle;
+            }
+            // Every lease is abandoned, so that only its expiry can free the lock.
+            (self.state, self.is_final) = (State::Contending, true);
+        }
+        if turn.now_ns < self.due_ns {
+            return turn.wait((self.due_ns - turn.now_ns).min(MARGIN_NS / 10));
+        }
+        let lease = self.acquire;
+        match self.state {
+            State::Contending => {
+                self.choose_lock(turn);
+                self.acquire = turn.shared.calls + 1;
+                (self.lease.holder, self.lease.id) =
+                    (format!("holder-{}", self.acquire), String::new());
+                let entry = Entry::Acquire {
+                    key: self.lease.key.clone(),
+                    ttl_ms: self.ttl_ns / MILLISECOND,
+                };
+                turn.call(entry, Request::Acquire(self.lease.clone()))
+            }
+            State::Holding { .. } | State::Expired { .. } => {
+                turn.call(Entry::Renew { lease }, Request::Renew(self.lease.clone()))
+            }
+            State::Releasing => {
+                turn.call(Entry::Release { lease }, Request::Release(self.lease.clone()))
+            }
+        }
+    }
+
+    fn learn(&mut self, turn: &mut Turn<'_>, response: Result<Response, ClientError>) -> u64 {
+        let response = turn.complete(response);
+        if response.is_some() && matches!(self.state, State::Expired { .. }) {
+            turn.move_on(&Next::Elsewhere);
+        }
+        let (state, pause_ns) = match (self.state, response) {
+            (State::Contending, Some(Response::Granted(grant))) => {
+                self.lease.id = grant.id;
+                if self.is_final {
+                    turn.shared.unfreed.remove(&self.lock);
+                    return 0;
+                }
+                if self.rivalry == Rivalry::Contested {
+                    turn.shared.contested.insert(turn.caller.number, self.lock);
+                }
+                let renewals = if self.rivalry == Rivalry::Rival || turn.one_in(2) {
+                    0
+                } else {
+                    turn.between(1, RENEWALS_MAX)
+                };
+                self.hold(turn, renewals)
+            }
+            (State::Holding { renewals_left }, Some(Response::Done(_))) => {
+                self.hold(turn, renewals_left)
+            }
+            (State::Holding { .. }, Some(_)) => {
+                (State::Expired { probes_left: PROBES }, MILLISECOND)
+            }
+            (State::Expired { probes_left: left @ 2.. }, _) => {
+                (State::Expired { probes_left: left - 1 }, RETRY_PAUSE_NS)
+            }
+            (state @ (State::Holding { .. } | State::Contending), None) => (state, RETRY_PAUSE_NS),
+            _ => (
+                State::Contending,
+                turn.between(CONTEND_PAUSE_MS.0, CONTEND_PAUSE_MS.1) * MILLISECOND,
+            ),
+        };
+        (self.state, self.due_ns) = (state, turn.now_ns + pause_ns);
+        0
+    }
+}

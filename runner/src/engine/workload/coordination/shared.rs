@@ -1,0 +1,75 @@
+//! What the clients of watches and leases know about each other, and how they end.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::coordination::{Entry, Record, TTL_FACTOR_MAX};
+use whitewater_target::coordination::Support;
+
+use crate::engine::record::HistoryWriter;
+
+/// The watched keys. Each of the last two starts with another key, which a watch of that key must not match.
+pub(super) const KEYS: [&str; 6] =
+    ["watch-a1", "watch-a2", "watch-b1", "watch-b2", "watch-a11", "watch-b21"];
+/// A client waits this much longer than a time bound, so that its last request proves the excess.
+pub(super) const MARGIN_NS: u64 = 2_000 * MILLISECOND;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Coordination {
+    pub(super) support: Support,
+    pub(super) has_started: bool,
+    /// Whether faults drop packets. Otherwise each connection continues or is reset when a fault ends.
+    pub(crate) may_lose_packets: bool,
+    /// The clients that have not finished.
+    pub(super) active: BTreeSet<u32>,
+    /// The writers among them.
+    pub(super) writers: BTreeSet<u32>,
+    pub(super) calls: u64,
+    pub(super) writes: u64,
+    /// The revisions of the latest acknowledged writes, oldest first.
+    pub(super) recent: VecDeque<u64>,
+    /// The highest acknowledged revision of each key.
+    pub(super) latest: BTreeMap<&'static str, u64>,
+    /// When the last write ended.
+    pub(super) written_ns: u64,
+    /// The revision of the latest compaction that was requested.
+    pub(super) compaction: u64,
+    pub(super) finish: Option<Finish>,
+    /// The latest lock of each holder that has rivals.
+    pub(super) contested: BTreeMap<u32, u64>,
+    /// The locks that have been requested, but not acquired after the last fault.
+    pub(super) unfreed: BTreeSet<u64>,
+}
+
+/// The period after the last fault, in which watchers catch up and abandoned locks are taken over.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Finish {
+    pub(super) since_ns: u64,
+    /// How long the cluster may take to recover.
+    pub(super) within_ns: u64,
+}
+
+impl Coordination {
+    pub(crate) fn new(support: Support) -> Self {
+        Self { support, ..Self::default() }
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    /// Starts the last period, and returns the time by which the clients should have finished.
+    pub(crate) fn finish(
+        &mut self,
+        now_ns: u64,
+        within_ms: u64,
+        history: &mut impl HistoryWriter,
+    ) -> u64 {
+        history.coordination(Record::new(0, Entry::Healed { within_ms }));
+        let within_ns = within_ms * MILLISECOND;
+        self.finish = Some(Finish { since_ns: now_ns, within_ns });
+        now_ns
+            + 2 * (within_ns + 2 * MARGIN_NS)
+            + TTL_FACTOR_MAX * u64::from(self.support.lease_ttl_ms.unwrap_or(0)) * MILLISECOND
+    }
+}

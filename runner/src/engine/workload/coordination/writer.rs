@@ -1,0 +1,96 @@
+//! The clients that change the watched keys, and the one that compacts their history.
+
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::coordination::Entry;
+use whitewater_target::ClientError;
+use whitewater_target::coordination::{Request, Response};
+
+use super::Role;
+use super::caller::{RETRY_PAUSE_NS, Turn};
+use super::shared::KEYS;
+use crate::engine::workload::Step;
+
+const DELETE_ONCE_IN: u64 = 3;
+/// Watches and compactions go back by at most this many writes.
+const RECENT_MAX: usize = 1_000;
+/// Writes go on for this long after the last fault, so that every watcher has something to catch up with.
+const LAST_WRITES_NS: u64 = 1_000 * MILLISECOND;
+const COMPACTION_PAUSE_MS: (u64, u64) = (200, 2_500);
+
+#[derive(Debug)]
+pub(super) struct Writer {
+    has_deletes: bool,
+    mean_pause_ns: u64,
+    key: &'static str,
+}
+
+impl Writer {
+    pub(super) fn new(has_deletes: bool, mean_pause_ns: u64) -> Self {
+        Self { has_deletes, mean_pause_ns, key: KEYS[0] }
+    }
+}
+
+impl Role for Writer {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+        if turn.shared.finish.is_some_and(|it| turn.now_ns > it.since_ns + LAST_WRITES_NS) {
+            turn.shared.writers.remove(&turn.caller.number);
+            return Step::Idle;
+        }
+        turn.shared.writers.insert(turn.caller.number);
+        if turn.is_quiet {
+            return turn.wait(RETRY_PAUSE_NS);
+        }
+        self.key = turn.pick(&KEYS);
+        turn.shared.writes += 1;
+        let (key, value) = (self.key.to_owned(), turn.shared.writes.to_string());
+        match self.has_deletes && turn.one_in(DELETE_ONCE_IN) {
+            true => turn.call(Entry::Delete { key: key.clone() }, Request::Delete { key }),
+            false => turn.call(
+                Entry::Put { key: key.clone(), value: value.clone() },
+                Request::Put { key, value },
+            ),
+        }
+    }
+
+    fn learn(&mut self, turn: &mut Turn<'_>, response: Result<Response, ClientError>) -> u64 {
+        turn.shared.written_ns = turn.now_ns;
+        let Some(response) = turn.complete(response) else { return RETRY_PAUSE_NS };
+        if let Response::Done(Some(revision)) = response {
+            let latest = turn.shared.latest.entry(self.key).or_default();
+            *latest = revision.max(*latest);
+            turn.shared.recent.push_back(revision);
+            if turn.shared.recent.len() > RECENT_MAX {
+                turn.shared.recent.pop_front();
+            }
+        }
+        turn.between(0, 2 * self.mean_pause_ns)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Compactor {
+    due_ns: u64,
+}
+
+impl Role for Compactor {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+        if turn.shared.finish.is_some() {
+            return Step::Idle;
+        }
+        let is_due = turn.now_ns >= self.due_ns && !turn.is_quiet;
+        let Some(revision) = turn.past_revision().filter(|_| is_due) else {
+            return turn.wait(RETRY_PAUSE_NS);
+        };
+        turn.shared.compaction = revision;
+        turn.call(Entry::Compact { revision }, Request::Compact(revision))
+    }
+
+    fn learn(&mut self, turn: &mut Turn<'_>, response: Result<Response, ClientError>) -> u64 {
+        if turn.complete(response).is_some() {
+            turn.shared.recent.retain(|it| *it > turn.shared.compaction);
+            self.due_ns = turn.now_ns
+                + turn.between(COMPACTION_PAUSE_MS.0, COMPACTION_PAUSE_MS.1) * MILLISECOND;
+        }
+        RETRY_PAUSE_NS
+    }
+}
