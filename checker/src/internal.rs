@@ -26,7 +26,7 @@ pub use crate::store::statistics::stale_reads::StaleRead;
 pub mod coordination {
     pub use crate::recording::coordination::{Entry, KeyChange, LEASE, Record, WATCH};
     pub use crate::run::check::check_recorded_with;
-    pub use crate::run::coordination::exhibit::{Cell, Column, Exhibit, witness_file};
+    pub use crate::run::coordination::exhibit::{Cell, Column, Exhibit, origin_ns, witness_file};
     pub use crate::run::coordination::file::{check_coordination, is_coordination};
     pub use crate::run::coordination::leases::TTL_FACTOR_MAX;
 }

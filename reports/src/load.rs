@@ -41,6 +41,11 @@ pub(crate) struct Run {
 }
 
 impl Run {
+    /// Whether this is a standalone file without the operations of a history, such as one of watches and leases.
+    pub(crate) fn has_only_checks(&self) -> bool {
+        self.is_history() && self.recording.operations.is_empty()
+    }
+
     pub(crate) fn with_record(folder: &Path, mut record: RunRecord) -> Result<Run, ReportError> {
         let recording = Recording::read(folder).map_err(failed("read", folder))?;
         let statistics = Statistics::of_recording(&recording);

@@ -136,7 +136,7 @@ fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 13] {
         ("Shrunk", shrunk.into()),
         ("Target", settings.is_foreign().then(|| code(&target)).into()),
         ("Mutant", settings.mutant.as_deref().map(code).into()),
-        ("Size", size.into()),
+        ("Size", (!run.has_only_checks()).then_some(size).into()),
         ("Lasted", (record.duration_ms > 0).then(|| lasted(record)).into()),
         ("Seed", record.known_seed().map(|seed| code(&seed.to_string())).into()),
         ("Began", text(&record.started_at)),

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use whitewater_checker::internal::coordination::origin_ns;
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::{self, Recording, Statistics};
 use whitewater_history::analysis::{Analysis, CheckState, Finding, Witness, WitnessOperation};
@@ -26,7 +27,12 @@ pub(crate) fn run_of(history: &History, analysis: &Analysis, name: &str) -> Run 
     let record = RunRecord {
         id: name.to_owned(),
         verdict: analysis.verdict,
-        origin_ns: recording.first_ns,
+        origin_ns: analysis
+            .checks
+            .iter()
+            .flat_map(|it| &it.findings)
+            .find_map(origin_ns)
+            .unwrap_or(recording.first_ns),
         analysis: analysis.clone(),
         ..RunRecord::default()
     };
@@ -42,10 +48,9 @@ pub(crate) fn story_of<'a>(run: &'a Run, command: &str) -> Story<'a> {
     story.signature = None;
     story.commands = vec![("Check this history again", command.to_owned())];
     if story.finding.is_none()
-        && figures.operations.total() == 0
+        && run.has_only_checks()
         && run.record.verdict == whitewater_checker::Verdict::Pass
     {
-        // A file of watches or leases has no operations of a history.
         story.headline = "No violation found".to_owned();
         story.explanation =
             "Each check below says what it examined. The verdict covers only this file.".to_owned();

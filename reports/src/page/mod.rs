@@ -57,7 +57,9 @@ pub(crate) fn render(run: &Run, story: &Story<'_>, of_history: Html, has_folder:
             include_str!("../../templates/script/draw.js"),
             include_str!("../../templates/script/explore.js"),
         ]
-        .concat(),
+        .into_iter()
+        .filter(|_| !run.has_only_checks())
+        .collect(),
         ..Page::default()
     };
     page.render()
@@ -93,7 +95,7 @@ fn sections(
         Some(of_history),
         Some(tested::tested(run, story)),
         Some(figures::figures(run)),
-        later,
+        later.filter(|_| !run.has_only_checks()),
         coverage::coverage(run),
         faults::faults(run, story),
         client_errors::all(run),

@@ -15,7 +15,10 @@ pub(super) fn tested(run: &Run, story: &Story<'_>) -> Html {
     let tested = [
         heading("What was tested", ""),
         tag("p", "The verdict covers only this recorded run:"),
-        facts("dl", amounts(run)),
+        facts(
+            "dl",
+            amounts(run).into_iter().filter(|_| !run.has_only_checks()).chain(coordination(run)),
+        ),
     ];
     let parts = [
         tag("div.card", tested),
@@ -45,6 +48,21 @@ fn checks(run: &Run) -> Html {
     let others = (!others.is_empty())
         .then(|| tag("details", [tag("summary", checks_in_words(analysis)), rows(others)]));
     [rows(failed), others.into()].into()
+}
+
+/// What the checks of watches and of leases have examined, each counted once.
+fn coordination(run: &Run) -> [(&'static str, Html); 2] {
+    [("watches", "watch-"), ("leases", "lease-")].map(|(name, prefix)| {
+        let own = run
+            .record
+            .analysis
+            .checks
+            .iter()
+            .filter(|it| it.name.starts_with(prefix) && it.state != CheckState::NotExercised);
+        let mut amounts: Vec<&str> = own.map(|it| it.summary.as_str()).collect();
+        amounts.dedup();
+        (name, amounts.join("; ").into())
+    })
 }
 
 fn amounts(run: &Run) -> Vec<(&'static str, Html)> {

@@ -36,8 +36,6 @@ const WITNESSES_MAX: usize = 3;
 
 /// A kind of request that never succeeded counts as broken after this many errors.
 const ERRORS_UNTIL_BROKEN: usize = 5;
-/// Nearly all witnesses are shorter than this, and all runs are longer.
-const WITNESS_LINES: usize = 50;
 
 /// What the rest of a run says about time bounds.
 #[derive(Debug, Default)]
@@ -46,6 +44,7 @@ pub(crate) struct Circumstances {
     skewed: Vec<Span>,
     starvation: Starvation,
     has_unhealed_fault: bool,
+    is_whole_run: bool,
 }
 
 impl Circumstances {
@@ -54,7 +53,7 @@ impl Circumstances {
         let skewed = of_clocks
             .filter_map(|it| Some((it.injected_at_ns()?, it.healed_at_ns.unwrap_or(u64::MAX))));
         let has_unhealed_fault = faults.iter().any(|it| it.effective && it.healed_at_ns.is_none());
-        Self { skewed: union(skewed.collect()), starvation, has_unhealed_fault }
+        Self { skewed: union(skewed.collect()), starvation, has_unhealed_fault, is_whole_run: true }
     }
 
     fn to_problem(&self, violation: &Violation<'_>, finding: Finding) -> Problem {
@@ -83,7 +82,11 @@ pub(crate) fn assess(
         line: line as u64 + 1,
         message: error.to_string(),
     })?;
-    let (changes, results) = examine(&calls, &circumstances.skewed);
+    let (changes, mut results) = examine(&calls, &circumstances.skewed);
+    // A witness has only the calls that it needs.
+    if circumstances.is_whole_run || results.violations.is_empty() {
+        require_activity(&mut results);
+    }
     let assess_one = |&Examined { check, count, what, exercise }: &Examined| {
         let mut assessment = match count {
             0 => check.not_exercised(&format!("there were no {what}"), exercise),
@@ -155,10 +158,10 @@ fn require_evidence(calls: &Calls<'_>, results: &mut Results<'_>) {
             results.undecided.push((check, format!("No {kind} succeeded. The last error was “{error}”. `whitewater try` tests each request.")));
         }
     }
-    // A witness has only the calls that it needs.
-    if !results.violations.is_empty() && calls.records.len() <= WITNESS_LINES {
-        return;
-    }
+}
+
+/// Prevents a pass without any event, or without any handover of a lock.
+fn require_activity(results: &mut Results<'_>) {
     let empty = results
         .examined
         .iter()

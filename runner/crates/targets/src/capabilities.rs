@@ -40,6 +40,8 @@ pub struct Capabilities {
     pub service_ports: Vec<String>,
     /// Its watches and leases.
     pub coordination: crate::coordination::Support,
+    /// Its file declares them. Otherwise they only follow from its protocol, which the server may implement in part.
+    pub declares_coordination: bool,
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use super::workloads::Workload;
 use crate::api::fault::Fault;
 use crate::api::node::{Node, Status};
 use crate::engine::nemesis::TRANSFER;
+use crate::engine::workload::catalogue::{LEASE, WATCH};
 
 /// The parts of a target that a test implements.
 #[derive(Clone, Default)]
@@ -68,7 +69,11 @@ impl TestTarget {
             warnings.push(text.to_owned());
         }
         for (is_replaced, keys, part) in [
-            (workload.is_some(), &["client", "errors", "consistency"][..], "its own client"),
+            (
+                workload.is_some(),
+                &["client", "errors", "consistency", WATCH, LEASE][..],
+                "its own client",
+            ),
             (admin.transfer.is_some(), &[TRANSFER.name], "`transfer_leadership`"),
         ] {
             let located = keys.iter().filter_map(|key| Some((key, self.inner.place_of(key)?)));

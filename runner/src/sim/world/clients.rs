@@ -44,7 +44,7 @@ pub(super) struct Worker {
 pub(super) fn workers(plan: &Plan, conditions: &Conditions) -> Vec<Worker> {
     let in_a_million = conditions.doze_in_a_million;
     let for_ns = conditions.session_expiry_ms * MILLISECOND * 5 / 4;
-    let doze = (in_a_million > 0).then_some(IdlePeriod { in_a_million, for_ns });
+    let idle = (in_a_million > 0).then_some(IdlePeriod { in_a_million, for_ns });
     let worker = |client| Worker {
         client,
         turn: 0,
@@ -53,7 +53,7 @@ pub(super) fn workers(plan: &Plan, conditions: &Conditions) -> Vec<Worker> {
         is_idle: true,
         is_gone: false,
     };
-    workload::actors(plan, doze).map(worker).collect()
+    workload::actors(plan, idle).map(worker).collect()
 }
 
 impl World<'_> {

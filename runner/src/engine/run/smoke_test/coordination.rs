@@ -87,6 +87,12 @@ impl SmokeTest<'_> {
                 .await
             {
                 Ok(()) => return self.facts.good(what, success),
+                Err(mistake)
+                    if attempt == ATTEMPTS
+                        && !self.context.target.capabilities().declares_coordination =>
+                {
+                    return self.facts.limited(what, mistake.to_string(), "the server may lack this part of the protocol; the other workloads do not need it");
+                }
                 Err(mistake) if attempt == ATTEMPTS => {
                     return self.facts.wrong(
                         what,
