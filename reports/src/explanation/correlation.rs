@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::internal::{OUTAGE, names_fault};
 use whitewater_checker::store::statistics::{
     InForce, NodeRoles, Reign, Span, State, Statistics, reigns,
@@ -52,7 +53,11 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
         false => (suspect.as_deref(), concerned(finding)),
     };
     let within_ns = if is_outage { CAUSE_DELAY_NS } else { 0 };
-    let fault = nearest_fault(statistics, hit, concerned.as_ref(), (at_ns, within_ns));
+    let fault = match suspect {
+        // The leader keeps the leases and assigns the revisions, whichever node got the request.
+        None if witness_file(finding).is_some() => last_on_leader(statistics, at_ns),
+        _ => nearest_fault(statistics, hit, concerned.as_ref(), (at_ns, within_ns)),
+    };
     let mut sentences = Vec::new();
     let span = blocked.and_then(|operation| answering(&statistics.nodes, operation));
     if let Some(operation) = blocked {
@@ -331,6 +336,14 @@ fn nearest_fault<'a>(
         };
         (closeness, *from_ns)
     })
+}
+
+fn last_on_leader(statistics: &Statistics, at_ns: u64) -> Option<InForce<'_>> {
+    let near = statistics
+        .in_force()
+        .filter(|(_, span)| (span.0..=span.1.saturating_add(FAULT_REACH_NS)).contains(&at_ns));
+    near.filter(|(it, _)| it.effective && it.leader_hit == Some(true))
+        .max_by_key(|(_, span)| span.0)
 }
 
 fn fault_then((fault, (from, to)): InForce<'_>, clock: Clock, at_ns: u64) -> String {

@@ -151,7 +151,10 @@ impl<'a> Cursor<'a, '_> {
     }
 
     fn progress(&mut self, line: Line, revision: u64) {
+        let before = self.due;
         if let Some(skipped) = self.advance(|due| due <= revision) {
+            // The change is still due. If it never comes, that is a second violation.
+            self.due = before;
             self.report_skipped(
                 PROGRESS_AHEAD,
                 line,

@@ -195,7 +195,13 @@ fn finding(
     Finding {
         key: Some(violation.key.to_owned()),
         at_ns: Some(calls.records[violation.line].time_ns),
-        nodes: calls.at(violation.line).node().into_iter().collect(),
+        // A node serves a watch itself, but may only have forwarded another request.
+        nodes: calls
+            .at(violation.line)
+            .as_watch()
+            .and_then(|it| it.call.node())
+            .into_iter()
+            .collect(),
         evidence: lines
             .map(|line| format!("{name}:{}: {}", line + 1, file::to_line(&calls.records[line])))
             .collect(),

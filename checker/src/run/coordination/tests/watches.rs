@@ -250,3 +250,29 @@ fn a_state_must_show_a_delete_that_completed_between_two_of_its_puts() {
         );
     }
 }
+
+#[test]
+fn a_progress_notification_does_not_hide_a_lost_event() {
+    let change =
+        |revision: u64| KeyChange { key: "a".into(), value: Some(revision.to_string()), revision };
+    let writes = [1, 2].map(|it| Write {
+        change: change(it),
+        sent: it,
+        ended: 3,
+        outcome: Entry::Ok { revision: Some(it), token: None },
+    });
+    for (first, expected) in
+        [(1, &["progress-ahead"][..]), (2, &["missing-event", "progress-ahead"])]
+    {
+        let received = [Entry::Progress { revision: 1 }]
+            .into_iter()
+            .chain((first..=2).map(change).map(Entry::Event))
+            .collect();
+        let records = records(
+            &writes,
+            &[Watch { prefix: false, from: 1, is_resumed: false, received }],
+            false,
+        );
+        assert_eq!(Vec::from_iter(anomalies(&records, &Circumstances::default())), expected);
+    }
+}
