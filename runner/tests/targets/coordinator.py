@@ -19,11 +19,19 @@ defect = sys.argv[-1]
 
 def watch(request):
     def matches(key):
-        return key == request["key"] or request["op"] == "watch_prefix" and key.startswith(request["key"])
+        return (
+            key == request["key"]
+            or request["op"] == "watch_prefix"
+            and key.startswith(request["key"])
+        )
 
     def due():
         later = events[int(request["from"]) - 1 :]
-        return [it for it in later if matches(it["key"]) and (it["value"] or defect != "no-deletes")]
+        return [
+            it
+            for it in later
+            if matches(it["key"]) and (it["value"] or defect != "no-deletes")
+        ]
 
     found = changed.wait_for(due, int(request["wait_ms"]) / 1000)
     if "latest" in request:
@@ -34,10 +42,16 @@ def watch(request):
 def lease(op, request):
     holder, until, token = leases.get(request["key"], (None, 0, 0))
     now = time.monotonic()
-    if (holder if now < until else None) != (None if op == "lease_acquire" else request["lease_id"]):
+    if (holder if now < until else None) != (
+        None if op == "lease_acquire" else request["lease_id"]
+    ):
         return {"error": 22}
     ttl = 0 if op == "lease_release" else int(request["ttl_ms"]) / 1000
-    leases[request["key"]] = (request["holder"], now + ttl, token + (defect != "same-token"))
+    leases[request["key"]] = (
+        request["holder"],
+        now + ttl,
+        token + (defect != "same-token"),
+    )
     return {"ok": True, "lease_id": request["holder"], "token": token}
 
 
@@ -53,7 +67,11 @@ def execute(request):
             return lease(op, request)
         if op == "delete" and value is None:
             return {"error": 20}
-        values[key] = {"key": key, "value": request.get("value"), "revision": len(events) + 1}
+        values[key] = {
+            "key": key,
+            "value": request.get("value"),
+            "revision": len(events) + 1,
+        }
         events.append(values[key])
         changed.notify_all()
         return {"ok": True, "revision": len(events)}
