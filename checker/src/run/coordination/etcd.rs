@@ -65,33 +65,28 @@ struct Operation {
     r#return: u64,
 }
 
+/// Where a file of this name may be: in the folder, or one level below it.
+fn candidates(folder: &Path, name: &str) -> impl Iterator<Item = PathBuf> {
+    let below = folder.read_dir().into_iter().flatten().flatten().map(|it| it.path());
+    below.chain([folder.to_owned()]).map(move |it| it.join(name))
+}
+
 /// The watch files that a path stands for: itself, that of a client's folder, or those of a report.
 pub(super) fn watch_files(path: &Path) -> Vec<PathBuf> {
-    let folders = path
-        .read_dir()
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|it| it.path())
-        .chain([path.to_owned()]);
     let own = file::uncompressed(path).ends_with(WATCHES).then(|| path.to_owned());
-    folders.map(|it| it.join(WATCHES)).chain(own).filter(|it| it.is_file()).collect()
+    candidates(path, WATCHES).chain(own).filter(|it| it.is_file()).collect()
 }
 
 /// Returns the records, and a note on what they leave out.
 pub(super) fn read(path: &Path, options: &Options) -> Result<(Vec<Record>, String), CheckError> {
     let mut records =
         vec![Record::new(0, Entry::Start { watches: true, leases: false, all_writes: false })];
-    let folders = path
-        .read_dir()
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|it| it.path())
-        .chain([path.to_owned()]);
-    let mut files: Vec<_> = folders
-        .map(|it| it.join(OPERATIONS))
-        .filter(|it| it.is_file())
+    // A client's folder that cannot be read stays in the list, so that it is reported below.
+    let is_denied = |it: &Path| {
+        it.metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
+    };
+    let mut files: Vec<_> = candidates(path, OPERATIONS)
+        .filter(|it| it.is_file() || is_denied(it))
         .chain(watch_files(path))
         .collect();
     files.sort();
