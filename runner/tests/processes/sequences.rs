@@ -6,6 +6,12 @@ use serde_json::{Value, json};
 
 use crate::harness::{Bench, Outcome, lines};
 
+/// Snapshot intervals in entries. A run reaches the first many times, and never reaches the second.
+const FREQUENT_SNAPSHOTS: u64 = 40;
+const NO_SNAPSHOTS: u64 = 1_000_000;
+/// The burst clients are numbered after the six ordinary ones.
+const FIRST_BURST_CLIENT: u64 = 6;
+
 /// A fault of the plan's only sequence, with some more fields.
 fn staged(fault: &str, mut stage: Value, mut fields: Value) -> Value {
     (stage["sequence"], stage["name"]) = (json!(1), json!("tested"));
@@ -14,10 +20,11 @@ fn staged(fault: &str, mut stage: Value, mut fields: Value) -> Value {
     fields
 }
 
-fn run(bench: &Bench, mut faults: Vec<Value>, flags: &str) -> Outcome {
+fn run(bench: &Bench, mut faults: Vec<Value>, snapshot_entries: u64, flags: &str) -> Outcome {
     faults.iter_mut().zip(1..).for_each(|(fault, id)| fault["id"] = json!(id));
     let plan = json!({
-        "schema_version": 2, "seed": 1, "nodes": 3, "time_ms": 3_000, "snapshot_entries": 40,
+        "schema_version": 2, "seed": 1, "nodes": 3, "time_ms": 3_000,
+        "snapshot_entries": snapshot_entries,
         "workload": {
             "name": "append", "clients": 6, "keys": 4, "rate": 300, "operation_deadline_ms": 1_000,
             "operations_per_key": 300, "unknown_per_key": 20,
@@ -44,7 +51,7 @@ fn crashes_land_in_snapshots_and_the_report_lists_their_steps() {
         let stage = json!({"number": number, "after_ms": 700, "roles": ["followers"]});
         staged("kill-random", stage, at_step.clone())
     };
-    run(&bench, (0..4).map(crash).collect(), "--target black-box").expect(0);
+    run(&bench, (0..4).map(crash).collect(), FREQUENT_SNAPSHOTS, "--target black-box").expect(0);
     let coverage = coverage(&bench);
     let steps = coverage["steps"].as_array().unwrap();
     let mut hit = steps.iter().filter(|it| it["before"] != 0 || it["after"] != 0);
@@ -61,14 +68,24 @@ fn a_held_leader_gets_a_long_tail_and_its_messages_arrive_later() {
     for tier in ["auto"].into_iter().chain(has_namespaces.then_some("namespaces")) {
         let fields = json!({"duration_ms": 0, "burst": true, "until_failover": {"after_ms": 100, "within_ms": 15_000}});
         let hold = staged("partition-hold", json!({"number": 0, "roles": ["leader"]}), fields);
-        run(&bench, vec![hold], &format!("--tier {tier}")).expect(0);
+        // A snapshot from the new leader could replace the tail without truncating it.
+        run(&bench, vec![hold], NO_SNAPSHOTS, &format!("--tier {tier}")).expect(0);
         let fault = &lines(&bench.latest().join("faults.jsonl"))[0];
         assert!(
             fault["effective"] == true && fault["effects"].to_string().contains("held"),
             "{fault}"
         );
-        let trace = bench.read(&format!("trace/{}.jsonl", fault["nodes"][0].as_str().unwrap()));
-        assert!(trace.contains("truncate"), "{tier}");
+        let leader = fault["nodes"][0].as_str().unwrap();
+        let history = lines(&bench.latest().join("history.jsonl"));
+        assert!(
+            history.iter().any(|it| it["process"] == FIRST_BURST_CLIENT && it["node"] == leader),
+            "{tier}: {leader} got no burst during {fault}"
+        );
+        let trace = lines(&bench.latest().join(format!("trace/{leader}.jsonl")));
+        assert!(
+            trace.iter().any(|it| it["event"] == "truncate"),
+            "{tier}: {leader} did not truncate its log after {fault}"
+        );
     }
 }
 
@@ -87,13 +104,12 @@ fn a_sequence_changes_the_load_and_crashes_a_node_at_each_step_of_its_catch_up()
         kill(2, "usual", at_next),
         kill(3, "read-only", json!({"duration_ms": 500})),
     ];
-    run(&bench, faults, "--target black-box").expect(0);
+    run(&bench, faults, FREQUENT_SNAPSHOTS, "--target black-box").expect(0);
     let steps = coverage(&bench)["steps"].as_array().unwrap().clone();
     assert_eq!(steps.iter().filter(|it| it["after"] == 1).count(), 2, "{steps:?}");
     let history = lines(&bench.latest().join("history.jsonl"));
     let loads: Vec<_> =
         history.iter().filter(|it| it["f"] == "load").map(|it| &it["value"]).collect();
     assert_eq!(loads, ["heavy", "usual", "read-only", "usual"]);
-    // The first burst client comes after the six ordinary ones.
-    assert!(history.iter().any(|it| it["process"] == 6 && it["f"] == "append"));
+    assert!(history.iter().any(|it| it["process"] == FIRST_BURST_CLIENT && it["f"] == "append"));
 }
