@@ -2,6 +2,7 @@
 //!
 //! Keys there also change when a lease ends, so an event without a write is not a violation.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
@@ -77,16 +78,23 @@ pub(super) fn watch_files(path: &Path) -> Vec<PathBuf> {
     candidates(path, WATCHES).chain(own).filter(|it| it.is_file()).collect()
 }
 
+/// Whether a file may exist but cannot be reached, for example because of permissions or a broken link.
+fn is_inaccessible(path: &Path) -> bool {
+    path.metadata().is_err_and(|error| match error.kind() {
+        ErrorKind::NotFound => path.ancestors().any(|it| it.is_symlink() && !it.exists()),
+        ErrorKind::NotADirectory => false,
+        _ => true,
+    })
+}
+
 /// Returns the records, and a note on what they leave out.
 pub(super) fn read(path: &Path, options: &Options) -> Result<(Vec<Record>, String), CheckError> {
     let mut records =
         vec![Record::new(0, Entry::Start { watches: true, leases: false, all_writes: false })];
-    // A client's folder that cannot be read stays in the list, so that it is reported below.
-    let is_denied = |it: &Path| {
-        it.metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied)
-    };
+    // What cannot be read stays in the list, so that it is reported below.
     let mut files: Vec<_> = candidates(path, OPERATIONS)
-        .filter(|it| it.is_file() || is_denied(it))
+        .filter(|it| it.is_file() || is_inaccessible(it))
+        .chain(candidates(path, WATCHES).filter(|it| is_inaccessible(it)))
         .chain(watch_files(path))
         .collect();
     files.sort();

@@ -65,3 +65,27 @@ fn an_etcd_report_is_checked_across_its_clients_and_against_their_writes() {
         assert_eq!(broken("").len(), deleted);
     }
 }
+
+#[test]
+fn an_unreadable_part_of_an_etcd_report_is_an_error() {
+    // Broken links are unreadable even for root.
+    for (link, target) in [
+        ("client-3", "client-3"),
+        ("client-3", "missing"),
+        ("client-2/watch.json", "watch.json"),
+        ("client-2/watch.json", "missing"),
+        ("client-1/operations.json", "missing"),
+    ] {
+        let report = tempfile::tempdir().unwrap();
+        let path = |name| report.path().join(name);
+        let check = || file::check_coordination(report.path(), &Options::default()).map(drop);
+        fs::create_dir(path("client-1")).unwrap();
+        fs::create_dir(path("client-2")).unwrap();
+        fs::write(path("client-1/watch.json"), "").unwrap();
+        fs::write(path("history.html"), "").unwrap();
+        check().unwrap();
+        std::os::unix::fs::symlink(target, path(link)).unwrap();
+        let error = check().expect_err(link).to_string();
+        assert!(error.contains(link), "{error}");
+    }
+}
