@@ -155,6 +155,8 @@ pub(super) struct Calls<'a> {
     pub(super) has_leases: bool,
     pub(super) has_all_writes: bool,
     pub(super) healed: Option<Healed>,
+    /// For each request and response, the position of its call in `all`.
+    by_line: Vec<usize>,
     numbers: HashMap<u64, usize>,
     puts: HashMap<(&'a str, &'a str), usize>,
 }
@@ -166,8 +168,12 @@ impl<'a> Calls<'a> {
         else {
             return Err((0, Malformed::Start));
         };
+        // Growing this table would read every key and value again.
+        let puts = records.iter().filter(|it| matches!(it.entry, Entry::Put { .. })).count();
         let mut calls = Self {
             records,
+            puts: HashMap::with_capacity(puts),
+            by_line: vec![usize::MAX; records.len()],
             has_watches: watches,
             has_leases: leases,
             has_all_writes: all_writes,
@@ -211,14 +217,15 @@ impl<'a> Calls<'a> {
         if self.numbers.insert(record.call, self.all.len()).is_some() {
             return Err(Malformed::Reused(record.call));
         }
+        self.by_line[line] = self.all.len();
         self.all.push(Call { line, request: record, notifications: Vec::new(), end: None });
         Ok(())
     }
 
     fn add_response(&mut self, line: Line) -> Option<()> {
         let record = &self.records[line];
-        let call =
-            Some(&mut self.all[*self.numbers.get(&record.call)?]).filter(|it| it.end.is_none())?;
+        self.by_line[line] = *self.numbers.get(&record.call)?;
+        let call = Some(&mut self.all[self.by_line[line]]).filter(|it| it.end.is_none())?;
         match (record.entry.position(), &call.request.entry) {
             (Some(_), Entry::Watch { .. }) => call.notifications.push(line),
             (Some(_), _) => return None,
@@ -233,7 +240,7 @@ impl<'a> Calls<'a> {
 
     /// The call that a request or a response belongs to.
     pub(super) fn at(&self, line: Line) -> &Call<'a> {
-        &self.all[self.numbers[&self.records[line].call]]
+        &self.all[self.by_line[line]]
     }
 
     pub(super) fn put_of(&self, key: &'a str, value: &'a str) -> Option<&Call<'a>> {

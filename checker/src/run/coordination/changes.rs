@@ -114,11 +114,12 @@ impl<'a> Changes<'a> {
         let mut all = known.all;
         all.sort_by_key(|it| (it.revision, Reverse(it.write.map(Call::sent_ns))));
         let mut changes = Self::default();
+        let mut by_key: HashMap<&str, Vec<_>> = HashMap::new();
         for change in all {
             changes.check_real_time(calls, change, results);
-            changes.by_key.entry(change.key).or_default().push(change);
+            by_key.entry(change.key).or_default().push(change);
         }
-        changes
+        Self { by_key: by_key.into_iter().collect(), ..changes }
     }
 
     fn check_real_time(
@@ -208,8 +209,8 @@ impl<'a> Reconstruction<'a> {
         Self {
             calls,
             all: Vec::new(),
-            by_revision: HashMap::new(),
-            by_write: HashMap::new(),
+            by_revision: HashMap::with_capacity(calls.all.len()),
+            by_write: HashMap::with_capacity(calls.all.len()),
             deletes: unplaced_deletes(calls),
         }
     }

@@ -21,7 +21,7 @@ pub(super) fn check<'a>(calls: &'a Calls<'a>, changes: &Changes<'a>, results: &m
         };
         let expected: &[&Change<'_>] = by_filter.entry(watch.filter).or_insert_with(|| {
             let mut all: Vec<_> = changes.matching(watch.filter).flatten().collect();
-            all.sort_by_key(|it| it.revision);
+            all.sort_by_cached_key(|it| it.revision);
             all
         });
         let start = match (watch.from, first) {

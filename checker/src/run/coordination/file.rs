@@ -1,10 +1,10 @@
 //! Reads files of watches and leases, and checks one on its own.
 
-use std::collections::BTreeSet;
 use std::io::{BufRead, Read};
 use std::path::Path;
 use std::time::Instant;
 
+use hashbrown::HashSet;
 use rayon::prelude::*;
 use whitewater_history::analysis::Analysis;
 use whitewater_history::internal::{canary, conclude, file, without_location};
@@ -133,7 +133,7 @@ pub fn check_coordination(
     if records.iter().any(|it| matches!(it.entry, Entry::Acquire { .. } | Entry::Healed { .. })) {
         notes.push("the time bounds assume correct clocks and an idle machine; to allow for clock faults and stalls, check the whole run".to_owned());
     }
-    let (mut operations, mut keys) = (0, BTreeSet::new());
+    let (mut operations, mut keys) = (0, HashSet::new());
     for record in &records {
         operations += u64::from(record.client > 0 || record.entry.position().is_some());
         if let Entry::Put { key, .. }
