@@ -36,6 +36,8 @@ pub(crate) enum FileCall {
     Sync(Option<PathBuf>),
     /// A call that is reported and then executed normally.
     Effect(Option<PathBuf>, FileEffect),
+    /// An `open` that creates this file, with its other effect.
+    Create(PathBuf, Option<FileEffect>),
     /// The file with this name is renamed.
     Rename(PathBuf),
     Unlink(PathBuf),
@@ -47,8 +49,9 @@ impl FileCall {
         match self {
             FileCall::Sync(file) => Some(("sync", file.as_ref()?)),
             FileCall::Effect(Some(file), FileEffect::SetLength(_)) => {
-                Some((if file.exists() { "truncate" } else { "create" }, file))
+                file.exists().then_some(("truncate", file))
             }
+            FileCall::Create(file, _) => Some(("create", file)),
             FileCall::Effect(Some(file), FileEffect::Allocate(_)) => Some(("allocate", file)),
             FileCall::Effect(..) => None,
             FileCall::Rename(file) => Some(("rename", file)),
@@ -78,10 +81,12 @@ pub(crate) fn decode(syscall: FileSyscall, call: &Notification) -> Option<FileCa
             libc::FALLOC_FL_KEEP_SIZE => None,
             _ => by_descriptor(FileEffect::EditRange),
         },
-        FileSyscall::Creat => Some(by_path(None, first, FileEffect::SetLength(0))),
-        FileSyscall::Open => Some(by_path(None, first, open_effect(second)?)),
-        FileSyscall::Openat => Some(by_path(Some(first), second, open_effect(third)?)),
-        FileSyscall::OpenByHandleAt => Some(FileCall::Effect(None, open_effect(third)?)),
+        FileSyscall::Creat => {
+            open(caller.path(None, first), (libc::O_CREAT | libc::O_TRUNC) as u64)
+        }
+        FileSyscall::Open => open(caller.path(None, first), second),
+        FileSyscall::Openat => open(caller.path(Some(first), second), third),
+        FileSyscall::OpenByHandleAt => open(None, third),
         FileSyscall::Rename => caller.path(None, first).map(FileCall::Rename),
         FileSyscall::Renameat => caller.path(Some(first), second).map(FileCall::Rename),
         FileSyscall::Unlink => caller.path(None, first).map(FileCall::Unlink),
@@ -89,12 +94,21 @@ pub(crate) fn decode(syscall: FileSyscall, call: &Notification) -> Option<FileCa
         FileSyscall::Openat2 => {
             // `struct open_how` has three words: flags, mode and resolve.
             let (flags, resolve) = (caller.word(third)?, caller.word(third.wrapping_add(16))?);
-            let effect = open_effect(flags)?;
-            Some(match resolve & libc::RESOLVE_IN_ROOT {
-                0 => by_path(Some(first), second, effect),
-                _ => FileCall::Effect(None, effect),
-            })
+            open(
+                caller.path(Some(first), second).filter(|_| resolve & libc::RESOLVE_IN_ROOT == 0),
+                flags,
+            )
         }
+    }
+}
+
+fn open(file: Option<PathBuf>, flags: u64) -> Option<FileCall> {
+    let effect = open_effect(flags);
+    match file {
+        Some(file) if flags as i32 & libc::O_CREAT != 0 && !file.exists() => {
+            Some(FileCall::Create(file, effect))
+        }
+        file => Some(FileCall::Effect(file, effect?)),
     }
 }
 

@@ -54,7 +54,7 @@ pub(crate) enum FileSyscall {
 impl FileSyscall {
     /// If the call matters only with certain flags: the index of the argument, and those flags.
     fn flags(self) -> Option<(u32, i32)> {
-        let open = libc::O_SYNC | libc::O_TRUNC;
+        let open = libc::O_SYNC | libc::O_TRUNC | libc::O_CREAT;
         match self {
             Self::Msync => Some((2, libc::MS_SYNC)),
             Self::Pwritev2 => Some((5, libc::RWF_SYNC | libc::RWF_DSYNC)),

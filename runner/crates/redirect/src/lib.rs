@@ -19,6 +19,9 @@
 //! This is not a sandbox: a program that tries to bypass the filter can do so. The crate deals only with addresses and files,
 //! and knows nothing about nodes, proxies or faults.
 //!
+//! Until the supervisor has received a call, a signal can interrupt it (see seccomp_unotify(2)). If the signal's handler
+//! lacks `SA_RESTART`, the call fails with EINTR, even if it never does so otherwise.
+//!
 //! A filter cannot be removed. If a program outlives its supervisor, all intercepted calls fail with ENOSYS.
 
 mod address;

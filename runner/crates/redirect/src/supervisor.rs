@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::Arc;
@@ -138,8 +138,8 @@ pub fn supervise(socket: UnixStream, answers: Answers) -> io::Result<thread::Joi
             }
         };
         drop(socket);
-        let (rewritten, delayed) = (BTreeMap::new(), Vec::new());
-        Supervisor { listener, dials, syncs, rewritten, delayed }.watch();
+        let (rewritten, sockets, delayed) = Default::default();
+        Supervisor { listener, dials, syncs, rewritten, sockets, delayed }.watch();
     })
 }
 
@@ -163,6 +163,8 @@ struct Supervisor {
     /// Maps each address that we wrote into the program's memory to the original address, because
     /// the program may reuse the buffer.
     rewritten: BTreeMap<SocketAddr, SocketAddr>,
+    /// For each descriptor, the inode of the socket that was last redirected in that way.
+    sockets: BTreeMap<RawFd, u64>,
 }
 
 /// The response to an intercepted call.
@@ -215,7 +217,8 @@ impl Supervisor {
         match decoded {
             FileCall::Sync(file) => answer = syncs.answer(file.as_deref()),
             FileCall::Effect(file, effect) => syncs.observe(call.thread, file.as_deref(), effect),
-            FileCall::Rename(_) | FileCall::Unlink(_) => {}
+            FileCall::Create(file, Some(effect)) => syncs.observe(call.thread, Some(&file), effect),
+            FileCall::Create(_, None) | FileCall::Rename(_) | FileCall::Unlink(_) => {}
         }
         let at = Instant::now() + answer.after;
         let response = answer.error.map_or(Response::Continue, Response::Answer);
@@ -290,7 +293,9 @@ impl Supervisor {
             Ok(_) if !listener::is_waiting(&self.listener, call.id) => return Response::Continue,
             Ok(socket) => dial(&socket, destination.same_form(to)),
             Err(error) if error.raw_os_error() == Some(libc::EBADF) => return Response::Continue,
-            Err(_) => self.rewrite(call, destination, to).map(|()| (true, Response::Continue)),
+            Err(_) => {
+                self.rewrite(call, destination, to).map(|is_new| (is_new, Response::Continue))
+            }
         };
         match dialled {
             Ok((is_new, response)) => {
@@ -308,28 +313,59 @@ impl Supervisor {
         }
     }
 
-    /// Overwrites the destination in the program's memory. This is the fallback if a container's
-    /// own filter denies access to the socket. It assumes a stream socket, because programs are not
-    /// known to connect datagram sockets to a server's TCP port.
+    /// Redirects a call by overwriting its destination in the program's memory. This is the fallback
+    /// if a container's own filter denies access to the socket. Returns whether the call is a new
+    /// connection attempt.
     fn rewrite(
         &mut self,
         call: &Notification,
         destination: Destination,
         to: SocketAddr,
+    ) -> io::Result<bool> {
+        let descriptor = call.arguments[0] as RawFd;
+        let Some(inode) = stream_inode(call.thread, descriptor)? else {
+            // The buffer may still hold the proxy's address from an earlier call.
+            return self.write_destination(call, destination, destination.address).map(|()| false);
+        };
+        self.write_destination(call, destination, to)?;
+        self.rewritten.insert(to, destination.address);
+        // Some programs repeat the call to learn its result.
+        Ok(self.sockets.insert(descriptor, inode) != Some(inode))
+    }
+
+    fn write_destination(
+        &self,
+        call: &Notification,
+        destination: Destination,
+        to: SocketAddr,
     ) -> io::Result<()> {
-        let SocketAddr::V4(proxy) = to else {
+        let SocketAddr::V4(to) = to else {
             return Err(io::Error::from_raw_os_error(libc::EAFNOSUPPORT));
         };
         let memory = File::options().write(true).open(memory_of(call.thread))?;
         // Check that the opened memory still belongs to the caller.
         if listener::is_waiting(&self.listener, call.id) {
-            for (at, bytes) in destination.changes(*proxy.ip(), proxy.port()) {
+            for (at, bytes) in destination.changes(*to.ip(), to.port()) {
                 memory.write_all_at(&bytes, call.arguments[1] + at)?;
             }
-            self.rewritten.insert(to, destination.address);
         }
         Ok(())
     }
+}
+
+/// The inode of another process's socket. `None` if it is a datagram socket or is not open.
+fn stream_inode(thread: u32, descriptor: RawFd) -> io::Result<Option<u64>> {
+    let path = format!("/proc/{thread}/fd/{descriptor}");
+    let inode = match fs::metadata(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        metadata => metadata?.ino(),
+    };
+    // Linux names the protocol in this attribute, as in `UDPv6`. An unknown protocol counts as a
+    // stream, because a connection that is not redirected would bypass all network faults.
+    let mut name = [0_u8; 32];
+    let _ = rustix::fs::getxattr(&path, "system.sockprotoname", &mut name[..]);
+    let is_datagram = ["UDP", "PING", "RAW"].iter().any(|it| name.starts_with(it.as_bytes()));
+    Ok((!is_datagram).then_some(inode))
 }
 
 /// Starts connecting the program's socket without blocking. Returns whether this is a new

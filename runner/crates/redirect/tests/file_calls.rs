@@ -149,3 +149,41 @@ fn a_halted_process_stops_directly_before_or_after_its_call() {
         fs::remove_dir_all(&folder).unwrap();
     }
 }
+
+/// Lists the steps that concern files with the extension `db`.
+struct StepLog(mpsc::Sender<String>);
+
+impl Syncs for StepLog {
+    fn answer(&self, _file: Option<&Path>) -> Answer {
+        Answer::default()
+    }
+
+    fn step(&self, _thread: u32, call: &'static str, path: &Path) -> Option<Halt> {
+        let name = path.file_name()?.to_str()?.strip_suffix(".db")?;
+        self.0.send(format!("{call} {name}")).unwrap();
+        None
+    }
+}
+
+#[test]
+fn every_open_that_creates_a_file_is_a_step() {
+    let folder =
+        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("create-{}", std::process::id()));
+    fs::create_dir_all(&folder).unwrap();
+    let ((sender, steps), (ours, theirs)) = (mpsc::channel(), pair().unwrap());
+    let answers = Answers { dials: None, syncs: Some(Arc::new(StepLog(sender))) };
+    let calls = answers.calls();
+    supervise(ours, answers).unwrap();
+    // With `set -C`, the shell uses O_EXCL.
+    let script = ": >a.db; : >a.db; : >>b.db; : >>b.db; set -C; : >c.db";
+    let run = || {
+        hand_over(theirs.as_fd(), calls).unwrap();
+        Command::new("sh").args(["-c", script]).current_dir(&folder).status().unwrap()
+    };
+    assert!(thread::scope(|scope| scope.spawn(run).join().unwrap()).success());
+    fs::remove_dir_all(&folder).unwrap();
+    assert_eq!(
+        Vec::from_iter(steps.try_iter()),
+        ["create a", "truncate a", "create b", "create c"]
+    );
+}
