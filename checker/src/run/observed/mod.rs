@@ -10,6 +10,7 @@ mod differing_keys;
 mod ending;
 mod final_reads;
 mod final_state;
+mod interception;
 mod liveness;
 mod outside;
 mod processes;
@@ -110,6 +111,7 @@ impl Observed {
         });
         let outside = outside::outside(processes.as_deref());
         let exits = processes::processes(processes.as_deref(), history);
+        let (exits, outside) = interception::reassign(exits, outside, &self.faults);
         let nodes = self.nodes_at_the_end();
         let final_ns = history.and_then(|history| began_ns(history, "final"));
         let per_key = history.map(|history| history.per_key(final_ns.unwrap_or(u64::MAX)));
