@@ -31,6 +31,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def answer(self, name, key=None, value=None):
         token = self.headers["X-Token"]
+        if not self.headers["Host"].startswith("localhost:"):
+            return 400, "the host is not the name in the certificate"
         if name == "health":
             return 200, ""
         if name == "init" and token is None:
@@ -77,6 +79,7 @@ class Server(socketserver.ThreadingTCPServer):
 sql("CREATE TABLE IF NOT EXISTS queue (key, value)")
 tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=f"{here}/ca.pem")
 tls.load_cert_chain(f"{here}/cert.pem", f"{here}/key.pem")
+tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
 tls.verify_mode = ssl.CERT_REQUIRED
 server = Server((addresses[int(me) - 1].split(":")[0], int(port)), Handler)
 server.socket = tls.wrap_socket(

@@ -14,9 +14,14 @@ use tokio_rustls::rustls::client::danger::{
 };
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, crypto,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, InconsistentKeys, RootCertStore,
+    SignatureScheme, crypto,
 };
+
+const VERSION_1: &str = "the server's certificate is not X.509 version 3; sign it with an extension, as in \
+    `echo subjectAltName=DNS:localhost >san.cnf; openssl x509 -req -extfile san.cnf …`";
 
 fn invalid(subject: impl Display, error: impl Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{subject}: {error}"))
@@ -44,7 +49,7 @@ pub(super) fn load(ca: &Path, identity: Option<[PathBuf; 2]>) -> io::Result<Clie
     let verifier =
         Verifier { trusted, chains: chains.map_err(|error| invalid(ca.display(), error))? };
     let builder =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
     let builder = builder
         .map_err(io::Error::other)?
         .dangerous()
@@ -52,9 +57,19 @@ pub(super) fn load(ca: &Path, identity: Option<[PathBuf; 2]>) -> io::Result<Clie
     let Some([certificate, key]) = identity else { return Ok(builder.with_no_client_auth()) };
     let secret =
         PrivateKeyDer::from_pem_file(&key).map_err(|error| invalid(key.display(), error))?;
-    builder
-        .with_client_auth_cert(certificates(&certificate)?, secret)
-        .map_err(|error| invalid(certificate.display(), error))
+    let secret = provider
+        .key_provider
+        .load_private_key(secret)
+        .map_err(|error| invalid(key.display(), error))?;
+    let identity = CertifiedKey::new(certificates(&certificate)?, secret);
+    // Other errors are left to the server. It may accept what rustls cannot parse, such as X.509 version 1.
+    if identity.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
+        return Err(invalid(
+            certificate.display(),
+            format!("it does not match the key {}", key.display()),
+        ));
+    }
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
 }
 
 pub(super) async fn connect(
@@ -65,6 +80,22 @@ pub(super) async fn connect(
     let name =
         ServerName::try_from(name.to_owned()).map_err(|error| invalid("`server_name`", error))?;
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
+}
+
+/// In DER, the version follows two headers of at most five bytes each (RFC 5280, section 4.1).
+fn has_version_3(certificate: &[u8]) -> bool {
+    certificate.windows(5).take(11).any(|it| it == [0xa0, 3, 2, 1, 2])
+}
+
+fn has_common_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
+    // rustls shows the subject only of a trust anchor.
+    let mut parsed = RootCertStore::empty();
+    parsed.add_parsable_certificates([certificate.clone()]);
+    // In DER: the object identifier 2.5.4.3, the type of the string, its length and its text.
+    parsed.roots.iter().flat_map(|it| it.subject.windows(7 + name.len())).any(|field| {
+        matches!(field, [6, 3, 0x55, 4, 3, _, length, text @ ..]
+            if usize::from(*length) == name.len() && text.eq_ignore_ascii_case(name.as_bytes()))
+    })
 }
 
 /// Also accepts a server whose own certificate is in the CA file. `openssl req -x509` marks a self-signed
@@ -84,9 +115,20 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match self.trusted.contains(own) {
-            true => Ok(ServerCertVerified::assertion()),
-            false => self.chains.verify_server_cert(own, chain, name, ocsp, now),
+        if !has_version_3(own) {
+            return Err(Error::General(VERSION_1.into()));
+        } else if self.trusted.contains(own) {
+            return Ok(ServerCertVerified::assertion());
+        }
+        match self.chains.verify_server_cert(own, chain, name, ocsp, now) {
+            // The name is checked last, so the chain is valid. Like OpenSSL, use the common name if there is no other.
+            Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+                presented,
+                ..
+            })) if presented.is_empty() && has_common_name(own, &name.to_str()) => {
+                Ok(ServerCertVerified::assertion())
+            }
+            result => result,
         }
     }
 
