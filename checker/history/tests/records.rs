@@ -111,6 +111,41 @@ fn records_that_cannot_be_modelled_are_refused_with_their_line() {
     }
 }
 
+fn lab_put(value: &str, version: u64, error: &str) -> (Value, Value) {
+    let input = json!({"Op": 1, "Key": "k", "Value": value, "Version": version});
+    (input, json!({"Value": "", "Version": 0, "Err": error}))
+}
+
+fn lab_get(value: &str, version: u64, error: &str) -> (Value, Value) {
+    let input = json!({"Op": 0, "Key": "k", "Value": "", "Version": 0});
+    (input, json!({"Value": value, "Version": version, "Err": error}))
+}
+
+#[test]
+fn a_versioned_put_succeeds_only_at_the_version_of_its_key() {
+    let maybe = |value| lab_put(value, 1, "ErrMaybe");
+    for (rest, expected) in [
+        (vec![lab_put("b", 0, "ErrVersion"), lab_put("", 1, "OK"), lab_get("", 2, "OK")], Pass),
+        (vec![maybe("b"), maybe("c"), lab_put("d", 2, "OK")], Pass),
+        (vec![maybe("b"), maybe("c"), lab_get("a", 1, "OK"), lab_get("c", 2, "OK")], Pass),
+        (vec![maybe("b"), lab_put("c", 1, "ErrVersion")], Pass),
+        (vec![maybe("b"), maybe("c"), lab_get("b", 2, "OK"), lab_get("c", 2, "OK")], Violation),
+        (vec![maybe("b"), maybe("c"), lab_put("d", 3, "OK")], Violation),
+        (vec![lab_put("a", 1, "OK"), lab_get("a", 1, "OK")], Violation),
+        (vec![lab_put("b", 0, "OK")], Violation),
+        (vec![lab_put("b", 1, "ErrVersion")], Violation),
+        (vec![lab_put("b", 5, "ErrNoKey")], Violation),
+        (vec![lab_get("b", 1, "OK")], Violation),
+        (vec![lab_get("", 0, "ErrNoKey")], Violation),
+    ] {
+        let start =
+            vec![lab_get("", 0, "ErrNoKey"), lab_put("x", 1, "ErrNoKey"), lab_put("a", 0, "OK")];
+        assert_verdict(&sequence(&[start, rest].concat()), expected);
+    }
+    let unversioned = lines(&sequence(&[lab_put("a", 0, "OK"), lab_get("a", 0, "OK")]));
+    assert!(refusal(&unversioned, &Options::default()).contains("no get returns a version"));
+}
+
 fn etcd_put(value: &str, lease: u64, error: &str) -> (Value, Value) {
     let put = json!({"Key": "k", "Value": {"Value": value, "Hash": 0}, "LeaseID": lease});
     let steps = json!([{"Type": "put-operation", "Put": put}]);

@@ -15,7 +15,7 @@ use crate::history::read::dialects::failure::ErrorAnswer;
 use crate::history::read::entry::is_acknowledgement;
 
 const OPERATION: &[&str] = &["op", "f", "operation", "kind", "type"];
-const VALUE: &[&str] = &["value", "val"];
+pub(super) const VALUE: &[&str] = &["value", "val"];
 const FROM: &[&str] = &["expected", "expect", "old", "oldvalue", "from", "arg1"];
 const TO: &[&str] = &["new", "newvalue", "to", "arg2"];
 const FOUND: &[&str] = &["found", "exists"];
@@ -55,10 +55,13 @@ pub(super) struct Conventions {
     has_found_flag: bool,
     has_empty_read: bool,
     has_numbered_operations: bool,
+    has_put_with_version: bool,
+    /// Whether some output has one of the results of MIT's labs.
+    has_lab_status: bool,
 }
 
 /// The input fields of a record. They may also be at the top level, next to a plain `input`.
-fn input_fields(input: Json, mut rest: Object) -> Object {
+pub(super) fn input_fields(input: Json, mut rest: Object) -> Object {
     match input {
         Json::Object(_) => rest.0.extend(Object::new(input).0),
         value => drop(rest.0.entry("value".to_owned()).or_insert(value)),
@@ -67,7 +70,7 @@ fn input_fields(input: Json, mut rest: Object) -> Object {
 }
 
 /// Removes the operation from the input, and returns its name in our format.
-fn take_operation(input: &mut Object) -> Result<String, TranslateError> {
+pub(super) fn take_operation(input: &mut Object) -> Result<String, TranslateError> {
     let is_etcd_model = input.0.contains_key("arg1");
     let has_value = input.0.get("value").is_some_and(|value| !is_empty(value));
     let name = match input.take(OPERATION) {
@@ -104,10 +107,15 @@ impl Conventions {
         let is_number = |name: &&str| input.0.get(*name).is_some_and(Json::is_number);
         self.has_numbered_operations |= OPERATION.iter().any(is_number);
         let Ok(name) = take_operation(&mut input) else { return };
+        self.has_put_with_version |=
+            ["put", "write"].contains(&&*name) && input.0.contains_key("version");
         let is_read = Function::from_name(name.as_bytes()).is_some_and(Function::value_is_answer);
         self.has_empty_read |= is_read && output == "";
         if output.is_object() {
             let mut output = Object::new(output);
+            let error = output.take(&["err", "error"]).unwrap_or_default();
+            self.has_lab_status |=
+                ["OK", "ErrNoKey", "ErrVersion", "ErrMaybe"].iter().any(|it| error == *it);
             self.has_found_flag |= output.take(FOUND).is_some();
             self.has_empty_read |= is_read && output.take(&["value"]).is_some_and(|it| it == "");
             if output.take(SUCCESS) == Some(Json::Bool(true)) {
@@ -117,8 +125,13 @@ impl Conventions {
         }
     }
 
+    /// A `version` alone is not enough, because other stores give it other meanings.
+    pub(super) fn has_versioned_puts(&self) -> bool {
+        self.has_put_with_version && self.has_lab_status
+    }
+
     pub(super) fn is_empty_absent(&self) -> bool {
-        self.has_empty_read && !self.has_found_flag
+        self.has_empty_read && !self.has_found_flag && !self.has_versioned_puts()
     }
 
     pub(super) fn notes(&self) -> Vec<String> {
@@ -146,6 +159,10 @@ impl Conventions {
         self.complete(&mut translated, function, &mut output)?;
         if is_missing {
             translated.outcome = EventType::Info;
+        }
+        // 0 may be an unset field, or the condition that the key is absent.
+        if function == Some(Function::Write) && input.0.get("version").is_some_and(|it| *it == 0) {
+            translated.unused.push(format!("version of {name}"));
         }
         for object in [input, output] {
             translated.unused.extend(unused_fields(object, &name)?);
@@ -216,12 +233,15 @@ impl Conventions {
 }
 
 /// Whether a value is one that Go writes for a field that was never set.
-fn is_empty(json: &Json) -> bool {
+pub(super) fn is_empty(json: &Json) -> bool {
     json.is_null() || *json == false || *json == 0 || *json == ""
 }
 
 /// The names of the fields that are left over and not empty. Fails if the meaning of one is unknown.
-fn unused_fields(object: Object, operation: &str) -> Result<Vec<String>, TranslateError> {
+pub(super) fn unused_fields(
+    object: Object,
+    operation: &str,
+) -> Result<Vec<String>, TranslateError> {
     let is_label = |name: &str| {
         name == "id"
             || ["client", "request", "req", "seq", "node", "server", "metadata", "opid", "index"]

@@ -7,10 +7,12 @@
 //!
 //! Each record becomes an invocation and a completion. As in Porcupine, only the timestamps order
 //! the operations, and intervals are closed. Porcupine leaves the form of `input` and `output` to
-//! its users: [`key_value`] reads the common forms, and [`etcd`] those of etcd's robustness tests.
+//! its users: [`key_value`] reads the common forms, [`etcd`] those of etcd's robustness tests, and
+//! [`versioned_put`] those of MIT's 6.5840 labs.
 
 mod etcd;
 mod key_value;
+mod versioned_put;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -176,6 +178,14 @@ fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordE
         (is_etcd, count) = (is_etcd || etcd::is_request(&record.input), count + 1);
         conventions.observe(record);
     }
+    let mut versions = conventions.has_versioned_puts().then(versioned_put::Versions::default);
+    if let Some(versions) = &mut versions {
+        reserve(count * VERSION_BYTES + text.len())?;
+        for record in records() {
+            let (interval, record) = record?;
+            versions.observe(record, interval.returned.is_some());
+        }
+    }
     // The table is only touched as it fills, so until then a cgroup does not count it.
     let table = memory.reserve(count * size_of::<(Interval, Translated)>());
     let (table, mut operations) = (table.map_err(RecordError::Memory)?, Vec::with_capacity(count));
@@ -186,9 +196,14 @@ fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordE
             unused.add(Unused::Request, request, location.0);
             continue;
         }
-        let mut translated = match is_etcd {
-            true => etcd::translate(&record).map_err(|it| RecordError::invalid(location, it))?,
-            false => {
+        let mut translated = match &versions {
+            _ if is_etcd => {
+                etcd::translate(&record).map_err(|it| RecordError::invalid(location, it))?
+            }
+            Some(versions) => versions
+                .translate(record, interval.returned.is_some())
+                .map_err(|it| RecordError::invalid(location, it))?,
+            None => {
                 conventions.translate(record).map_err(|it| RecordError::invalid(location, it))?
             }
         };
@@ -200,10 +215,13 @@ fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordE
     drop(table);
     parsed.is_empty_absent = !is_etcd && conventions.is_empty_absent();
     parsed.notes = if is_etcd { vec![etcd::NOTE.to_owned()] } else { conventions.notes() };
+    parsed.notes.extend(versions.map(|_| versioned_put::NOTE.to_owned()));
     reserve(count * EVENTS_BYTES + text.len())?;
     add_events(&mut parsed.chunk, operations)
 }
 
+/// The memory for one version of a key, in a hash table that is growing.
+const VERSION_BYTES: usize = 256;
 /// The memory for the two events of a record, and for putting them in order.
 const EVENTS_BYTES: usize = 2 * size_of::<CompactEvent>() + 128;
 
