@@ -22,6 +22,11 @@ pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};
 pub use crate::store::statistics::key_times::KeyTimes;
 pub use crate::store::statistics::stale_reads::StaleRead;
 
+/// Redaction of secrets.
+pub mod secrets {
+    pub use crate::store::secrets::{Secret, find, redact, redact_fields, register, registered};
+}
+
 /// Watches and leases.
 pub mod coordination {
     pub use crate::recording::coordination::{Entry, KeyChange, LEASE, Record, WATCH};

@@ -5,4 +5,5 @@ pub mod comparison;
 pub mod objectives;
 pub mod rate;
 pub mod run_folder;
+pub(crate) mod secrets;
 pub mod statistics;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use serde_json::json;
+use whitewater_checker::internal::secrets::redact;
 use whitewater_processes::{Block, PORT_DEFAULT};
 use whitewater_target::Target;
 
@@ -66,7 +67,7 @@ pub(crate) fn run(arguments: &TryArguments) -> anyhow::Result<Exit> {
     let tested = runtime.block_on(smoke_test(&mut config, sink, results));
     runtime.shutdown_background();
     let (facts, trouble) = tested?;
-    let trouble = trouble.map(|error| error.to_string());
+    let trouble = trouble.map(|error| redact(&error.to_string()).into_owned());
     print_conclusion(arguments, &facts, &*config.target, trouble.as_deref());
     let exit = match (&trouble, facts.passed()) {
         (Some(_), _) => Exit::Environment,

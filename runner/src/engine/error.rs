@@ -6,6 +6,7 @@
 use std::io::{self, ErrorKind};
 
 use whitewater_checker::CheckError;
+use whitewater_checker::internal::secrets::redact;
 use whitewater_processes::SetupError;
 use whitewater_reports::ReportError;
 
@@ -32,8 +33,12 @@ const REASONS: [(&str, &str); 19] = [
     ("stream did not contain valid UTF-8", "not valid UTF-8"),
 ];
 
-/// Formats a fatal error.
+/// Formats a fatal error, without secrets. A campaign stores the errors of its runs.
 pub(crate) fn format_error(error: &anyhow::Error) -> String {
+    redact(&describe(error)).into_owned()
+}
+
+fn describe(error: &anyhow::Error) -> String {
     let parts: Vec<String> = error.chain().map(ToString::to_string).collect();
     if error.chain().any(|cause| cause.is::<SetupError>()) {
         return with_lines(&joined(&parts));

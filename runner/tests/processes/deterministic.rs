@@ -17,7 +17,7 @@ const RUN: &str = "run --deterministic --nodes 3 --seed 1";
 const FAILING: &str =
     "--nodes 3 --rate 200 --seed 1 --time 5s --faults kill --mutant term-volatile --fail-fast";
 
-fn bench() -> Option<Bench> {
+pub(crate) fn bench() -> Option<Bench> {
     let works = Command::new("unshare").args(["-Urpfn", "--mount-proc", "true"]).status();
     if cfg!(target_arch = "x86_64") && works.is_ok_and(|it| it.success()) {
         return Some(Bench::new());

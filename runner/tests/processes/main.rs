@@ -25,6 +25,7 @@ mod power;
 mod real_and_simulated;
 mod requirements;
 mod run;
+mod secrets;
 mod secured;
 mod sequences;
 mod sim;

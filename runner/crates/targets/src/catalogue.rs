@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use super::description::{ClientSection, FileError, TargetFile, read, read_without_client};
+use super::template::secrets;
 use super::third_party::{Programs, ThirdPartyTarget};
 use super::{ServerBuild, build};
 use whitewater_checker::internal::text_of;
@@ -171,7 +172,10 @@ pub(super) fn from_text(
     let file = "the test's Server";
     let mut description = match parts {
         [text] => parse_target_file(file, text, build, has_client)?,
-        parts => crate::description::read_merged(file, parts, &read_variable)?,
+        parts => {
+            parts.iter().for_each(|part| secrets::note_labels(part));
+            crate::description::read_merged(file, parts, &read_variable)?
+        }
     };
     if description.build.is_some() {
         let warning = "[build] has no effect, because `Server::new` names the program to run";
@@ -212,9 +216,21 @@ pub fn variables_read() -> BTreeSet<String> {
     VARIABLES_READ.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
+/// Whether the value of a variable that a target file reads must not be stored. Nothing says which variables are
+/// secret, so all are, except for paths and for the settings of the built-in targets.
+pub fn is_secret(name: &str, value: &str) -> bool {
+    let is_setting = BUILT_IN.iter().any(|it| it.text.contains(&format!("{{env.{name}:-")));
+    let is_path = value.starts_with('/') && Path::new(value).exists();
+    !(is_setting || is_path || value.is_empty())
+}
+
 fn read_variable(name: &str) -> Option<String> {
     VARIABLES_READ.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
-    std::env::var(name).ok()
+    let value = std::env::var(name).ok()?;
+    if is_secret(name, &value) {
+        secrets::hide(&format!("env.{name}"), &value);
+    }
+    Some(value)
 }
 
 fn parse_target_file(
@@ -223,6 +239,7 @@ fn parse_target_file(
     build: &ServerBuild,
     has_client: bool,
 ) -> Result<TargetFile, LoadError> {
+    secrets::note_labels(text);
     let read = if has_client { read_without_client } else { read };
     let read = read(name, text, &read_variable);
     let mut description = read?;

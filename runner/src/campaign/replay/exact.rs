@@ -96,6 +96,7 @@ async fn execute(
     run: &OpenedRun,
     execution: &Execution,
 ) -> anyhow::Result<RunResult> {
+    let variables = execution.variables_for_replay()?.0;
     let files = tempfile::tempdir().context("create a temporary folder")?;
     let mut words = recipe_arguments(&execution.recipe, files.path())?;
     for (flag, path) in [("--target=", &arguments.target), ("--server=", &arguments.server)] {
@@ -114,7 +115,6 @@ async fn execute(
         },
     };
     child_run::execute_with(&request, |command| {
-        let variables = &execution.variables.0;
         for name in
             flags::RUN.iter().filter_map(|flag| flag.variable.as_ref()).chain(variables.keys())
         {

@@ -31,6 +31,7 @@ use crate::console::scratch::Scratch;
 use crate::console::task_progress::TaskProgress;
 use crate::engine::cluster::open_log;
 use crate::engine::machine::environment;
+use crate::engine::run::deterministic::Execution;
 
 #[derive(Debug, Args)]
 #[command(after_help = CONTENT)]
@@ -137,6 +138,10 @@ fn copy_redacted(from: &Path, to: &Path, redactor: &Redactor) -> anyhow::Result<
         };
         copy_text(input, &to.join(&plain), |line| redact(redactor, line))
             .with_context(|| format!("copy {}", path.display()))?;
+    }
+    // Earlier releases stored the values of all variables.
+    if let Some(execution) = Execution::read(to)? {
+        write_json(&to.join(EXECUTION), &execution.without_secrets())?;
     }
     let Some(mut record) = RunRecord::read(to)? else { return Ok(()) };
     let files = RunRecord::read(from)?.unwrap_or_default().environment.server_files;

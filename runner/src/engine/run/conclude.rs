@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
+use whitewater_checker::internal::secrets::redact_fields;
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::store::run_folder::{DATA, Environment, REPORT, RunRecord};
 use whitewater_checker::store::statistics::Statistics;
@@ -29,7 +30,7 @@ use crate::engine::nemesis::{
 use crate::engine::phases::{Ending, PhaseLog};
 use crate::engine::plan::Plan;
 use crate::engine::record::builder::RecordInputs;
-use crate::engine::store::{RunFolder, Store, retention};
+use crate::engine::store::{RunFolder, Store, masking, retention};
 
 /// A run that was executed and checked.
 pub(crate) struct FinishedRun {
@@ -107,6 +108,9 @@ pub(super) async fn conclude(
     progress.report(RunEvent::Checking);
     let Executed { plan, ending, log, unrecorded, environment, time_ns, unavailable, warnings } =
         executed;
+    let (ending, log, warnings) = redact_fields(&(ending, log, warnings))?;
+    let warn = |line: &str| progress.report(RunEvent::Notice(line));
+    masking::mask_logs(&folder, warn);
     config.plan = plan;
     let extra_check = config.extra_check.take();
     let config = &config;
@@ -144,12 +148,12 @@ pub(super) async fn conclude(
     record.settings.families_left_out.extend(omitted_fault(config));
     let store = Store::new(config.options.runs_dir.clone());
     store.complete(&folder, &record)?;
-    let warn = |line: &str| progress.report(RunEvent::Notice(line));
     if !keeps_data(config, record.verdict) {
         let _ = fs::remove_dir_all(folder.join(DATA));
     } else if let Err(error) = save_data() {
         warn(&format!("warning: the nodes' data could not be saved: {error}"));
     }
+    masking::mask_data(&folder, warn);
     let reports = whitewater_reports::write_all(&folder.path)
         .context("write the reports")
         .and_then(|()| whitewater_reports::write_index(store.root()).context("write the index"));

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use whitewater_checker::internal::secrets::{redact, redact_fields};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_processes::monotonic_ns;
 
@@ -107,9 +108,22 @@ impl Progress {
         Ok(())
     }
 
+    /// Reports an event, without the secrets in its text.
+    pub(super) fn report(&self, event: RunEvent<'_>) {
+        let fault =
+            |record: &FaultRecord| redact_fields(record).expect("a fault record can be read back");
+        match event {
+            RunEvent::Info(text) => self.emit(RunEvent::Info(&redact(text))),
+            RunEvent::Notice(text) => self.emit(RunEvent::Notice(&redact(text))),
+            RunEvent::FaultInjected(it) => self.emit(RunEvent::FaultInjected(&fault(it))),
+            RunEvent::FaultHealed(it) => self.emit(RunEvent::FaultHealed(&fault(it))),
+            other => self.emit(other),
+        }
+    }
+
     /// Timestamps are CLOCK_MONOTONIC, as in all of the run's records. Write errors are ignored,
     /// because they must not end the run.
-    pub(super) fn report(&self, event: RunEvent<'_>) {
+    fn emit(&self, event: RunEvent<'_>) {
         if let (Some(mut log), Some(line)) = (self.log.get(), event.line()) {
             let micros = monotonic_ns() / 1000;
             let _ = writeln!(log, "{}.{:06} {line}", micros / 1_000_000, micros % 1_000_000);

@@ -4,6 +4,7 @@
 //! the process ends, so other processes can see which runs are in progress. The links `latest` and
 //! `last-failed` point to the newest run and the newest violation.
 
+pub(crate) mod masking;
 pub(crate) mod retention;
 
 use std::fs::{self, File, TryLockError};

@@ -20,6 +20,7 @@
 
 #[cfg(feature = "postgres")]
 mod parameters;
+pub(crate) mod secrets;
 mod variables;
 
 use std::collections::BTreeMap;

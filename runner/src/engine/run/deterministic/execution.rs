@@ -9,8 +9,8 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use whitewater_checker::internal::EXECUTION;
 use whitewater_checker::store::run_folder::{FAULTS, HISTORY, LOGS, PROCESSES, STATUS, TRACES};
-use whitewater_processes::OWN_PROGRAM;
-use whitewater_target::internal::variables_read;
+use whitewater_processes::{OWN_PROGRAM, SetupError};
+use whitewater_target::internal::{is_secret, variables_read};
 use whitewater_tracer::{Summary, TEMPORARY};
 
 use super::protocol::read_json;
@@ -69,7 +69,11 @@ impl Variables {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Execution {
     pub(crate) recipe: Recipe,
-    pub(crate) variables: Variables,
+    /// The variables that are not secret. In runs of earlier releases, these are all of them.
+    variables: Variables,
+    /// The [`fingerprint`] of each other variable.
+    #[serde(default)]
+    secret_variables: BTreeMap<String, u16>,
     /// The digests of Whitewater's executable, the target file and the server's files.
     pub(super) programs: BTreeMap<PathBuf, String>,
     /// Digests of the properties of the machine that a process can see, by name.
@@ -110,15 +114,49 @@ impl Execution {
             target.chain([OWN_PROGRAM]).filter_map(|it| Some((it.into(), digest(it.as_ref())?)));
         let server = server.clone().into_iter().filter(|(file, _)| !file.starts_with(TEMPORARY));
         let programs = server.chain(others).collect();
-        Ok(Self {
+        let execution = Self {
             recipe,
             variables,
+            secret_variables: BTreeMap::new(),
             programs,
             machine: machine(),
             summary,
             outputs: outputs(folder)?,
             comparison: None,
-        })
+        };
+        Ok(execution.without_secrets())
+    }
+
+    /// Replaces the value of each secret variable with its fingerprint.
+    pub(crate) fn without_secrets(mut self) -> Self {
+        self.variables.0.retain(|name, value| {
+            let secret =
+                value.as_ref().filter(|it| !INHERITED.contains(&&**name) && is_secret(name, it));
+            self.secret_variables.extend(secret.map(|it| (name.clone(), fingerprint(it))));
+            secret.is_none()
+        });
+        self
+    }
+
+    /// The stored variables, and the secret ones from this process's environment.
+    pub(crate) fn variables_for_replay(&self) -> Result<Variables, SetupError> {
+        let own = self.secret_variables.keys().map(|it| (it.clone(), std::env::var(it).ok()));
+        let missing: Vec<_> = own.clone().filter(|it| it.1.is_none()).map(|it| it.0).collect();
+        if !missing.is_empty() {
+            return Err(SetupError::Usage(format!(
+                "the replay needs {} in its environment; a run does not store the values of its target file's variables, so set them as in the original run",
+                missing.join(" and ")
+            )));
+        }
+        Ok(Variables(self.variables.0.clone().into_iter().chain(own).collect()))
+    }
+
+    /// A clause for each secret variable that has another value in this process.
+    pub(super) fn changed_variables(&self) -> impl Iterator<Item = String> {
+        let changed = self.secret_variables.iter().filter(|(name, then)| {
+            std::env::var(name).is_ok_and(|now| fingerprint(&now) != **then)
+        });
+        changed.map(|(name, _)| format!("the variable {name} is different"))
     }
 
     /// Returns `None` for a run in real time.
@@ -127,6 +165,11 @@ impl Execution {
         let read = path.exists().then(|| read_json(&path)).transpose();
         read.with_context(|| format!("read {}", path.display()))
     }
+}
+
+/// Enough bits to notice another value. A whole digest would confirm a guessed password.
+fn fingerprint(value: &str) -> u16 {
+    crc32fast::hash(value.as_bytes()) as u16
 }
 
 pub(super) fn machine() -> BTreeMap<String, u32> {

@@ -1,9 +1,11 @@
 //! The part of a deterministic run that executes under the tracer.
 
 use std::fs;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
+use whitewater_checker::internal::secrets;
 use whitewater_checker::store::run_folder::data;
 use whitewater_processes::SetupError;
 
@@ -35,6 +37,7 @@ pub(crate) fn run(
     let certain = Arc::<OnceLock<String>>::default();
     let (found, cancelled) = (certain.clone(), cancellation.clone());
     let sink = Arc::new(move |event: &RunEvent<'_>| {
+        send_new_secrets();
         let answer = Message::from_event(event).map(|it| it.send()).unwrap_or_default();
         answer.cancel.into_iter().for_each(|reason| cancelled.cancel(reason));
         answer.certain.into_iter().for_each(|signature| drop(found.set(signature)));
@@ -52,9 +55,19 @@ pub(crate) fn run(
             driven.await.ok().context("the run is stuck and was aborted")?
         });
         runtime.shutdown_background();
+        send_new_secrets();
         Message::Executed(Box::new(executed?)).send();
         Ok(())
     })
+}
+
+/// The outer process masks the logs, also if the tracer ends this process without notice.
+fn send_new_secrets() {
+    static SENT: AtomicUsize = AtomicUsize::new(0);
+    let all = Vec::from_iter(secrets::registered().iter().cloned());
+    if SENT.swap(all.len(), Ordering::SeqCst) != all.len() {
+        Message::Secrets(all).send();
+    }
 }
 
 /// Passes an error of the inner process to the outer one.

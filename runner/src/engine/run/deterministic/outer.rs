@@ -6,7 +6,7 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
-use whitewater_checker::internal::{EXECUTION, MILLISECOND, TURNS};
+use whitewater_checker::internal::{EXECUTION, MILLISECOND, TURNS, secrets};
 use whitewater_checker::run::certainty::Look;
 use whitewater_checker::store::run_folder::{DATA, Environment};
 use whitewater_processes::SetupError;
@@ -27,7 +27,7 @@ use crate::engine::run::setup::{MachineSupport, check_machine, create_folder};
 use crate::engine::run::{
     Cancellation, FinishedRun, ProgressSink, Recipe, RunConfig, RunEvent, relative_to_cwd,
 };
-use crate::engine::store::RunFolder;
+use crate::engine::store::{RunFolder, masking};
 
 /// Names a file that receives a line for each intercepted call.
 const CALL_LOG: &str = "WHITEWATER_CALL_LOG";
@@ -51,6 +51,9 @@ pub(in crate::engine::run) fn execute(
 ) -> anyhow::Result<FinishedRun> {
     check_options(&config)?;
     let replay = Replay::from_environment(&recipe)?;
+    let variables = replay
+        .as_ref()
+        .map_or_else(|| Ok(Variables::current()), |it| it.original.variables_for_replay())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let support = runtime.block_on(check_machine(&mut config))?;
     let (started, load) = (jiff::Timestamp::now(), environment::load_average());
@@ -58,13 +61,14 @@ pub(in crate::engine::run) fn execute(
     let progress = Progress::new(sink);
     progress.report(RunEvent::Started { folder: &folder.path, plan: &config.plan });
     progress.info(DESCRIPTION);
-    let variables =
-        replay.as_ref().map_or_else(Variables::current, |it| it.original.variables.clone());
     let job = job(&config, recipe, support, &variables);
     folder.write_json(Job::FILE, &job)?;
     let mut tracer = TracerProcess::start(&request(&job, &folder, &variables, replay.as_ref()))?;
     let end = follow(&mut tracer, &config, &folder, &progress, cancellation);
     fs::remove_file(folder.join(Job::FILE))?;
+    if !matches!(end, Ok(End::Finished(..))) {
+        masking::mask_logs(&folder, |line| progress.report(RunEvent::Notice(line)));
+    }
     let (mut executed, summary) = match end? {
         End::Finished(executed, summary) => (*executed, summary),
         End::Frozen(frozen) => {
@@ -208,6 +212,7 @@ fn follow(
         };
         message.as_event().into_iter().for_each(|event| progress.report(event));
         match message {
+            Message::Secrets(all) => secrets::register(all),
             Message::Executed(result) => executed = Some(result),
             Message::Failed { is_usage: true, reason } => {
                 return Err(SetupError::Usage(reason).into());

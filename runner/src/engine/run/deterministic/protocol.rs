@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use whitewater_checker::internal::secrets::Secret;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_redirect::traced;
@@ -58,8 +59,13 @@ pub(super) enum Message {
     FaultHealed(FaultRecord),
     Tick(ProgressSnapshot),
     Heartbeat(ProgressSnapshot),
+    /// The secrets so far. Only the inner process knows the captured ones.
+    Secrets(Vec<Secret>),
     Executed(Box<Executed>),
-    Failed { is_usage: bool, reason: String },
+    Failed {
+        is_usage: bool,
+        reason: String,
+    },
 }
 
 /// The answer to every message.
@@ -94,7 +100,7 @@ impl Message {
             Self::FaultHealed(record) => RunEvent::FaultHealed(record),
             Self::Tick(snapshot) => RunEvent::Tick(*snapshot),
             Self::Heartbeat(snapshot) => RunEvent::Heartbeat(*snapshot),
-            Self::Executed(_) | Self::Failed { .. } => return None,
+            Self::Secrets(_) | Self::Executed(_) | Self::Failed { .. } => return None,
         })
     }
 

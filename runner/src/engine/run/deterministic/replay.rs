@@ -103,8 +103,10 @@ impl Replay {
             (None, None) => None,
         };
         let same = || {
+            let changed: String =
+                self.original.changed_variables().map(|it| format!("; {it}")).collect();
             format!(
-                "identical: the same {} system calls at the same times, and the same history and logs",
+                "identical: the same {} system calls at the same times, and the same history and logs{changed}",
                 replay.summary.calls
             )
         };
@@ -145,6 +147,7 @@ impl Replay {
             .filter(|(name, now)| self.original.machine.get(name) != Some(now));
         let mut causes: Vec<String> =
             programs.map(|(file, _)| format!("{} has changed", name(file))).collect();
+        causes.extend(self.original.changed_variables());
         causes.extend(properties.map(|(name, _)| format!("the {name} is different")));
         causes.extend(
             self.record

@@ -1,5 +1,7 @@
 //! The results of the smoke test: one line per test, with a suggestion if something should change.
 
+use whitewater_checker::internal::secrets::redact;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TestStatus {
     /// The test passed.
@@ -70,6 +72,7 @@ impl TestResults {
     }
 
     fn add(&mut self, what: String, status: TestStatus, seen: String, advice: Option<String>) {
+        let (seen, advice) = (redact(&seen).into(), advice.map(|it| redact(&it).into()));
         let result = TestResult { what, status, seen, advice };
         self.listener.iter_mut().for_each(|listener| listener(&result));
         self.tried.push(result);

@@ -1,0 +1,158 @@
+//! Keeps secrets out of everything that a run stores or prints.
+//!
+//! A target [registers](register) each value that it reads from the environment or captures. The list belongs to the
+//! process, like the environment, so that no writer can forget to be given it. Every stream of a run passes through
+//! [`redact_json`], and verdicts and reports are computed from those streams.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+
+use memchr::memmem;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// A shorter value, such as `1` or `true`, also occurs by chance. It is only recognized after a label.
+const UNLABELLED_BYTES_MIN: usize = 8;
+/// JSON fields that hold a message even if it is a single word.
+const MESSAGE_FIELDS: [&str; 6] = ["error", "last_words", "line", "message", "reason", "text"];
+/// JSON fields that hold what clients wrote and read. Changing them could change the verdict.
+const DATA_FIELDS: [&str; 3] = ["is", "key", "value"];
+
+static SECRETS: RwLock<BTreeSet<Secret>> = RwLock::new(BTreeSet::new());
+
+/// One spelling of a secret value.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Secret {
+    /// What messages show instead, such as `{env.TOKEN}`.
+    pub placeholder: String,
+    /// The text to hide.
+    pub value: String,
+    /// The texts that directly precede the placeholder in the target file, such as `token=`.
+    pub labels: BTreeSet<String>,
+}
+
+impl Secret {
+    fn is_meant(&self, text: &[u8], found: &Range<usize>) -> bool {
+        let (before, next) = (&text[..found.start], text.get(found.end));
+        if self.value.len() < UNLABELLED_BYTES_MIN {
+            return self.labels.iter().any(|label| before.ends_with(label.as_bytes()))
+                && !next.is_some_and(u8::is_ascii_alphanumeric);
+        }
+        // A number can be part of a timestamp.
+        let is_number = self.value.bytes().all(|it| it.is_ascii_digit());
+        !is_number || !before.last().into_iter().chain(next).any(u8::is_ascii_digit)
+    }
+}
+
+/// Hides these values from now on.
+pub fn register(secrets: impl IntoIterator<Item = Secret>) {
+    let secrets = secrets.into_iter().filter(|it| !it.value.is_empty());
+    SECRETS.write().unwrap_or_else(PoisonError::into_inner).extend(secrets);
+}
+
+/// The secrets of this process. Nothing can be registered until the guard is dropped.
+pub fn registered() -> RwLockReadGuard<'static, BTreeSet<Secret>> {
+    SECRETS.read().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The position and the placeholder of each secret in a text, in order. Overlapping ones are merged.
+pub fn find(text: &[u8]) -> Vec<(Range<usize>, String)> {
+    let mut found = Vec::new();
+    for secret in registered().iter() {
+        let all = memmem::find_iter(text, &secret.value).map(|at| at..at + secret.value.len());
+        let meant = all.filter(|range| secret.is_meant(text, range));
+        found.extend(meant.map(|range| (range, secret.placeholder.clone())));
+    }
+    found.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
+    found.dedup_by(|(later, _), (earlier, _)| {
+        let overlaps = later.start < earlier.end;
+        if overlaps {
+            earlier.end = earlier.end.max(later.end);
+        }
+        overlaps
+    });
+    found
+}
+
+/// Replaces each secret in a message with its placeholder. Call this before shortening a text, because a part of a
+/// secret is not recognized.
+pub fn redact(message: &str) -> Cow<'_, str> {
+    let mut redacted = Cow::Borrowed(message);
+    for (range, placeholder) in find(message.as_bytes()).into_iter().rev() {
+        redacted.to_mut().replace_range(range, &placeholder);
+    }
+    redacted
+}
+
+/// Redacts the messages in compact JSON. A string with a space counts as a message, so a new field is covered without
+/// being listed. Other strings are our own names, such as `follower`, which a variable may happen to equal.
+pub(crate) fn redact_json(json: &mut Vec<u8>) {
+    if registered().is_empty() {
+        return;
+    }
+    let (mut at, mut field) = (0, String::new());
+    while let Some(start) = memchr::memchr(b'"', &json[at..]).map(|offset| at + offset) {
+        let mut strings =
+            serde_json::Deserializer::from_slice(&json[start..]).into_iter::<String>();
+        let Some(Ok(text)) = strings.next() else { return };
+        at = start + strings.byte_offset();
+        let is_message = MESSAGE_FIELDS.contains(&&*field)
+            || text.contains(' ') && !DATA_FIELDS.contains(&&*field);
+        if json.get(at) == Some(&b':') {
+            field = text;
+        } else if is_message && let Cow::Owned(redacted) = redact(&text) {
+            let quoted = serde_json::Value::String(redacted).to_string();
+            json.splice(start..at, quoted.bytes());
+            at = start + quoted.len();
+        }
+    }
+}
+
+/// A copy of a value with its messages redacted.
+///
+/// # Errors
+/// Fails if the value cannot be converted to JSON and back.
+pub fn redact_fields<T: Serialize + DeserializeOwned>(value: &T) -> serde_json::Result<T> {
+    let mut json = serde_json::to_vec(value)?;
+    redact_json(&mut json);
+    serde_json::from_slice(&json)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Other tests share the process, so the values must not occur in their messages.
+    fn hide(values: &[&str]) {
+        register(values.iter().map(|value| Secret {
+            placeholder: "{env.X}".into(),
+            value: (*value).into(),
+            labels: ["pin=".into()].into(),
+        }));
+    }
+
+    #[test]
+    fn a_value_that_can_occur_by_chance_is_only_replaced_where_it_is_meant() {
+        hide(&["", "1", "73737373"]);
+        assert_eq!(redact("GET /k1/1?pin=1&pin=12"), "GET /k1/1?pin={env.X}&pin=12");
+        assert_eq!(redact("73737373 at 9737373730"), "{env.X} at 9737373730");
+    }
+
+    #[test]
+    fn no_part_of_overlapping_secrets_is_left() {
+        hide(&["äbcd-efgh", "efgh-ijkl", "bcd-efgh"]);
+        assert_eq!(redact("“äbcd-efgh-ijkl” xefgh-ijkl"), "“{env.X}” x{env.X}");
+    }
+
+    #[test]
+    fn messages_are_redacted_but_names_and_data_are_not() {
+        hide(&["swordfish", "quo\"ted\\one"]);
+        let record = |error, note| json!({"error": error, "f": "swordfish", "new": [note], "swordfish": 1, "value": ["a swordfish"]});
+        let redacted = redact_fields(&record("swordfish", "a quo\"ted\\one")).unwrap();
+        assert_eq!(redacted, record("{env.X}", "a {env.X}"));
+    }
+}

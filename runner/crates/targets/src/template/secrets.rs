@@ -1,0 +1,74 @@
+//! Registers the value of a placeholder as a secret, in every form in which a template can send it.
+
+use std::collections::BTreeSet;
+use std::sync::{LazyLock, Mutex, PoisonError};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use regex::Regex;
+use whitewater_checker::internal::secrets::{Secret, register};
+
+use super::Escape;
+
+/// Each placeholder's name with a text that precedes it, in all target files of this process.
+static LABELS: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
+
+/// Notes the word before each placeholder of a target file, such as `token=`. A short value is recognized by it.
+pub(crate) fn note_labels(file: &str) {
+    static LABELLED: LazyLock<Regex> = LazyLock::new(|| {
+        let pattern = r#"([A-Za-z][A-Za-z0-9_-]*[ =:/,"']*)\{((?:env|setup)\.[A-Za-z0-9_]+)"#;
+        Regex::new(pattern).expect("the pattern is valid")
+    });
+    if !file.contains("{env.") && !file.contains("{setup.") {
+        return;
+    }
+    let mut labels = LABELS.lock().unwrap_or_else(PoisonError::into_inner);
+    for (_, [label, name]) in LABELLED.captures_iter(file).map(|it| it.extract()) {
+        // Messages show `get = "/…"` as `GET /…`, and join the arguments of a command with spaces.
+        let unquoted = label.replace(['"', '\''], "");
+        let shown = match unquoted.replace(' ', "").strip_suffix("=/") {
+            Some(method) => format!("{} /", method.to_uppercase()),
+            None => unquoted.replace(", ", " ").replace(',', " "),
+        };
+        labels.extend([label.to_owned(), shown].map(|label| (name.to_owned(), label)));
+    }
+}
+
+/// Hides the value of the placeholder `name`, such as `env.TOKEN`.
+pub(crate) fn hide(name: &str, value: &str) {
+    let labels = LABELS.lock().unwrap_or_else(PoisonError::into_inner);
+    let labels: BTreeSet<String> =
+        labels.iter().filter(|it| it.0 == name).map(|it| it.1.clone()).collect();
+    let (base64, json) = (STANDARD.encode(value), serde_json::Value::from(value).to_string());
+    let escaped = [Escape::Url.apply(value.to_owned()), Escape::Url.apply(base64.clone())];
+    let forms = [value, &base64, &json[1..json.len() - 1], &escaped[0], &escaped[1]];
+    // Logs are quoted line by line.
+    let forms = forms.into_iter().chain(value.lines().map(str::trim));
+    register(forms.map(|form| Secret {
+        placeholder: format!("{{{name}}}"),
+        value: form.to_owned(),
+        labels: labels.clone(),
+    }));
+}
+
+#[cfg(test)]
+mod tests {
+    use whitewater_checker::internal::secrets::redact;
+
+    use super::*;
+
+    #[test]
+    fn a_value_is_hidden_in_every_encoding() {
+        hide("env.LONG", "open \"sesame\"");
+        let text = r#"open%20%22sesame%22 b3BlbiAic2VzYW1lIg== open \"sesame\""#;
+        assert_eq!(redact(text), "{env.LONG} {env.LONG} {env.LONG}");
+    }
+
+    #[test]
+    fn a_short_value_is_hidden_after_its_label() {
+        note_labels(r#"get = "/{env.PIN}/x?t={env.PIN}", run = ["ctl", "--pin", "{env.PIN}"]"#);
+        hide("env.PIN", "q7");
+        assert_eq!(redact("GET /q7/q7?t=q7"), "GET /{env.PIN}/q7?t={env.PIN}");
+        assert_eq!(redact("ctl --pin q7 q7"), "ctl --pin {env.PIN} q7");
+    }
+}
