@@ -1,5 +1,6 @@
 # .gitlab-ci.yml: a scheduled campaign in four shards, with a merged index.
 # No --shard flag is needed: Whitewater reads the shard number from CI_NODE_INDEX, which starts at 1.
+# Without privileges, expect no power losses and no exact replays. `whitewater doctor` shows what is available.
 stages: [chaos, index]
 
 .whitewater:
@@ -34,6 +35,7 @@ chaos:
     when: always
     expire_in: 30 days
     paths: ["runs-$CI_NODE_INDEX/"]
+    exclude: ["runs-*/**/data/**/*"] # the nodes' data can exceed the default limit of 100 MB
     reports: { junit: "runs-*/nights/gitlab-$CI_PIPELINE_ID/*.xml" }
 
 index:

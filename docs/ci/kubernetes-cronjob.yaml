@@ -3,6 +3,7 @@
 # needed. Each shard writes to its own folder on a shared volume. A second job merges them into
 # /runs/index.html.
 # The claim `chaos-runs` must have the access mode ReadWriteMany, because the pods may run on different nodes.
+# Without privileges, expect no power losses and no exact replays. `whitewater doctor` shows what is available.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -36,8 +37,8 @@ spec:
                 - -c
                 - |
                   mkdir -p "$WHITEWATER_RUNS_DIR"
-                  # Copy the failures from earlier campaigns, which are retried first.
-                  cp -r /runs/index.jsonl /runs/nights "$WHITEWATER_RUNS_DIR" 2>/dev/null
+                  # Copy the failures from earlier campaigns, which are retried first. A resumed shard keeps its own files.
+                  cp -rn /runs/index.jsonl /runs/nights "$WHITEWATER_RUNS_DIR" 2>/dev/null
                   exec whitewater nightly --resume --shards 4 --time-budget 60m
               env:
                 - name: WHITEWATER_NIGHT # the same in all shards
