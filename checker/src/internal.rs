@@ -29,9 +29,9 @@ pub mod secrets {
 
 /// Watches and leases.
 pub mod coordination {
-    pub use crate::recording::coordination::{Entry, KeyChange, LEASE, Record, WATCH};
+    pub use crate::recording::coordination::*;
     pub use crate::run::check::check_recorded_with;
-    pub use crate::run::coordination::exhibit::{Cell, Column, Exhibit, origin_ns, witness_file};
-    pub use crate::run::coordination::file::{check_coordination, is_coordination};
+    pub use crate::run::coordination::exhibit::*;
+    pub use crate::run::coordination::file::*;
     pub use crate::run::coordination::leases::TTL_FACTOR_MAX;
 }

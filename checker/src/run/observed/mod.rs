@@ -208,7 +208,7 @@ fn phases(history: &History) -> impl Iterator<Item = (&str, &Event)> {
 }
 
 /// The start time of a phase.
-fn began_ns(history: &History, name: &str) -> Option<u64> {
+pub(crate) fn began_ns(history: &History, name: &str) -> Option<u64> {
     phases(history).find(|(known, _)| *known == name).map(|(_, event)| event.time_ns)
 }
 
