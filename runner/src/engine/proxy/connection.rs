@@ -5,18 +5,25 @@
 //! A held connection keeps its data, and continues where it stopped.
 //! If its sender has closed it meanwhile, its data comes after that of newer connections, as it does
 //! when TCP has backed off further.
+//!
+//! Each direction ends by itself: the other one stays open after a half-close.
 
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use nix::sys::socket::{Shutdown, shutdown};
+use tokio::io::Interest;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::half_close::HalfCloses;
 use super::rule::{Direction, Rule, Schedule};
 use crate::engine::rng::SeededRng;
 
@@ -90,11 +97,12 @@ impl Path {
     }
 }
 
-/// Proxies an accepted connection until it ends. Unless the caller closed it, returns the caller's
+/// Proxies an accepted connection until it ends. Unless the caller closed it last, returns the caller's
 /// socket: the caller only sees the end when that is dropped.
 pub(super) async fn proxy_connection(
     near: TcpStream,
     path: Path,
+    half_closes: HalfCloses,
     mut rng: SeededRng,
 ) -> Option<TcpStream> {
     if path.is_reset() {
@@ -116,12 +124,14 @@ pub(super) async fn proxy_connection(
     let (end, is_by_caller) = {
         let mut forward = Pump::new(&near, &far, &path.forward, rng.next_u64());
         let mut backward = Pump::new(&far, &near, &path.backward, rng.next_u64());
+        let is_half_closed = AtomicBool::new(false);
+        let settled = half_closes.listener_settled();
         let (end, is_by_caller) = tokio::select! {
-            end = forward.run() => (end, true),
-            end = backward.run() => (end, false),
+            end = forward.carry(&is_half_closed, async {}, &half_closes) => (end, true),
+            end = backward.carry(&is_half_closed, settled, &half_closes) => (end, false),
         };
         // Replies to a caller that is gone cannot be written, but its requests are still on their way.
-        if !is_by_caller && forward.is_abandoned && !path.is_reset() {
+        if !is_by_caller && forward.is_abandoned && !forward.is_shut && !path.is_reset() {
             forward.run().await;
         }
         (end, is_by_caller)
@@ -196,7 +206,10 @@ struct Pump<'a> {
     queue: VecDeque<(Instant, Bytes)>,
     queued_bytes: usize,
     is_ended: bool,
-    /// Whether the sender closed the connection while its data was held.
+    /// Whether the end has been passed on to the receiver.
+    is_shut: bool,
+    /// Whether the sender closed its direction while its data was held. It may still be waiting for
+    /// a reply.
     is_abandoned: bool,
     /// The extra delay for that case, until it has been applied.
     backoff: Option<Duration>,
@@ -214,11 +227,42 @@ impl<'a> Pump<'a> {
             queue: VecDeque::new(),
             queued_bytes: 0,
             is_ended: false,
+            is_shut: false,
             is_abandoned: false,
             backoff: Some(Duration::from_millis(
                 SeededRng::new(seed, 1).between(ABANDONED_MS.0, ABANDONED_MS.1),
             )),
             buffer: BytesMut::new(),
+        }
+    }
+
+    /// Forwards the data and then its end, which waits for `before_end`. Returns when the whole
+    /// connection is over.
+    async fn carry(
+        &mut self,
+        is_half_closed: &AtomicBool,
+        before_end: impl Future<Output = ()>,
+        half_closes: &HalfCloses,
+    ) -> End {
+        let end = self.run().await;
+        if end == End::Reset || is_half_closed.swap(true, Ordering::Relaxed) {
+            return end;
+        }
+        before_end.await;
+        // The rule may have changed meanwhile, and it applies to the end too.
+        if self.run().await == End::Reset {
+            return End::Reset;
+        }
+        // If the receiver is gone, the other direction finds out.
+        let _ = shutdown(self.to.as_raw_fd(), Shutdown::Write);
+        self.is_shut = true;
+        let from = self.from;
+        tokio::select! {
+            // A block or a reset of this direction still breaks the connection.
+            end = self.run() => end,
+            // The sender had closed its whole socket, and has refused data. Closing ours does the same.
+            _ = from.ready(Interest::ERROR) => End::Closed,
+            () = half_closes.evicted() => End::Closed,
         }
     }
 
@@ -242,7 +286,7 @@ impl<'a> Pump<'a> {
     /// Performs one read or one round of writes. Returns `Some` if the connection has ended.
     async fn step(&mut self, rule: Rule) -> Option<End> {
         let is_held = rule == Rule::Hold;
-        if self.is_ended && self.queue.is_empty() && !is_held {
+        if self.is_ended && !self.is_shut && self.queue.is_empty() && !is_held {
             return Some(End::Closed);
         }
         if let Some(backoff) = self.backoff.take_if(|_| self.is_abandoned && !is_held) {

@@ -18,6 +18,7 @@ use whitewater_processes::listeners;
 use whitewater_redirect::connections_dropped;
 
 use super::connection::{Path, proxy_connection, to_reset};
+use super::half_close::HalfCloses;
 use crate::engine::rng::SeededRng;
 
 /// The maximum number of open connections on one link, far more than a client pool or a peer needs.
@@ -105,6 +106,14 @@ impl Gate {
         }
     }
 
+    /// Closes the listener before a caller sees its server go away, so that it is refused when it
+    /// reconnects.
+    fn settle_before_dropping<T>(&mut self, connection: T) {
+        self.servers.poll();
+        self.settle();
+        drop(connection);
+    }
+
     /// Accepts the next connection. Returns `None` if the caller should first check again whether
     /// the server is listening.
     async fn next(&self) -> Option<TcpStream> {
@@ -132,6 +141,7 @@ impl Gate {
 
 async fn serve(mut gate: Gate, mut rng: SeededRng) {
     let mut connections: JoinSet<Option<TcpStream>> = JoinSet::new();
+    let (half_closes, mut closed_by_server) = HalfCloses::new();
     loop {
         gate.settle();
         let near = tokio::select! {
@@ -147,12 +157,12 @@ async fn serve(mut gate: Gate, mut rng: SeededRng) {
             }
             Some(ended) = connections.join_next() => {
                 if let Ok(Some(near)) = ended {
-                    // Close the listener first, so that a caller that sees its server go away is
-                    // refused when it reconnects.
-                    gate.servers.poll();
-                    gate.settle();
-                    drop(near);
+                    gate.settle_before_dropping(near);
                 }
+                continue;
+            }
+            Some(waiter) = closed_by_server.recv() => {
+                gate.settle_before_dropping(waiter);
                 continue;
             }
             near = gate.next() => near,
@@ -165,6 +175,7 @@ async fn serve(mut gate: Gate, mut rng: SeededRng) {
         connections.spawn(proxy_connection(
             near,
             gate.path.clone(),
+            half_closes.clone(),
             SeededRng::new(rng.next_u64(), 0),
         ));
     }

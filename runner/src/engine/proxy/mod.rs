@@ -16,6 +16,7 @@
 
 mod connection;
 mod dials;
+mod half_close;
 mod link;
 mod packet;
 mod router;

@@ -163,7 +163,8 @@ async fn a_connection_accepted_just_before_a_block_is_reset_by_the_heal() {
     let target = bench.network.nodes[&1][0];
     bench.set(A, B, Rule::Block);
     let path = Path { target, source: None, forward, backward };
-    tokio::spawn(connection::proxy_connection(near, path, SeededRng::new(1, 0)));
+    let (half_closes, _) = half_close::HalfCloses::new();
+    tokio::spawn(connection::proxy_connection(near, path, half_closes, SeededRng::new(1, 0)));
     stream.write_all(&[9]).await.unwrap();
     bench.until("the byte to be discarded", |bench| bench.counters(A, B).blocked == 1).await;
     assert_eq!(bench.counters(A, B).connections_blocked, 1);
@@ -383,4 +384,100 @@ fn background_latency_outlasts_faults_and_spares_clients() {
     network.heal();
     assert_eq!(peers.current(), Rule::delayed(delay, Duration::ZERO));
     assert_eq!(network.direction(A, B).unwrap().current(), Rule::Pass);
+}
+
+/// A proxy whose server is the test itself.
+struct Ends {
+    network: Network,
+    server: TcpListener,
+}
+
+impl Ends {
+    async fn new() -> Self {
+        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = server.local_addr().unwrap();
+        let nodes = BTreeMap::from([(1, vec![address])]);
+        let network = Network::open(address.ip(), &nodes, 1, SeededRng::new(1, 0)).await.unwrap();
+        Self { network, server }
+    }
+
+    /// Both ends of a new connection, starting with that of `first`.
+    async fn connect(&self, first: Endpoint) -> (TcpStream, TcpStream) {
+        let near = TcpStream::connect(self.network.address(A, 1).unwrap()).await.unwrap();
+        let far = self.server.accept().await.unwrap().0;
+        if first == A { (near, far) } else { (far, near) }
+    }
+}
+
+async fn read_all(stream: &mut TcpStream) -> std::io::Result<String> {
+    let mut text = String::new();
+    let read = tokio::time::timeout(DEADLINE, stream.read_to_string(&mut text));
+    read.await.expect("timed out waiting for the end of the stream")?;
+    Ok(text)
+}
+
+#[tokio::test]
+async fn a_half_close_leaves_the_other_direction_open() {
+    let ends = Ends::new().await;
+    let slow = Rule::delayed(Duration::from_millis(5), Duration::ZERO);
+    for rule in [Rule::Pass, slow, Rule::Hold] {
+        for (from, to) in [(A, B), (B, A)] {
+            let (mut sender, mut receiver) = ends.connect(from).await;
+            for (from, to) in [(from, to), (to, from)] {
+                let direction = ends.network.direction(from, to).unwrap();
+                let held = direction.counters().held;
+                direction.set(rule);
+                sender.write_all(b"message").await.unwrap();
+                sender.shutdown().await.unwrap();
+                if rule == Rule::Hold {
+                    let arrived = async {
+                        while direction.counters().held == held {
+                            tokio::task::yield_now().await;
+                        }
+                    };
+                    tokio::time::timeout(DEADLINE, arrived).await.expect("the message is held");
+                    ends.network.heal();
+                }
+                assert_eq!(read_all(&mut receiver).await.unwrap(), "message", "{rule:?}");
+                (sender, receiver) = (receiver, sender);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_reset_of_the_closed_direction_breaks_a_half_closed_connection() {
+    let ends = Ends::new().await;
+    let (mut near, mut far) = ends.connect(A).await;
+    near.shutdown().await.unwrap();
+    read_all(&mut far).await.unwrap();
+    ends.network.direction(A, B).unwrap().set(Rule::Reset);
+    assert_eq!(read_all(&mut near).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+}
+
+#[tokio::test]
+async fn writes_to_a_peer_that_has_closed_its_socket_fail() {
+    let ends = Ends::new().await;
+    for closing in [A, B] {
+        let (closed, mut open) = ends.connect(closing).await;
+        drop(closed);
+        let refused = async { while open.write_all(&[0; 512]).await.is_ok() {} };
+        tokio::time::timeout(DEADLINE, refused).await.expect("a write fails");
+    }
+}
+
+#[tokio::test]
+async fn only_the_oldest_of_too_many_half_closed_connections_is_closed() {
+    let (half_closes, _) = half_close::HalfCloses::new();
+    let mut all = tokio::task::JoinSet::new();
+    for number in 0..=half_close::HALF_CLOSED_MAX {
+        let half_closes = half_closes.clone();
+        all.spawn(async move {
+            half_closes.evicted().await;
+            number
+        });
+    }
+    let first = tokio::time::timeout(DEADLINE, all.join_next()).await.expect("one is evicted");
+    assert_eq!(first.unwrap().unwrap(), 0);
+    assert!(all.try_join_next().is_none());
 }
