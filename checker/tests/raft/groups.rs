@@ -92,3 +92,15 @@ fn a_sign_of_several_groups_withdraws_the_findings_of_events_without_a_group() {
     let restarted = check("1 leader term=2; 2 leader term=2; 3 boot; 3 restart; 3 boot");
     assert_eq!(restarted.verdict, Verdict::Violation);
 }
+
+#[test]
+fn a_process_that_starts_its_node_again_is_one_group() {
+    let again = "1 boot; 1 leader term=2; 1 boot; 1 truncate term=2 index=3; 1 leader term=3";
+    assert!(check(again).checks.iter().all(|it| it.findings.is_empty()));
+    let twice = check(&format!("{again}; 2 leader term=3"));
+    assert_eq!(signatures(&twice), ["leader-per-term/two-leaders"]);
+    for sign in ["1 campaign term=2", "1 term term=1", "2 boot; 2 boot"] {
+        let mixed = check(&format!("1 boot; 1 leader term=2; 1 boot; {sign}; 2 leader term=2"));
+        assert_eq!(mixed.verdict, Verdict::Undecided, "{sign}");
+    }
+}

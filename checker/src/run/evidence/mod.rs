@@ -5,6 +5,7 @@
 //! follow this check's findings, the output of `whitewater try`, and the limits on the results of
 //! the checks that lost evidence.
 
+mod boots;
 mod record;
 mod text;
 
@@ -16,6 +17,7 @@ use whitewater_raft::NodeId;
 
 use crate::recording::raft_event::problem::{GroupSign, SourceProblem};
 use crate::recording::raft_event::{EventKind, EventRecord, Source};
+use boots::Boots;
 use record::ProblemRecord;
 pub use record::Severity;
 
@@ -66,8 +68,7 @@ struct Stream {
     boot: u64,
     seq: u64,
     has_lost_lines: bool,
-    /// The number of `boot` events without a group.
-    boot_events: u64,
+    boots: Boots,
 }
 
 /// The problems of one class, in words.
@@ -98,8 +99,14 @@ impl SourceProblems {
         if stream.boot != record.boot {
             *stream = Stream { boot: record.boot, ..Stream::default() };
         }
-        for problem in stream.problems(record).into_iter().flatten() {
+        let ungrouped = Some(event).filter(|it| it.group.is_none());
+        let second_boot = ungrouped.and_then(|it| stream.boots.other_group(it, record.line));
+        if let Some(problem) = stream.problem(record) {
             self.add(record, problem);
+        }
+        if let Some(line) = second_boot {
+            let problem = SourceProblem::SeveralGroups { sign: GroupSign::SecondBoot };
+            self.push(ProblemRecord { line, ..ProblemRecord::at(record, problem) });
         }
         if EventKind::of_servers().any(|kind| kind == event.kind) {
             self.note_group(record);
@@ -218,8 +225,8 @@ impl SourceProblems {
 }
 
 impl Stream {
-    /// The problem that an event states, or those that it shows.
-    fn problems(&mut self, record: &EventRecord) -> [Option<SourceProblem>; 2] {
+    /// The problem that an event states, or one that its `seq` shows.
+    fn problem(&mut self, record: &EventRecord) -> Option<SourceProblem> {
         let event = &record.event;
         if event.kind == EventKind::Gap {
             let error = event.cause.clone().unwrap_or_else(|| "lines were skipped".to_owned());
@@ -227,18 +234,15 @@ impl Stream {
             let problem = stated.unwrap_or(SourceProblem::UnreadableLine { error });
             self.has_lost_lines |= problem.loses_lines();
             if problem == SourceProblem::Truncated {
-                self.boot_events = 0;
+                self.boots = Boots::default();
             }
-            return [Some(problem), None];
+            return Some(problem);
         }
         let is_skipped = event.seq.is_some_and(|seq| seq != self.seq.saturating_add(1));
         let skipped = (is_skipped && !self.has_lost_lines).then_some(SourceProblem::SkippedLines);
         self.has_lost_lines |= is_skipped;
         self.seq = event.seq.unwrap_or(self.seq);
-        let is_boot = event.kind == EventKind::Boot && event.group.is_none();
-        self.boot_events += u64::from(is_boot);
-        let second = SourceProblem::SeveralGroups { sign: GroupSign::SecondBoot };
-        [skipped, (is_boot && self.boot_events == 2).then_some(second)]
+        skipped
     }
 }
 

@@ -150,7 +150,7 @@ impl Node {
                 let unknown = Position { index: Index::MAX, term };
                 self.begin_leadership(term, event.last().unwrap_or(unknown), by);
             }
-            (EventKind::Follower | EventKind::PreVote, _) => {
+            (EventKind::Boot | EventKind::Follower | EventKind::PreVote, _) => {
                 (self.leads, self.candidacy) = (false, None);
             }
             // A snapshot brings its own membership, for which a server may log no `config`.
