@@ -117,46 +117,6 @@ fn a_node_votes_once_unless_an_unused_vote_was_lost_in_a_crash() {
     detects(twice, &[Durable], "1 vote term=2 peer=2; 1 restart; 1 vote term=2 peer=<2|3>");
     detects(twice, &[], "2 vote_received term=2 peer=1; 3 vote_received term=<3|2> peer=1");
     is_clean(BOTH, "1 vote term=2 peer=2; 1 wiped; 1 restart; 1 boot term=0; 1 vote term=2 peer=3");
-    let polls = "1 status term=2 vote=2; 1 status term=2 vote=2; 1 status term=2 vote=3; \
-        1 status term=<3|2> vote=3";
-    detects(twice, &[], polls);
-}
-
-#[test]
-fn a_vote_that_status_polls_showed_for_a_while_survives_a_restart() {
-    let signatures_of = |script: String, step_ms: u64| {
-        let mut polls = records(&script);
-        for poll in &mut polls {
-            poll.after_ns = poll.line * step_ms * 1_000_000;
-            poll.time_ns = poll.after_ns + 1;
-        }
-        signatures(&check_events(&declared(&[]), &polls, &[]))
-    };
-    let script = |applied: u64, between: &str, first: &str, second: &str| {
-        format!(
-            "1 status term=2 vote=3 applied=5; 1 status term=2 vote=3 applied={applied}; {between}; \
-             1 status {first} applied=0; 1 status {second}"
-        )
-    };
-    let applying = |state: &str| format!("{state} applied=7");
-    let (kept, gone, restart) = ("term=2 vote=3", "term=2 vote=0", "1 restart");
-    for lost in [gone, "term=1 vote=0"] {
-        let found = signatures_of(script(9, restart, lost, &applying(lost)), 600);
-        assert_eq!(found, ["boot-equals-disk/disk-forgot"]);
-    }
-    let (later, unloaded) = ("term=3 vote=0", "term=0 vote=0");
-    for (script, step_ms) in [
-        (script(9, restart, kept, &applying(kept)), 600),
-        (script(9, restart, later, &applying(later)), 600),
-        (script(9, restart, unloaded, &applying(unloaded)), 600),
-        (script(9, restart, gone, &applying(later)), 600),
-        (script(9, restart, gone, "term=2 vote=0 applied=0"), 600),
-        (script(9, "1 wiped; 1 restart", gone, &applying(gone)), 600),
-        (script(5, restart, gone, &applying(gone)), 600),
-        (script(9, restart, gone, &applying(gone)), 100),
-    ] {
-        assert_eq!(signatures_of(script.clone(), step_ms), [""; 0], "{script}");
-    }
 }
 
 #[test]
@@ -267,7 +227,7 @@ fn leaders_have_the_committed_entries() {
     detects(lacks, &[], "2 leader term=3 last_index=<5|4>; 1 commit term=2 index=5");
     let campaign = "2 campaign term=3 last_index=<5|4> last_term=2; 2 leader term=3";
     detects(lacks, &[Complete], &format!("1 boot term=2 commit=5; {campaign}"));
-    let polls = "1 status term=2 commit=5; 1 status term=2; 2 status term=3 role=candidate; \
+    let polls = "1 status term=2 commit=5; 1 status term=2; 2 status term=2 role=follower; \
         2 status term=3 role=leader; 2 status term=3 role=leader last_index=<6|4>";
     detects(lacks, &[], polls);
     // The commit may belong to a later term than the poll or the last line shows.

@@ -10,6 +10,7 @@ mod evidence;
 mod files;
 mod groups;
 mod joint;
+mod lagging;
 mod members;
 mod polls;
 mod recorded;

@@ -34,7 +34,11 @@ fn a_poll_that_mixes_the_role_and_term_of_two_terms_is_not_a_claim() {
     };
     check(&[(6, "leader"), (7, "leader"), (7, "leader"), (7, "follower")]).none_fires();
     check(&[(6, "follower"), (7, "leader"), (8, "leader"), (8, "leader")]).none_fires();
+    check(&[(7, "follower"), (7, "leader"), (7, "leader"), (8, "leader")]).none_fires();
+    check(&[(5, "follower"), (7, "leader"), (7, "leader"), (7, "follower")]).none_fires();
     let fires = [
+        [(6, "follower"), (7, "leader"), (7, "follower")],
+        [(5, "follower"), (7, "leader"), (8, "follower")],
         [(6, "follower"), (7, "leader"), (7, "leader")],
         [(6, "follower"), (7, "leader"), (8, "follower")],
     ];
@@ -49,7 +53,9 @@ fn a_node_that_stays_leader_in_a_later_term_claims_that_term() {
         let poll = script::poll("n1", term, "leader");
         poll.replace("\"time_ns\":1000000", &format!("\"time_ns\":{time_ns}"))
     };
-    let polls = script::poll("n2", 7, "leader") + &at(0, 6) + &at(1, 7) + &at(4_000_000_000, 7);
+    let paused = script::poll("n2", 7, "leader") + &at(0, 6) + &at(1, 7) + &at(4_000_000_000, 7);
+    script::check_with("", &[("status.jsonl", &paused)]).none_fires();
+    let polls = paused + &at(5_000_000_000, 7) + &at(6_000_000_000, 7);
     let verdicts = script::check_with("", &[("status.jsonl", &polls)]);
     verdicts.fires_only("leader-per-term", "two-leaders", "In term 7");
 }

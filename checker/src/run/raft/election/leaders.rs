@@ -11,12 +11,10 @@ use crate::recording::raft_event::{EventKind, Source};
 use crate::run::raft::finding::{Draft, Evidence, Findings, LineLocation, name, number};
 use crate::run::raft::needs::Need;
 use crate::run::raft::node::{Line, Logged, Nodes, ProcessSpan};
+use crate::run::raft::status::Streak;
 use crate::run::raft::{Check, CheckSummary};
 
 use crate::recording::observation::{GroupPoll, StatusPoll};
-
-/// How long a leader may take to step down after it learns of a later term.
-const STEPS_DOWN_WITHIN_NS: u64 = 3_000_000_000;
 
 /// Evidence that a node leads a term, with a phrase such as `became leader`.
 type Claim = Logged<&'static str>;
@@ -29,6 +27,18 @@ struct Unconfirmed {
     /// Whether it led another term in the poll before. If so, the role may be left over until the
     /// new term is on disk.
     has_led: bool,
+    /// Whether it went through a term that no poll showed, and which it may have won.
+    has_skipped_term: bool,
+    streak: Streak,
+}
+
+impl Unconfirmed {
+    /// Whether a claim that lasted only briefly counts, given the poll that ended it.
+    fn counts_before(&self, next: GroupPoll) -> bool {
+        let is_role_late = self.has_led || self.has_skipped_term && next.term == self.term;
+        // A node that goes on to lead another term may have shown that role before that term.
+        !is_role_late && !next.leads
+    }
 }
 
 /// Election Safety (paper section 5.2): at most one leader in a term, across all boots.
@@ -42,7 +52,7 @@ struct Unconfirmed {
 pub(crate) struct Elections {
     /// Each node's latest poll, by Raft group.
     last: BTreeMap<(NodeId, String), GroupPoll>,
-    /// Claims that the node's next poll must confirm.
+    /// Claims that the node's later polls must confirm.
     unconfirmed: BTreeMap<(NodeId, String), Unconfirmed>,
     /// By Raft group and term. The group's name is empty if there is only one.
     leaders: BTreeMap<(String, Term), Claim>,
@@ -114,22 +124,28 @@ impl Check for Elections {
         let Some(node) = number(&poll.node) else { return };
         for (group, own) in poll.of_groups() {
             let key = (node, group.to_owned());
-            let before = self.last.insert(key.clone(), own).filter(|before| before.leads);
-            if let Some(first) = self.unconfirmed.remove(&key) {
-                let is_confirmed = own.leads && own.term == first.term;
-                let lasted_ns = poll.time_ns.saturating_sub(first.claim.by.at_ns);
-                if first.has_led && is_confirmed && lasted_ns < STEPS_DOWN_WITHIN_NS {
+            let before = self.last.insert(key.clone(), own);
+            let is_unchanged = before == Some(own);
+            if let Some(mut first) = self.unconfirmed.remove(&key) {
+                first.streak.extend(poll.time_ns);
+                if is_unchanged && !first.streak.outlasts_lag() {
                     self.unconfirmed.insert(key, first);
                     continue;
                 }
-                if is_confirmed || !own.leads && !first.has_led {
+                if is_unchanged || first.counts_before(own) {
                     self.claim(group, first.term, first.claim, found);
                 }
             }
-            if own.leads && before.is_none_or(|before| before.term != own.term) {
+            if own.leads && !is_unchanged {
                 let by = Evidence::new((node, 0), poll.time_ns, location);
                 let claim = Logged { value: "answered a status request as leader", by };
-                let first = Unconfirmed { term: own.term, claim, has_led: before.is_some() };
+                let first = Unconfirmed {
+                    term: own.term,
+                    claim,
+                    has_led: before.is_some_and(|it| it.leads),
+                    has_skipped_term: before.is_some_and(|it| own.term.saturating_sub(it.term) > 1),
+                    streak: Streak::new(poll.time_ns),
+                };
                 self.unconfirmed.insert(key, first);
             }
         }

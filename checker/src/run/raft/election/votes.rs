@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use hashbrown::{HashMap, HashSet};
-use whitewater_raft::{NodeId, Position, Term};
+use whitewater_raft::{HardState, NodeId, Position, Term};
 
 use super::leaders::is_trace_complete;
+use super::polled_votes::{PolledVotes, Settled};
 use crate::recording::raft_event::Guarantee::{Complete, Durable};
 use crate::recording::raft_event::{EventKind, Source};
 use crate::run::raft::finding::{Draft, Evidence, Findings};
@@ -31,6 +32,9 @@ pub(crate) struct VoteOnce {
     /// Whether a vote went to an ID that belongs to no known node.
     has_unknown_peers: bool,
     boots: u64,
+    polled: PolledVotes,
+    /// Each node's latest settled status.
+    settled: BTreeMap<NodeId, HardState>,
 }
 
 impl VoteOnce {
@@ -51,14 +55,21 @@ impl VoteOnce {
         if first.value == candidate || self.is_from_replaced_node(voter, first.by) {
             return;
         }
-        let explanation = format!(
-            "n{voter} voted for n{} in term {term}, and later in the same term for n{candidate}. \
-             If a node votes twice, two candidates can both get a majority.",
-            first.value,
-        );
-        let headline = "A node voted twice in one term.";
-        let draft = line.draft("double-vote", headline, explanation, &[first.by]);
-        found.add(draft.with_nodes([first.value, candidate]));
+        found.add(double_vote(line, term, first, candidate));
+    }
+
+    /// Compares the votes that a node's status shows within one term and boot.
+    fn status(&mut self, line: &Line<'_>, found: &mut Findings) {
+        let Some(Settled { state, replaced, .. }) = self.polled.poll(line) else { return };
+        let HardState { term, vote } = state.value;
+        let is_new = self.settled.insert(line.record.node, state.value) != Some(state.value);
+        match (replaced, vote) {
+            (Some(first), Some(second)) => found.add(double_vote(line, term, first, second)),
+            (Some(first), None) => found.add(forgotten_vote(line, term, first)),
+            // The node's log or trace may have shown another vote.
+            (None, Some(candidate)) if is_new => self.cast(line, term, candidate, found),
+            (None, _) => {}
+        }
     }
 
     /// Records that a leader counted a vote, and reports it if another leader counted the same
@@ -79,6 +90,25 @@ impl VoteOnce {
         let headline = "Two leaders counted the same vote.";
         found.add(line.draft("double-vote", headline, explanation, &[first]).with_nodes([voter]));
     }
+}
+
+fn double_vote(line: &Line<'_>, term: Term, first: Logged<NodeId>, second: NodeId) -> Draft {
+    let explanation = format!(
+        "n{} voted for n{} in term {term}, and later in the same term for n{second}. If a node \
+         votes twice, two candidates can both get a majority.",
+        line.record.node, first.value,
+    );
+    let headline = "A node voted twice in one term.";
+    line.draft("double-vote", headline, explanation, &[first.by]).with_nodes([first.value, second])
+}
+
+fn forgotten_vote(line: &Line<'_>, term: Term, vote: Logged<NodeId>) -> Draft {
+    let explanation = format!(
+        "n{} reported a vote for n{} in term {term}, and later no vote in the same term, without \
+         a restart. A node that forgets its vote can vote twice.",
+        line.record.node, vote.value,
+    );
+    line.draft("vote-forgotten", "A node forgot its vote within a term.", explanation, &[vote.by])
 }
 
 impl Check for VoteOnce {
@@ -102,6 +132,7 @@ impl Check for VoteOnce {
         let (event, node) = (line.event, line.record.node);
         let Some(term) = event.vote_term.or(event.term) else { return };
         let candidate = match event.kind {
+            EventKind::Status => return self.status(line, found),
             EventKind::Vote => {
                 self.has_unknown_peers |= event.peer.is_none();
                 event.peer

@@ -9,7 +9,7 @@ use crate::recording::raft_event::{EventKind, Source};
 use crate::run::raft::finding::{Draft, Evidence, Findings};
 use crate::run::raft::log_terms::LogTerms;
 use crate::run::raft::needs::Need;
-use crate::run::raft::node::{Line, Logged};
+use crate::run::raft::node::{Line, Logged, Nodes};
 use crate::run::raft::{Check, CheckSummary};
 
 /// A committed index, and the term of its entry if that is known.
@@ -25,6 +25,8 @@ struct Elected {
     by: Evidence,
     /// The highest commit index of an earlier term that its log was compared with.
     compared: u64,
+    /// The latest time at which its status still had an earlier term, or 0.
+    earlier_term_ns: u64,
 }
 
 /// Leader Completeness (paper section 5.4): a leader has every entry that was committed in an
@@ -38,12 +40,20 @@ struct Elected {
 ///
 /// Many lines show a commit but not the node's term. Such a commit binds the leaders whose campaign
 /// began after it was logged, because all their votes were cast after a majority had the entry.
+///
+/// A status may show a new leader's commit beside the old term, for as long as the new term waits
+/// for the disk. But a candidate stores its term before it can win. So a polled commit binds a leader
+/// only if that node's own status also had an earlier term after the commit was seen.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCompleteness {
     /// The highest commit logged in each term.
     commits: BTreeMap<Term, Logged<Committed>>,
     /// Each new highest commit of a third-party server.
     in_order: Vec<Logged<Committed>>,
+    /// Each new highest commit that status polls showed with a term.
+    polled: BTreeMap<Term, Vec<Logged<Committed>>>,
+    /// When the latest poll was sent in which a node that did not lead had a term.
+    polled_terms: BTreeMap<(NodeId, Term), u64>,
     leaders: BTreeMap<(Term, NodeId), Elected>,
     compared: u64,
 }
@@ -104,7 +114,11 @@ impl LeaderCompleteness {
             last_index = log.last().index;
         }
         let last_term = event.last_term.filter(|_| !line.is_exact());
-        let mut elected = Elected { log, last_index, last_term, by: line.by, compared: 0 };
+        let id = line.record.node;
+        let polls = self.polled_terms.range((id, 0)..(id, term)).map(|(_, sent_ns)| *sent_ns);
+        let earlier_term_ns = polls.max().unwrap_or(0).min(line.record.after_ns);
+        let mut elected =
+            Elected { log, last_index, last_term, by: line.by, compared: 0, earlier_term_ns };
         let candidacy = node.candidacy.as_ref().filter(|it| it.term == term && line.is_whole());
         let before_campaign = candidacy.and_then(|candidacy| {
             self.in_order.iter().rfind(|commit| commit.by.at_ns < candidacy.after_ns)
@@ -115,7 +129,7 @@ impl LeaderCompleteness {
             elected.compare(term, highest, found);
         }
         // A poll shows a leader's log only some time after its election.
-        let key = (term, line.record.node);
+        let key = (term, id);
         if line.record.source != Source::Status || !self.leaders.contains_key(&key) {
             self.leaders.insert(key, elected);
         }
@@ -156,13 +170,41 @@ impl Check for LeaderCompleteness {
         if event.kind == EventKind::Leader {
             return self.elected(line, found);
         }
+        if let (EventKind::Status, Some(term)) = (event.kind, event.term)
+            && !line.is_of_leader()
+        {
+            self.polled_terms.insert((line.record.node, term), line.record.after_ns);
+        }
         let Some(index) = event.committed() else { return };
         let commit = Logged { value: (index, event.entry_term), by: line.by };
         if let Some(term) = event.term.filter(|_| event.kind == EventKind::Commit) {
-            self.committed(term, commit, found);
+            match line.record.source {
+                Source::Status => push_if_highest(self.polled.entry(term).or_default(), commit),
+                _ => self.committed(term, commit, found),
+            }
         }
-        if !line.is_exact() && self.in_order.last().map_or(0, |it| it.value.0) < index {
-            self.in_order.push(commit);
+        if !line.is_exact() {
+            push_if_highest(&mut self.in_order, commit);
         }
+    }
+
+    /// Polled commits are compared last, because a commit gets its term only from the next poll.
+    fn end(&mut self, _nodes: &Nodes, found: &mut Findings) {
+        for (&(term, _), elected) in &mut self.leaders {
+            let binding = self.polled.range(..term).filter_map(|(_, commits)| {
+                commits.iter().rfind(|commit| commit.by.at_ns < elected.earlier_term_ns)
+            });
+            let highest = binding.max_by_key(|commit| commit.value.0);
+            if let Some(highest) = highest.filter(|commit| commit.value.0 > elected.compared) {
+                self.compared += 1;
+                elected.compare(term, highest, found);
+            }
+        }
+    }
+}
+
+fn push_if_highest(commits: &mut Vec<Logged<Committed>>, commit: Logged<Committed>) {
+    if commits.last().map_or(0, |it| it.value.0) < commit.value.0 {
+        commits.push(commit);
     }
 }

@@ -87,9 +87,23 @@ pub(crate) struct BootEqualsDisk {
     /// Each node's votes that a candidate received, in the order of their terms.
     received: BTreeMap<NodeId, Vec<Logged<HardState>>>,
     polled: PolledVotes,
+    /// Each node's latest polled state that must be on its disk.
+    stored: BTreeMap<NodeId, Logged<HardState>>,
 }
 
 impl BootEqualsDisk {
+    /// Compares the first settled status of a boot with the last one before it.
+    fn status(&mut self, line: &Line<'_>, found: &mut Findings) {
+        let Some(now) = self.polled.poll(line).filter(|it| it.is_stored) else { return };
+        let Some(before) = self.stored.insert(line.record.node, now.state) else { return };
+        let has_restarted = !before.by.is_same_boot(&line.by) && !line.node.was_wiped;
+        if has_restarted && now.state.value.term <= before.value.term {
+            self.restarts += 1;
+            let term = Logged { value: before.value.term, by: before.by };
+            compare_hard_state(line, (term, before), now.state.value, found);
+        }
+    }
+
     /// The term and the vote that a node's disk must have at this boot.
     fn known(&self, line: &Line<'_>) -> Option<(Logged<Term>, Logged<HardState>)> {
         let node = line.node;
@@ -145,10 +159,7 @@ impl Check for BootEqualsDisk {
             return self.receive(line);
         }
         if event.kind == EventKind::Status {
-            let Some((before, now)) = self.polled.poll(line) else { return };
-            self.restarts += 1;
-            let term = Logged { value: before.value.term, by: before.by };
-            return compare_hard_state(line, (term, before), now, found);
+            return self.status(line, found);
         }
         let term = event.vote_term.or(event.term).filter(|_| event.kind == EventKind::Boot);
         let Some(term) = term else { return };
