@@ -354,9 +354,13 @@ impl Older<'_> {
         if operation.function == Function::Cas && operation.value == self.value {
             return Some(format!(", which {label} had replaced"));
         }
-        let (reader, _) = case
-            .others()
-            .find(|(_, other)| seen(other) == Some(self.value) && other.ended_before(operation))?;
+        let has_shown = |(_, other): &(u32, &Operation)| {
+            seen(other) == Some(self.value) && other.ended_before(operation)
+        };
+        // Shrinking may have found a proof without this read. If the value has only one writer, any
+        // read of it shows that this writer had taken effect.
+        let outside = || case.whole().filter(has_shown).last().filter(|_| self.early.len() == 1);
+        let (reader, _) = case.others().find(has_shown).or_else(outside)?;
         let reader = case.describe(reader);
         Some(format!(", which is older: {reader} had shown it before {label} began"))
     }
