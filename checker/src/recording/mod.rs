@@ -2,6 +2,8 @@
 //!
 //! The runner writes these types, [`crate::run`] checks them, and [`crate::store`] puts them in files.
 
+#[doc(hidden)]
+pub mod attempt;
 pub mod bounds;
 pub(crate) mod coordination;
 pub mod fact;

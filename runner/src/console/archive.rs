@@ -17,9 +17,9 @@ use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
 use whitewater_checker::internal::{EXECUTION, FaultCoverage, TURNS};
 use whitewater_checker::store::run_folder::{
-    BACKGROUND_FAULTS, CONFORMANCE, COORDINATION, EVENT_SOURCES, EVENTS, EXPLANATION, FAULTS,
-    FIGURES, HISTORY, JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG, SHRUNK_PLAN,
-    STATUS, SUMMARY, TEST, TRACES, WITNESS, log, plain_name, trace,
+    ATTEMPTS, BACKGROUND_FAULTS, CONFORMANCE, COORDINATION, EVENT_SOURCES, EVENTS, EXPLANATION,
+    FAULTS, FIGURES, HISTORY, JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG,
+    SHRUNK_PLAN, STATUS, SUMMARY, TEST, TRACES, WITNESS, log, plain_name, trace,
 };
 
 use crate::console::exit::SetupError;
@@ -66,6 +66,7 @@ impl OpenedRun {
 pub(crate) fn is_listed(name: &str) -> bool {
     let streams = [
         HISTORY.to_string(),
+        ATTEMPTS.to_string(),
         STATUS.to_string(),
         FAULTS.to_string(),
         PROCESSES.to_string(),

@@ -60,6 +60,10 @@ pub const SCHEMA_VERSION: u32 = whitewater_history::internal::SCHEMA_VERSION;
 /// The events of the clients and the nemesis.
 pub const HISTORY: Stream<Event> =
     Stream::large(Cow::Borrowed(whitewater_history::internal::FILE_NAME));
+/// The failed requests of retried and redirected operations.
+#[doc(hidden)]
+pub const ATTEMPTS: Stream<crate::recording::attempt::Attempt> =
+    Stream::large(Cow::Borrowed("attempts.jsonl"));
 /// The outcome of each fault.
 pub const FAULTS: Stream<FaultRecord> = Stream::named("faults.jsonl");
 /// The nodes' responses to status polls.

@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 use whitewater_history::CheckError;
 use whitewater_history::internal::{file, without_location};
 
-use super::{COORDINATION, EVENTS, HISTORY, STATUS, traces};
+use super::{ATTEMPTS, COORDINATION, EVENTS, HISTORY, STATUS, traces};
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -277,6 +277,7 @@ pub fn compress(folder: &Path) -> io::Result<()> {
     let traces = traces(folder)?.into_iter().map(|trace| trace.plain_path(folder));
     let paths: Vec<PathBuf> = [
         HISTORY.plain_path(folder),
+        ATTEMPTS.plain_path(folder),
         STATUS.plain_path(folder),
         EVENTS.plain_path(folder),
         COORDINATION.plain_path(folder),

@@ -433,6 +433,13 @@ pub trait Client: Send {
     fn was_held_back(&self) -> bool {
         false
     }
+
+    /// The HTTP status of the last response, if it redirected a write and no rule says what it
+    /// means. Its error is then definite only by assumption.
+    #[doc(hidden)]
+    fn assumed_redirect(&self) -> Option<u16> {
+        None
+    }
 }
 
 /// Carries Maelstrom message bodies between a client and nodes that communicate over stdin and

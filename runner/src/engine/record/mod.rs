@@ -22,12 +22,14 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::{broadcast, watch};
 use whitewater_checker::internal::coordination::Record;
+use whitewater_checker::recording::attempt::Attempt;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::recording::raft_event::{EventRecord, EventSources, Source};
 use whitewater_checker::store::run_folder::{
-    COORDINATION, EVENT_SOURCES, EVENTS, FAULTS, HISTORY, Lines, PROCESSES, STATUS, write_json,
+    ATTEMPTS, COORDINATION, EVENT_SOURCES, EVENTS, FAULTS, HISTORY, Lines, PROCESSES, STATUS,
+    write_json,
 };
 use whitewater_history::event::{Event, EventType, Process};
 use whitewater_processes::monotonic_ns;
@@ -46,6 +48,9 @@ pub(crate) trait HistoryWriter {
 
     /// Timestamps and writes a record of the watch or lease workload.
     fn coordination(&mut self, record: Record);
+
+    /// Writes a failed request. A simulated run has no redirects to doubt, and keeps none.
+    fn attempt(&mut self, _attempt: &Attempt) {}
 
     fn nemesis(&mut self, f: &str, value: Value) -> u64 {
         self.event(Event::new(Process::Nemesis, EventType::Info, f, value))
@@ -66,6 +71,14 @@ pub(crate) trait HistoryWriter {
 }
 
 impl HistoryWriter for Recorder {
+    fn attempt(&mut self, attempt: &Attempt) {
+        self.append(&self.files.attempts, attempt);
+        // A check of an unfinished run must not see the operation's outcome without its redirect.
+        if attempt.redirect.is_some() {
+            self.note(flush(&self.files.attempts));
+        }
+    }
+
     fn coordination(&mut self, record: Record) {
         let Some(lines) = self.files.coordination.get() else { return };
         let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
@@ -86,6 +99,7 @@ pub(crate) struct Recorder {
 #[derive(Debug)]
 struct Files {
     history: Mutex<Lines<Event>>,
+    attempts: Mutex<Lines<Attempt>>,
     status: Mutex<Lines<StatusPoll>>,
     processes: Mutex<Lines<ProcessEvent>>,
     faults: Mutex<Lines<FaultRecord>>,
@@ -104,6 +118,7 @@ impl Recorder {
     pub(crate) fn create(folder: &Path) -> io::Result<Self> {
         let files = Arc::new(Files {
             history: Mutex::new(HISTORY.create(folder)?),
+            attempts: Mutex::new(ATTEMPTS.create(folder)?),
             status: Mutex::new(STATUS.create(folder)?),
             processes: Mutex::new(PROCESSES.create(folder)?),
             faults: Mutex::new(FAULTS.create(folder)?),
@@ -225,6 +240,7 @@ impl Recorder {
 impl Files {
     fn flush(&self) -> io::Result<()> {
         flush(&self.history)?;
+        flush(&self.attempts)?;
         flush(&self.status)?;
         flush(&self.processes)?;
         self.raft_events.get().map_or(Ok(()), flush)?;

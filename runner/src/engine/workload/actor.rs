@@ -15,6 +15,9 @@ pub(crate) trait Actor: Send + std::fmt::Debug {
 
     /// Sets the timeout for the final operations, if it takes part in them.
     fn set_timeout(&mut self, _timeout_ns: u64) {}
+
+    /// Takes [`whitewater_target::Client::assumed_redirect`] for the response that comes next.
+    fn note_redirect(&mut self, _status: Option<u16>) {}
 }
 
 impl Actor for Client {
@@ -30,5 +33,9 @@ impl Actor for Client {
 
     fn set_timeout(&mut self, timeout_ns: u64) {
         self.setup.deadline_ns = timeout_ns;
+    }
+
+    fn note_redirect(&mut self, status: Option<u16>) {
+        self.assumed_redirect = status;
     }
 }

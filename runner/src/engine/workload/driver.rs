@@ -84,9 +84,12 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker
                 }
                 Input::Woken
             }
-            Step::Send { node, request, deadline_ns } => Input::Response(
-                send(&mut *worker.connections, node, request, time_until(deadline_ns)).await,
-            ),
+            Step::Send { node, request, deadline_ns } => {
+                let result =
+                    send(&mut *worker.connections, node, request, time_until(deadline_ns)).await;
+                worker.client.note_redirect(worker.connections.assumed_redirect());
+                Input::Response(result)
+            }
         };
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Invocation {
     pub(super) leader_only: bool,
     /// This is a trusting client's write, which is not retried after a definite error.
     pub(super) trusts_errors: bool,
+    /// The time of its invocation in the history, once that is recorded.
+    pub(super) invoked_at_ns: u64,
     /// When the whole operation times out.
     pub(super) deadline_ns: u64,
     /// The shortest timeout of an attempt.

@@ -119,6 +119,8 @@ pub(crate) struct Client {
     latency_ns: Option<u64>,
     /// The error of the latest operation that failed.
     last_error: String,
+    /// The status of the last response, if it is a redirect that is assumed to have had no effect.
+    pub(super) assumed_redirect: Option<u16>,
     state: ClientState,
 }
 
@@ -166,6 +168,7 @@ impl Client {
             sent_ns: 0,
             latency_ns: None,
             last_error: String::new(),
+            assumed_redirect: None,
             state: ClientState::New,
             setup,
         }

@@ -4,6 +4,7 @@
 //! `info` claims nothing, and only weakens the check.
 
 use serde_json::Value;
+use whitewater_checker::recording::attempt::Attempt;
 use whitewater_history::event::{Event, EventType, ObservedValue};
 use whitewater_target::{Answer, Answered, ClientError, Committed, Next};
 
@@ -112,6 +113,24 @@ impl Client {
             self.session = None;
         }
         self.follow_up(context, invocation, &outcome)
+    }
+
+    /// Records one request's error, whether or not the operation ends with it.
+    pub(super) fn record_attempt(
+        &self,
+        context: &mut StepContext<'_>,
+        invocation: &Invocation,
+        error: &ClientError,
+    ) {
+        context.history.attempt(&Attempt {
+            process: self.process,
+            invoked_at_ns: invocation.invoked_at_ns,
+            time_ns: context.now_ns,
+            node: node_name(invocation.node),
+            error: error.reason.clone(),
+            is_indefinite: error.is_indefinite,
+            redirect: self.assumed_redirect,
+        });
     }
 
     /// Records a definitely refused transaction that is about to be invoked with new elements.

@@ -2,6 +2,7 @@
 //!
 //! The history records an operation once, however often its request is sent. A retry must therefore
 //! never let a write take effect twice, or the checker would blame a correct server.
+//! The attempts are recorded apart from the history, because a refusal may turn out to be untrue.
 
 use whitewater_target::{ClientError, Next};
 
@@ -159,6 +160,10 @@ impl Client {
         };
         let has_time = retry_ns + ATTEMPT_MIN_NS <= invocation.deadline_ns;
         let retry = if has_time { decide_retry(&invocation, &error) } else { Retry::No };
+        // The history already says everything about any other attempt.
+        if retry == Retry::Resend || invocation.attempts > 1 || self.assumed_redirect.is_some() {
+            self.record_attempt(context, &invocation, &error);
+        }
         match retry {
             Retry::No => {
                 // A node that has known no leader for a whole operation may be cut off. Writers that

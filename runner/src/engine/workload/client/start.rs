@@ -118,6 +118,7 @@ impl Client {
             deadline_ns: context.now_ns + self.setup.deadline_ns.max(patience_ns),
             patience_ns,
             node: operation.node.unwrap_or(self.node),
+            invoked_at_ns: 0,
             attempts: 0,
             may_have_taken_effect: false,
             operation,
@@ -135,9 +136,10 @@ impl Client {
     pub(super) fn record_and_send(
         &mut self,
         context: &mut StepContext<'_>,
-        invocation: Invocation,
+        mut invocation: Invocation,
     ) -> Step {
-        context.history.event(invocation.event(self.process, EventType::Invoke));
+        invocation.invoked_at_ns =
+            context.history.event(invocation.event(self.process, EventType::Invoke));
         self.send(context.now_ns, invocation)
     }
 }
