@@ -6,3 +6,4 @@ mod former_paths;
 mod not_exercised;
 mod promises;
 mod raft;
+mod redirects;

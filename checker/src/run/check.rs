@@ -21,6 +21,7 @@ use crate::recording::legacy::{self, facts_of_record};
 use crate::recording::observation::{ProcessEvent, StatusPoll};
 use crate::recording::raft_event::{EventRecord, EventSources, Reduction};
 use crate::recording::starvation::Starvation;
+use crate::run::attempts::Attempts;
 use crate::run::conformance::{self, JournalReplay, Journals};
 use crate::run::coordination::{self, Circumstances};
 use crate::run::custom::StoredResults;
@@ -35,8 +36,8 @@ use crate::run::raft::{
 use crate::run::ranking::{KnownFinding, Operations, apply_known, look_past};
 use crate::store::objectives::Outcomes;
 use crate::store::run_folder::{
-    CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline, STATUS,
-    Settings, TRACES, event_sources, recorded, trace,
+    ATTEMPTS, CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline,
+    STATUS, Settings, TRACES, event_sources, recorded, trace,
 };
 use crate::store::statistics::Statistics;
 
@@ -86,7 +87,14 @@ pub fn check_run_with_report(
         let records = records.into_iter().flatten();
         let records = records.map(|it| it.map(|(location, record)| (location, (&record).into())));
         let events = (declared.unwrap_or_default(), records.chain(events.into_iter().flatten()));
-        check_all(observed, events, files, |locations| fetch(&paths, locations), options)
+        check_all(
+            observed,
+            &Attempts::read(folder)?,
+            events,
+            files,
+            |locations| fetch(&paths, locations),
+            options,
+        )
     })
 }
 
@@ -131,7 +139,14 @@ pub fn check_run_reduced_with_report(
             Err(error) => vec![Err(error)],
         });
         let fetch = |locations: &_| fetch(&paths, locations);
-        check_all(observed, (reduction.sources(), events), files, fetch, options)
+        check_all(
+            observed,
+            &Attempts::read(folder)?,
+            (reduction.sources(), events),
+            files,
+            fetch,
+            options,
+        )
     })
 }
 
@@ -214,6 +229,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
 
 fn torn_ends(folder: &Path) -> Result<Vec<String>, CheckError> {
     let all = [
+        ATTEMPTS.torn_end(folder)?,
         STATUS.torn_end(folder)?,
         PROCESSES.torn_end(folder)?,
         FAULTS.torn_end(folder)?,
@@ -328,8 +344,15 @@ pub fn check_recorded_with(
         };
         let observed =
             Observed { coordination: coordination.to_vec(), ..recorded.observed(options)? };
-        check_all(observed, (EventSources::default(), records), nodes.len() as u32, fetch, options)
-            .map(|(analysis, _)| analysis)
+        check_all(
+            observed,
+            &Attempts::default(),
+            (EventSources::default(), records),
+            nodes.len() as u32,
+            fetch,
+            options,
+        )
+        .map(|(analysis, _)| analysis)
     })
 }
 
@@ -380,6 +403,7 @@ fn json<T: serde::Serialize>(item: &T) -> String {
 /// that are needed as evidence.
 fn check_all(
     mut observed: Observed,
+    attempts: &Attempts,
     (declared, events): (EventSources, impl Iterator<Item = ReadEvent>),
     files: u32,
     fetch: impl FnOnce(&BTreeSet<LineLocation>) -> Result<BTreeMap<LineLocation, String>, CheckError>,
@@ -396,7 +420,7 @@ fn check_all(
         raft.polls(&observed.reliable_polls().unwrap_or_default(), files);
     }
     raft.end(history.into_iter().flat_map(|history| answered(history, files + 1)));
-    let (mut checks, mut report) = client_checks(&observed, &raft.nodes, options)?;
+    let (mut checks, mut report) = client_checks(&observed, attempts, &raft.nodes, options)?;
     let lines = fetch(&raft.evidence_locations())?;
     let operations =
         history.map_or_else(BTreeMap::new, |it| operations(it, &raft.commands_found()));
@@ -412,6 +436,7 @@ fn check_all(
     }
     checks.extend(raft.results(&EvidenceTexts { lines, operations }));
     checks.extend(observed.checks());
+    observed.history().into_iter().for_each(|it| attempts.review_final_reads(&mut checks, it));
     let ending = Ending::from_history(observed.history(), observed.record.as_deref());
     ending.silence(&mut checks);
     ending.excuse(&mut checks);
@@ -432,38 +457,17 @@ fn check_all(
 /// Checks what the clients saw: linearizability, isolation, and the checks that a test stored.
 fn client_checks(
     observed: &Observed,
+    attempts: &Attempts,
     nodes: &Nodes,
     options: &Options,
 ) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
     let Some(source) = &observed.history else { return Ok((observed.stored.checks(false), None)) };
-    let (name, history) = (&observed.name, &source.history);
-    // The explanation of a violation uses the traces to say what happened to an operation.
-    let traces = |operation| effect(history, nodes, operation);
-    let promised = observed.target.as_ref().map(|target| target.promises).unwrap_or_default();
-    let without = |ignored: &Operations| {
-        history.without_outcomes(|it| ignored.contains(&(it.process, it.invoked_at_ns)))
-    };
-    let end = Instant::now() + options.budget;
-    let (single_key, mut report) = check_guarantee(promised, name, source, Some(&traces), options)?;
-    let mut checks = Vec::new();
-    // A history of only transactions or custom operations is covered by the checks below.
-    if history.is_single_key() || single_key.state != CheckState::NotExercised {
-        checks.push(look_past(single_key, &observed.known, end, |ignored, budget| {
-            let source = Source { history: without(ignored), ..*source };
-            let options = Options { budget, ..options.clone() };
-            let (check, again) =
-                check_guarantee(promised, name, &source, Some(&traces), &options).ok()?;
-            report.undecided = again.undecided;
-            Some(check)
-        }));
-    }
-    let end = Instant::now() + options.budget;
-    if let Some(isolation) = assess_transactions(name, history, observed.consistency, options)? {
-        checks.push(look_past(isolation, &observed.known, end, |ignored, budget| {
-            let options = Options { budget, ..options.clone() };
-            assess_transactions(name, &without(ignored), observed.consistency, &options).ok()?
-        }));
-    }
+    let history = &source.history;
+    let (single_key, mut report) = check_single_keys(observed, source, nodes, options)?;
+    let again = |source: &Source| Ok(check_single_keys(observed, source, nodes, options)?.0);
+    let mut checks = Vec::from_iter(single_key.map(|it| attempts.review(it, source, again)));
+    let isolation = |source: &Source| check_isolation(observed, &source.history, options);
+    checks.extend(isolation(source)?.map(|it| attempts.review(it, source, isolation)));
     if !observed.coordination.is_empty() {
         let circumstances =
             Circumstances::new(&observed.faults, Starvation::from_history(Some(history)));
@@ -479,6 +483,51 @@ fn client_checks(
     Ok((checks, Some(report)))
 }
 
+fn check_single_keys(
+    observed: &Observed,
+    source: &Source,
+    nodes: &Nodes,
+    options: &Options,
+) -> Result<(Option<Assessment>, HistoryReport), CheckError> {
+    let (name, history) = (&observed.name, &source.history);
+    // The explanation of a violation uses the traces to say what happened to an operation.
+    let traces = |operation| effect(history, nodes, operation);
+    let promised = observed.target.as_ref().map(|target| target.promises).unwrap_or_default();
+    let end = Instant::now() + options.budget;
+    let (check, mut report) = check_guarantee(promised, name, source, Some(&traces), options)?;
+    // A history of only transactions or custom operations is covered by other checks.
+    if !history.is_single_key() && check.state == CheckState::NotExercised {
+        return Ok((None, report));
+    }
+    let check = look_past(check, &observed.known, end, |ignored, budget| {
+        let source = Source { history: without(history, ignored), ..*source };
+        let options = Options { budget, ..options.clone() };
+        let (check, again) =
+            check_guarantee(promised, name, &source, Some(&traces), &options).ok()?;
+        report.undecided = again.undecided;
+        Some(check)
+    });
+    Ok((Some(check), report))
+}
+
+fn check_isolation(
+    observed: &Observed,
+    history: &History,
+    options: &Options,
+) -> Result<Option<Assessment>, CheckError> {
+    let (name, level) = (&observed.name, observed.consistency);
+    let end = Instant::now() + options.budget;
+    let Some(check) = assess_transactions(name, history, level, options)? else { return Ok(None) };
+    Ok(Some(look_past(check, &observed.known, end, |ignored, budget| {
+        let options = Options { budget, ..options.clone() };
+        assess_transactions(name, &without(history, ignored), level, &options).ok()?
+    })))
+}
+
+fn without(history: &History, ignored: &Operations) -> History {
+    history.without_outcomes(|it| ignored.contains(&(it.process, it.invoked_at_ns)))
+}
+
 /// Whether the analysis is based on an incomplete recording, because the runner was killed or files
 /// are missing. A violation that was found earlier may be in the missing part.
 pub fn is_partial(analysis: &Analysis) -> bool {
@@ -491,7 +540,14 @@ pub fn is_partial(analysis: &Analysis) -> bool {
 pub fn check_names() -> Vec<String> {
     let events = (EventSources::default(), std::iter::empty());
     let options = Options { canary: true, ..Options::default() };
-    let checked = check_all(Observed::default(), events, 0, |_| Ok(BTreeMap::new()), &options);
+    let checked = check_all(
+        Observed::default(),
+        &Attempts::default(),
+        events,
+        0,
+        |_| Ok(BTreeMap::new()),
+        &options,
+    );
     let checks = checked.map(|(analysis, _)| analysis.checks).unwrap_or_default();
     let of_history =
         [whitewater_history::internal::HEADING.name, txn::CHECK_NAME].map(str::to_owned);

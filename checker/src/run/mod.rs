@@ -3,6 +3,7 @@
 //! `raft` checks Raft's invariants against the nodes' events, and `observed` has the checks that
 //! need no events. [`ranking`] then applies the known findings and orders the rest.
 
+mod attempts;
 pub mod certainty;
 pub(crate) mod check;
 pub mod conformance;
