@@ -17,7 +17,7 @@ fn check(script: &str, redirect: Option<u16>) -> Analysis {
                 "value": {"name": operation}, "time_ns": time_ns}));
             continue;
         };
-        let value: Value = serde_json::from_str(value).unwrap();
+        let value: Value = serde_json::from_str(value).expect("a JSON value");
         for (kind, time_ns) in [("invoke", time_ns), (outcome, time_ns + 5)] {
             let is_known = kind != "invoke" || !["read", "dequeue"].contains(&f);
             history.push(json!({"process": process, "type": kind, "f": f, "node": node,
@@ -28,12 +28,12 @@ fn check(script: &str, redirect: Option<u16>) -> Analysis {
             "node": "n3", "error": "307", "is_indefinite": false, "redirect": redirect});
         attempts.extend(earlier.iter().map(|_| attempt.clone()));
     }
-    let folder = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().expect("a folder");
     for (name, lines) in [("history.jsonl", history), ("attempts.jsonl", attempts)] {
         let text: String = lines.iter().map(|line| line.to_string() + "\n").collect();
-        std::fs::write(folder.path().join(name), text).unwrap();
+        std::fs::write(folder.path().join(name), text).expect("a writable file");
     }
-    check_run(folder.path(), &Options::default()).unwrap()
+    check_run(folder.path(), &Options::default()).expect("a readable run")
 }
 
 #[test]
