@@ -9,7 +9,9 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::time::Instant;
 
-use whitewater_checker::internal::coordination::{Entry, KeyChange, Record, check_coordination};
+use whitewater_checker::internal::coordination::{
+    Entry, KeyChange, Record, Start, check_coordination,
+};
 use whitewater_checker::{CheckError, Options, Verdict};
 use whitewater_history::check_history;
 use whitewater_history::generate::{Generate, generate};
@@ -25,7 +27,7 @@ fn write_watches(events: u64, watchers: u32, out: &mut impl Write) -> io::Result
         serde_json::to_writer(&mut *out, &Record { time_ns, client, ..Record::new(call, entry) })?;
         out.write_all(b"\n")
     };
-    emit(0, 0, Entry::Start { watches: true, leases: false, all_writes: true })?;
+    emit(0, 0, Entry::Start(Start { watches: true, all_writes: true, ..Start::default() }))?;
     for revision in 1..=events / u64::from(watchers) {
         let (key, value) = (
             format!("watch-{}", revision % KEYS),
@@ -39,7 +41,7 @@ fn write_watches(events: u64, watchers: u32, out: &mut impl Write) -> io::Result
                 value,
             }),
         )?;
-        emit(revision, 0, Entry::Ok { revision: Some(revision), token: None })?;
+        emit(revision, 0, Entry::ok(Some(revision)))?;
         for watcher in 1..=watchers {
             let call = events * u64::from(watcher) + revision.div_ceil(EVENTS_PER_WATCH);
             if revision % EVENTS_PER_WATCH == 1 {
@@ -85,7 +87,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let registers = measure(|| Ok(check_history(file.path(), &options)?.0.verdict))?;
         for watchers in [10, 4, 1] {
             write_watches(size, watchers, &mut BufWriter::new(File::create(&file)?))?;
-            let watches = measure(|| Ok(check_coordination(file.path(), &options)?.0.verdict))?;
+            let watches =
+                measure(|| Ok(check_coordination(file.path(), &options)?.analysis.verdict))?;
             writeln!(
                 io::stdout(),
                 "{size} events, {watchers} for each write: {watches:.3} s; registers: {registers:.3} s; ratio {:.1}",

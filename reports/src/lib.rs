@@ -15,7 +15,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use whitewater_checker::internal::coordination::witness_file;
+use whitewater_checker::internal::coordination::{Record, witness_file};
 use whitewater_checker::store::run_folder::{
     EXPLANATION, FIGURES, JUNIT, REPORT, RunRecord, SUMMARY, WITNESS, write_json, write_whole,
 };
@@ -135,6 +135,18 @@ pub fn write_history(
     let run = page::history::run_of(history, analysis, name);
     let story = page::history::story_of(&run, command);
     write_some(&run, &story, page::history::sections(&run, history), outputs)
+}
+
+/// Like [`write_history`], for a file of watches and leases.
+#[doc(hidden)]
+pub fn write_calls(
+    records: &[Record],
+    analysis: &Analysis,
+    (name, command): (&str, &str),
+    outputs: Outputs<'_>,
+) -> Result<(), ReportError> {
+    let run = page::history::run_of_calls(records, analysis, name);
+    write_some(&run, &page::history::story_of(&run, command), Html::default(), outputs)
 }
 
 /// Writes the reports of a run folder with the results of a new check. The folder is not modified.

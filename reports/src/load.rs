@@ -13,7 +13,7 @@ use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{
     Figures, HISTORY, PlanOutline, RUN, RunRecord, SCHEMA_VERSION, Settings, Shrunk, replays,
 };
-use whitewater_checker::store::statistics::{Recording, Statistics};
+use whitewater_checker::store::statistics::{ClientCalls, Recording, Statistics};
 use whitewater_checker::{CheckError, Options, Verdict, check_run, objectives_of_run};
 use whitewater_history::analysis::{Analysis, Finding, OperationId, WitnessOperation};
 use whitewater_history::custom;
@@ -41,14 +41,18 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Whether this is a standalone file without the operations of a history, such as one of watches and leases.
+    /// Whether this is a standalone file without the operations of a history, such as one that has only watches.
     pub(crate) fn has_only_checks(&self) -> bool {
         self.is_history() && self.recording.operations.is_empty()
     }
 
     pub(crate) fn with_record(folder: &Path, mut record: RunRecord) -> Result<Run, ReportError> {
-        let recording = Recording::read(folder).map_err(failed("read", folder))?;
+        let mut recording = Recording::read(folder).map_err(failed("read", folder))?;
+        // Totals, latency and availability are those of the history, as in the objectives. A node can answer a renewal
+        // while the cluster is down.
         let statistics = Statistics::of_recording(&recording);
+        let calls = ClientCalls::read(folder, &mut recording.remarks);
+        calls.add_to(&mut recording);
         StartedBy::of(folder, &record).fit_record(&mut record);
         if record.origin_ns == 0 {
             record.origin_ns = recording.first_ns;

@@ -5,11 +5,15 @@
 #![expect(missing_docs, reason = "the fields are described in docs/watches-and-leases.md")]
 
 use serde::{Deserialize, Serialize};
+use whitewater_history::internal::TypedLine;
 
 /// The name of the watch workload.
 pub const WATCH: &str = "watch";
 /// The name of the lease workload.
 pub const LEASE: &str = "lease";
+
+/// A kind of request that never succeeded counts as broken after this many failures.
+pub const FAILURES_UNTIL_BROKEN: usize = 5;
 
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,12 +29,38 @@ pub struct Record {
     #[serde(default, skip_serializing_if = "is_default")]
     pub node: u32,
     pub entry: Entry,
+    /// Its line number, or 0 if it was not read from a file.
+    #[serde(skip)]
+    pub number: u32,
+}
+
+impl TypedLine for Record {
+    const BYTES: u64 = 200;
+
+    fn set_number(&mut self, number: u32) {
+        self.number = number;
+    }
+}
+
+/// What a file has, and what its server promises.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Start {
+    pub watches: bool,
+    pub leases: bool,
+    /// Every change of a watched key comes from a recorded write.
+    pub all_writes: bool,
+    /// A state may be older than one that its client has seen.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub stale_reads: bool,
+    /// How long a lock may stay unavailable after its lease has ended.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lock_delay_ms: u32,
 }
 
 impl Record {
     /// A record without a time, client or node.
     pub fn new(call: u64, entry: Entry) -> Self {
-        Self { time_ns: 0, call, client: 0, node: 0, entry }
+        Self { time_ns: 0, call, client: 0, node: 0, entry, number: 0 }
     }
 }
 
@@ -38,12 +68,8 @@ impl Record {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Entry {
-    /// The first line. With `all_writes`, every change of a watched key comes from a recorded write.
-    Start {
-        watches: bool,
-        leases: bool,
-        all_writes: bool,
-    },
+    /// The first line.
+    Start(Start),
     /// No fault is active from here on, and the cluster may take `within_ms` to recover.
     Healed {
         within_ms: u64,
@@ -85,6 +111,9 @@ pub enum Entry {
         revision: Option<u64>,
         #[serde(default, skip_serializing_if = "is_default")]
         token: Option<u64>,
+        /// The time to live that the server granted, if it said so.
+        #[serde(default, skip_serializing_if = "is_default")]
+        ttl_ms: Option<u64>,
     },
     /// The lock is held, the lease has expired, or there was no key to delete.
     Refused,
@@ -126,8 +155,39 @@ pub struct KeyChange {
 }
 
 impl Entry {
+    /// A success without a token or a time to live.
+    pub fn ok(revision: Option<u64>) -> Self {
+        Entry::Ok { revision, token: None, ttl_ms: None }
+    }
+
+    /// The name of a request in messages and reports. Other entries have none.
+    pub fn request_name(&self) -> Option<&'static str> {
+        Some(match self {
+            Entry::Put { .. } => "put",
+            Entry::Delete { .. } => "delete",
+            Entry::Compact { .. } => "compact",
+            Entry::Watch { prefix: false, .. } => WATCH,
+            Entry::Watch { prefix: true, .. } => "watch_prefix",
+            Entry::Acquire { .. } => "acquire",
+            Entry::Renew { .. } => "renew",
+            Entry::Release { .. } => "release",
+            _ => return None,
+        })
+    }
+
+    /// The key or the prefix that a request names.
+    pub(crate) fn key(&self) -> Option<&str> {
+        match self {
+            Entry::Put { key, .. }
+            | Entry::Delete { key }
+            | Entry::Acquire { key, .. }
+            | Entry::Watch { key, .. } => Some(key),
+            _ => None,
+        }
+    }
+
     /// The changes that a notification reports.
-    pub(crate) fn changes(&self) -> &[KeyChange] {
+    pub fn changes(&self) -> &[KeyChange] {
         match self {
             Entry::Event(change) => std::slice::from_ref(change),
             Entry::State { keys, .. } => keys,

@@ -8,14 +8,14 @@ use whitewater_history::analysis::{Analysis, CheckState, Finding, OperationId};
 use whitewater_history::event::Event;
 use whitewater_history::history::{self, History, OperationKind, Outcome, Source};
 use whitewater_history::internal::{
-    Assessment, Effect, Problem, assess_transactions, canary, check_guarantee, conclude, in_pool,
-    read_file,
+    Assessment, Effect, Problem, Reads, TypedLines, assess_transactions, canary, check_guarantee,
+    conclude, in_pool, read_file,
 };
 use whitewater_history::{CheckError, HistoryReport, Newer, Options, txn};
 use whitewater_raft::event::Record;
 
 use crate::recording::bounds::LivenessBounds;
-use crate::recording::coordination::{LEASE, Record as CoordinationRecord, WATCH};
+use crate::recording::coordination::{Entry, LEASE, Record as CoordinationRecord, WATCH};
 use crate::recording::fault::{FaultRecord, Scope, add_unrecorded};
 use crate::recording::legacy::{self, facts_of_record};
 use crate::recording::observation::{ProcessEvent, StatusPoll};
@@ -27,7 +27,7 @@ use crate::run::coordination::{self, Circumstances};
 use crate::run::custom::StoredResults;
 use crate::run::observed::strength::Requirements;
 use crate::run::observed::{
-    CUT_OFF, Ending, Observed, RunRequirements, has_found, link_consequences,
+    CUT_OFF, Ending, Observed, RunRequirements, began_ns, has_found, link_consequences,
 };
 use crate::run::raft::{
     ClientResponse, CommandId, EventContext, Evidence, EvidenceTexts, LineLocation, Nodes,
@@ -183,13 +183,18 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
     let (settings, record) = recorded(folder)?.unzip();
     // In a run that is still going, the history then has the clock faults that these calls met.
     let path = COORDINATION.path(folder);
-    let (coordination, torn) = path
+    let calls = path
         .exists()
-        .then(|| coordination::file::read(&path, options))
-        .transpose()?
-        .unwrap_or_default();
+        .then(|| TypedLines::<CoordinationRecord>::read_run(&path, options))
+        .transpose()?;
+    let (mut coordination, notes, cut_at) =
+        calls.map(|it| (it.lines, it.notes, it.cut_at)).unwrap_or_default();
+    let torn = cut_at.map(|line| format!("{COORDINATION}:{line} is incomplete"));
     let path = HISTORY.path(folder);
-    let history = path.exists().then(|| read_file(&path, options)).transpose()?;
+    let mut history = path.exists().then(|| read_file(&path, options)).transpose()?;
+    if let Some(source) = &mut history {
+        source.history.notes.extend(notes.iter().map(|it| format!("{COORDINATION}: {it}")));
+    }
     let faults = FAULTS.read(folder)?.unwrap_or_default();
     let mut faults: Vec<FaultRecord> = faults.into_iter().map(|(_, fault)| fault).collect();
     let nemesis = history.iter().flat_map(|source| &source.history.nemesis);
@@ -201,6 +206,12 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         && plan.workload.name.split(',').any(|it| [WATCH, LEASE].contains(&it))
     {
         missing.push(format!("{COORDINATION} is missing or empty"));
+    }
+    // Older runs have this guarantee only in their plan.
+    if let (Some(Entry::Start(start)), Some(target)) =
+        (coordination.first_mut().map(|it| &mut it.entry), &plan.target)
+    {
+        start.stale_reads |= target.promises.reads == Reads::Stale;
     }
     let planned = plan.requirements.map_or(RunRequirements::Nothing, RunRequirements::For);
     Ok(Observed {
@@ -469,12 +480,20 @@ fn client_checks(
     let isolation = |source: &Source| check_isolation(observed, &source.history, options);
     checks.extend(isolation(source)?.map(|it| attempts.review(it, source, isolation)));
     if !observed.coordination.is_empty() {
+        let least = match &observed.requirements {
+            RunRequirements::For(it) => it.operations_ok_min.values().map(|it| it.during).min(),
+            _ => None,
+        };
+        // Without a fault, that phase is like any other.
+        let least = least.map(|it| if observed.faults.is_empty() { 0 } else { it });
         let circumstances =
-            Circumstances::new(&observed.faults, Starvation::from_history(Some(history)));
+            Circumstances::new(&observed.faults, Starvation::from_history(Some(history)))
+                .requiring(began_ns(history, "faults").zip(began_ns(history, "recovery")), least);
         checks.extend(coordination::assess(
             &COORDINATION.to_string(),
             &observed.coordination,
             &circumstances,
+            options.budget,
         )?);
     }
     checks.extend(observed.stored.checks(history.has(OperationKind::Custom)));

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use whitewater_checker::internal::coordination::origin_ns;
+use whitewater_checker::internal::coordination::Record;
 use whitewater_checker::store::run_folder::RunRecord;
-use whitewater_checker::store::statistics::{self, Recording, Statistics};
+use whitewater_checker::store::statistics::{self, ClientCalls, Recording, Statistics};
 use whitewater_history::analysis::{Analysis, CheckState, Finding, Witness, WitnessOperation};
 use whitewater_history::history::{History, NEVER, NEVER_NS, Operation, OperationKind, Outcome};
 use whitewater_history::linear::operation_words;
@@ -23,21 +23,28 @@ const PICTURE_MAX: usize = 40;
 
 /// Wraps a history as a run with the display name `name`.
 pub(crate) fn run_of(history: &History, analysis: &Analysis, name: &str) -> Run {
-    let recording = recording(history);
+    Run { is_untimed: !history.has_times, ..run_of_recording(recording(history), analysis, name) }
+}
+
+/// The same for a file of watches and leases.
+pub(crate) fn run_of_calls(records: &[Record], analysis: &Analysis, name: &str) -> Run {
+    let [first_ns, last_ns] =
+        [records.first(), records.last()].map(|it| it.map_or(0, |it| it.time_ns));
+    let mut recording = Recording { first_ns, last_ns, ..Recording::default() };
+    ClientCalls::from_records(records).add_to(&mut recording);
+    run_of_recording(recording, analysis, name)
+}
+
+fn run_of_recording(recording: Recording, analysis: &Analysis, name: &str) -> Run {
     let record = RunRecord {
         id: name.to_owned(),
         verdict: analysis.verdict,
-        origin_ns: analysis
-            .checks
-            .iter()
-            .flat_map(|it| &it.findings)
-            .find_map(origin_ns)
-            .unwrap_or(recording.first_ns),
+        origin_ns: recording.first_ns,
         analysis: analysis.clone(),
         ..RunRecord::default()
     };
     let statistics = Statistics::of_recording(&recording);
-    Run { record, recording, statistics, is_untimed: !history.has_times, ..Run::default() }
+    Run { record, recording, statistics, ..Run::default() }
 }
 
 /// The story of a history, without the parts that only a run has.

@@ -65,6 +65,17 @@ fn coordination(run: &Run) -> [(&'static str, Html); 2] {
     })
 }
 
+/// The calls that are in the charts but not in the history, by kind.
+fn other_calls(run: &Run) -> String {
+    let kinds = run.recording.functions.iter().zip(0..).skip(run.statistics.functions.len());
+    let kinds = kinds.map(|(name, number)| {
+        let own = run.recording.operations.iter().filter(|it| it.function == number);
+        let ok = own.clone().filter(|it| it.outcome == Outcome::Ok).count();
+        format!("{} {name} ({} ok)", thousands(own.count() as u64), thousands(ok as u64))
+    });
+    kinds.collect::<Vec<_>>().join(", ")
+}
+
 fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
     let statistics = &run.statistics;
     let counts = statistics.operations;
@@ -90,6 +101,7 @@ fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
     let mut facts: Vec<(&str, Html)> = vec![
         ("operations", operations.into()),
         ("by kind", kinds.collect::<Vec<_>>().join(", ").into()),
+        ("other calls", other_calls(run).into()),
         ("load", load.into()),
         ("ok by phase", phases.collect::<Vec<_>>().join(", ").into()),
     ];

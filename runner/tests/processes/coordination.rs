@@ -131,3 +131,67 @@ fn a_report_marks_the_violation_and_its_witness_fails_alone() {
         assert!(bench.read("witness/history.jsonl").lines().count() < 30);
     }
 }
+
+fn polled(defect: &str) -> String {
+    STREAMED.replace("&stream=1", "").replace("streamed = true,", "").replace("correct", defect)
+}
+
+/// It grants half of the time to live, acknowledges a delete of an absent key, never ends a poll by itself, and uses one
+/// status for a failed cas and a held lock. It also redirects some puts after they have taken effect.
+#[test]
+fn a_correct_server_with_unusual_habits_passes() {
+    if !has_python() {
+        return;
+    }
+    let text = polled("unusual")
+        .replace("{wait_ms}", "999999")
+        .replace("ttl = \"1s\"", "ttl = \"2s\"")
+        .replace("token = ", "granted_s = '/ttl', token = ")
+        + "[[errors]]\nstatus = 409\nmeans = 'mismatch'";
+    let bench = Bench::new();
+    assert_tried_and_passed(&bench, &target(&bench, &text));
+}
+
+#[test]
+fn a_release_that_ignores_the_holder_is_found() {
+    if !has_python() {
+        return;
+    }
+    let (_slots, bench) = (small_cluster(), Bench::new());
+    let file = target(&bench, &polled("releases-any").replace("\"1s\"", "'300ms'"));
+    let run = bench
+        .call(&format!("run --target {file} {} --workload lease", CALM.replace("3s", "10s")))
+        .expect(1);
+    assert!(run.stdout.contains("Two clients held the same lock"), "{run:?}");
+}
+
+#[test]
+fn a_poll_that_is_never_woken_is_found() {
+    if !has_python() {
+        return;
+    }
+    let (_slots, bench) = (small_cluster(), Bench::new());
+    let file =
+        target(&bench, &(polled("never-wakes") + "[times]\nelection = '1s'\nrestart = '10s'"));
+    // A stalled machine makes the finding undecided.
+    let run = bench.call(&format!("run --target {file} {CALM} --workload watch"));
+    assert!(bench.read("run.json").contains("the change must wake it"), "{run:?}");
+}
+
+#[test]
+fn a_report_has_the_calls_and_their_errors() {
+    if !has_python() {
+        return;
+    }
+    let (_slots, bench) = (small_cluster(), Bench::new());
+    let file = target(
+        &bench,
+        &polled("correct")
+            .replace(", refused = { status = 409 } }\nkey", " }\nkey")
+            .replace("op=delete&key=", "op=delete&key=other-"),
+    );
+    let run = bench.call(&format!("run --target {file} {CALM} --workload watch")).expect(3);
+    let errors = run.stdout.split_once("Client errors").unwrap_or_default().1;
+    assert!(errors.contains("op=delete"), "{run:?}");
+    assert!(bench.read("report.html").contains(" delete (0 ok)"));
+}

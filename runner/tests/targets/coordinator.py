@@ -42,17 +42,21 @@ def watch(request):
 def lease(op, request):
     holder, until, token = leases.get(request["key"], (None, 0, 0))
     now = time.monotonic()
+    if op == "lease_release" and defect == "releases-any":
+        holder = request["lease_id"]
     if (holder if now < until else None) != (
         None if op == "lease_acquire" else request["lease_id"]
     ):
         return {"error": 22}
     ttl = 0 if op == "lease_release" else int(request["ttl_ms"]) / 1000
+    if defect == "unusual":
+        ttl /= 2
     leases[request["key"]] = (
         request["holder"],
         now + ttl,
         token + (defect != "same-token"),
     )
-    return {"ok": True, "lease_id": request["holder"], "token": token}
+    return {"ok": True, "lease_id": request["holder"], "token": token, "ttl": ttl}
 
 
 def execute(request):
@@ -65,6 +69,9 @@ def execute(request):
             return watch(request)
         if op.startswith("lease"):
             return lease(op, request)
+        if op == "delete" and value is None and defect == "unusual":
+            events.append({"key": ""})  # It takes a revision, but has no event.
+            return {"ok": True, "revision": len(events)}
         if op == "delete" and value is None:
             return {"error": 20}
         values[key] = {
@@ -73,7 +80,8 @@ def execute(request):
             "revision": len(events) + 1,
         }
         events.append(values[key])
-        changed.notify_all()
+        if defect != "never-wakes":
+            changed.notify_all()
         return {"ok": True, "revision": len(events)}
 
 
@@ -87,7 +95,9 @@ class Handler(BaseHTTPRequestHandler):
             return self.stream(request)
         response = execute(request)
         body = json.dumps(response).encode()
-        self.send_response_only(409 if "error" in response else 200)
+        is_forwarded = request["op"] == "put" and int(request["value"]) % 10 == 0
+        success = 307 if is_forwarded and defect == "unusual" else 200
+        self.send_response_only(409 if "error" in response else success)
         self.send_header("Content-Length", len(body))
         self.end_headers()
         self.wfile.write(body)

@@ -15,6 +15,7 @@ pub use crate::custom::check::assess as assess_model;
 pub use crate::error::without_location;
 pub use crate::history::read::read_file;
 pub use crate::history::read::skim::{ClientEvent, Skimmer};
+pub use crate::history::read::typed::{TypedLine, TypedLines, ensure_memory};
 pub use crate::linear::context::Effect;
 pub use crate::numbers::{MILLISECOND, grouped, seconds, times};
 pub use crate::txn::check::assess as assess_transactions;
@@ -30,5 +31,5 @@ pub const SCHEMA_VERSION: u32 = crate::event::SCHEMA_VERSION;
 
 /// Opens files that may be compressed.
 pub mod file {
-    pub use crate::history::read::file::{Plain, compressed, text, text_of, uncompressed};
+    pub use crate::history::read::file::{Plain, compressed, pipe, text, text_of, uncompressed};
 }

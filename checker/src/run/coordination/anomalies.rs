@@ -1,5 +1,7 @@
 //! The checks of watches and leases, and the anomalies that each reports.
 
+use std::time::Instant;
+
 use whitewater_history::internal::Heading;
 
 use super::calls::Line;
@@ -9,8 +11,7 @@ pub(super) const EVENTS: Heading = Heading::new("watch-events", "watch events ma
 pub(super) const ORDER: Heading = Heading::new("watch-order", "watch events are in order, once");
 pub(super) const COMPLETE: Heading = Heading::new("watch-complete", "no watch event is missing");
 pub(super) const RESUME: Heading = Heading::new("watch-resume", "a watch starts at its revision");
-pub(super) const PROGRESS: Heading =
-    Heading::new("watch-progress", "progress is never ahead of events");
+pub(super) const PROGRESS: Heading = Heading::new("watch-progress", "progress matches the events");
 pub(super) const CATCH_UP: Heading = Heading::new("watch-catch-up", "every watcher catches up");
 pub(super) const EXCLUSION: Heading =
     Heading::new("lease-exclusion", "a lock has one holder at a time");
@@ -82,6 +83,11 @@ pub(super) const PROGRESS_AHEAD: Anomaly = Anomaly {
     name: "progress-ahead",
     headline: "A progress notification was ahead of an undelivered event.",
 };
+pub(super) const PROGRESS_WENT_BACK: Anomaly = Anomaly {
+    check: PROGRESS.name,
+    name: "progress-went-back",
+    headline: "A progress notification went back to an earlier revision.",
+};
 pub(super) const STALLED_WATCH: Anomaly = Anomaly {
     check: CATCH_UP.name,
     name: "stalled-watch",
@@ -100,7 +106,7 @@ pub(super) const TOKEN_NOT_HIGHER: Anomaly = Anomaly {
 pub(super) const LEASE_CAME_BACK: Anomaly = Anomaly {
     check: EXPIRY.name,
     name: "lease-came-back",
-    headline: "A lease was renewed after it had been reported as expired.",
+    headline: "A lease was renewed after it had been reported as expired or released.",
 };
 pub(super) const NEVER_RELEASED: Anomaly = Anomaly {
     check: RELEASE.name,
@@ -151,6 +157,10 @@ pub(super) struct Results<'a> {
     /// The reasons why a check cannot hold.
     pub(super) undecided: Vec<(Heading, String)>,
     pub(super) examined: Vec<Examined>,
+    /// When the budget ends.
+    pub(super) deadline: Option<Instant>,
+    /// Whether anything was skipped because of that.
+    pub(super) is_cut_short: bool,
 }
 
 #[derive(Debug)]
@@ -164,6 +174,12 @@ pub(super) struct Examined {
 }
 
 impl Results<'_> {
+    /// Whether the budget has ended. The caller then skips its work, and no check can hold.
+    pub(super) fn is_late(&mut self) -> bool {
+        self.is_cut_short |= self.deadline.is_some_and(|it| Instant::now() >= it);
+        self.is_cut_short
+    }
+
     pub(super) fn examined(
         &mut self,
         check: Heading,

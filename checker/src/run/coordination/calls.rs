@@ -2,7 +2,7 @@
 
 use hashbrown::HashMap;
 
-use crate::recording::coordination::{Entry, Record};
+use crate::recording::coordination::{Entry, Record, Start};
 
 /// The position of a record, starting at 0.
 pub(super) type Line = usize;
@@ -92,6 +92,12 @@ impl<'a> Call<'a> {
         matches!(self.outcome(), Some(Entry::Ok { .. }))
     }
 
+    /// The time to live that its response states.
+    pub(super) fn granted_ns(&self) -> Option<u64> {
+        let Entry::Ok { ttl_ms, .. } = self.outcome()? else { return None };
+        ttl_ms.map(|it| it.saturating_mul(1_000_000))
+    }
+
     pub(super) fn is_refused(&self) -> bool {
         self.outcome() == Some(&Entry::Refused)
     }
@@ -151,9 +157,8 @@ pub(super) struct Calls<'a> {
     pub(super) records: &'a [Record],
     /// In the order of their requests.
     pub(super) all: Vec<Call<'a>>,
-    pub(super) has_watches: bool,
-    pub(super) has_leases: bool,
-    pub(super) has_all_writes: bool,
+    /// The first line, with any further workload that the calls belong to.
+    pub(super) start: Start,
     pub(super) healed: Option<Healed>,
     /// For each request and response, the position of its call in `all`.
     by_line: Vec<usize>,
@@ -163,9 +168,7 @@ pub(super) struct Calls<'a> {
 
 impl<'a> Calls<'a> {
     pub(super) fn new(records: &'a [Record]) -> Result<Self, (Line, Malformed)> {
-        let Some(&Entry::Start { watches, leases, all_writes }) =
-            records.first().map(|it| &it.entry)
-        else {
+        let Some(&Entry::Start(start)) = records.first().map(|it| &it.entry) else {
             return Err((0, Malformed::Start));
         };
         // Growing this table would read every key and value again.
@@ -174,9 +177,7 @@ impl<'a> Calls<'a> {
             records,
             puts: HashMap::with_capacity(puts),
             by_line: vec![usize::MAX; records.len()],
-            has_watches: watches,
-            has_leases: leases,
-            has_all_writes: all_writes,
+            start,
             ..Self::default()
         };
         (1..records.len()).try_for_each(|line| calls.add(line).map_err(|error| (line, error)))?;
@@ -189,7 +190,7 @@ impl<'a> Calls<'a> {
             return Err(Malformed::Unsorted);
         }
         match &record.entry {
-            Entry::Start { .. } => return Err(Malformed::Start),
+            Entry::Start(_) => return Err(Malformed::Start),
             Entry::Healed { within_ms } => {
                 self.healed = Some(Healed {
                     line,
@@ -199,7 +200,8 @@ impl<'a> Calls<'a> {
                 return Ok(());
             }
             Entry::Put { key, value } => {
-                if self.has_all_writes && self.puts.insert((key, value), self.all.len()).is_some() {
+                if self.start.all_writes && self.puts.insert((key, value), self.all.len()).is_some()
+                {
                     return Err(Malformed::RepeatedValue);
                 }
             }
@@ -209,8 +211,8 @@ impl<'a> Calls<'a> {
                     .filter(|it| matches!(it.request.entry, Entry::Acquire { .. }));
                 acquire.ok_or(Malformed::NoLease(*lease))?;
             }
-            Entry::Watch { .. } => self.has_watches = true,
-            Entry::Acquire { .. } => self.has_leases = true,
+            Entry::Watch { .. } => self.start.watches = true,
+            Entry::Acquire { .. } => self.start.leases = true,
             Entry::Delete { .. } | Entry::Compact { .. } => {}
             _ => return self.add_response(line).ok_or(Malformed::Unrequested(record.call)),
         }
@@ -236,6 +238,10 @@ impl<'a> Calls<'a> {
 
     pub(super) fn numbered(&self, number: u64) -> Option<&Call<'a>> {
         Some(&self.all[*self.numbers.get(&number)?])
+    }
+
+    pub(super) fn time_ns(&self, line: Line) -> u64 {
+        self.records[line].time_ns
     }
 
     /// The call that a request or a response belongs to.

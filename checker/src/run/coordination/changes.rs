@@ -24,6 +24,10 @@ pub(super) struct Change<'a> {
     pub(super) source: Line,
     /// The write that made it. For a delete without an acknowledged revision, one that may have.
     pub(super) write: Option<&'a Call<'a>>,
+    /// The first notification that has it.
+    pub(super) delivered: Option<Line>,
+    /// Only a watch that starts below this revision must deliver it. See [`weigh_delete`].
+    due_below: u64,
 }
 
 impl<'a> Change<'a> {
@@ -34,6 +38,8 @@ impl<'a> Change<'a> {
             revision: change.revision,
             source,
             write: None,
+            delivered: Some(source),
+            due_below: u64::MAX,
         }
     }
 
@@ -51,7 +57,18 @@ impl<'a> Change<'a> {
             revision: (*revision)?,
             source: call.last_line(),
             write: Some(call),
+            delivered: None,
+            due_below: u64::MAX,
         })
+    }
+
+    /// Whether a watch of all revisions from `start` on has missed something if it does not deliver this.
+    pub(super) fn is_due(&self, start: u64) -> bool {
+        self.is_certain() || start < self.due_below
+    }
+
+    fn is_certain(&self) -> bool {
+        self.due_below == u64::MAX
     }
 
     pub(super) fn is_acknowledged(&self) -> bool {
@@ -115,9 +132,21 @@ impl<'a> Changes<'a> {
         all.sort_by_key(|it| (it.revision, Reverse(it.write.map(Call::sent_ns))));
         let mut changes = Self::default();
         let mut by_key: HashMap<&str, Vec<_>> = HashMap::new();
-        for change in all {
-            changes.check_real_time(calls, change, results);
-            by_key.entry(change.key).or_default().push(change);
+        let unplaced = unplaced_deletes(calls);
+        for mut change in all {
+            let own = by_key.entry(change.key).or_default();
+            // A delete without a revision may have removed the key before this one.
+            let has_rival =
+                change.value.is_none() && is_any_sent(unplaced.get(change.key), change.source);
+            if change.value.is_none() && change.delivered.is_none() && calls.start.all_writes {
+                change.due_below = weigh_delete(own.last(), has_rival);
+            }
+            // A delete that changed nothing may have returned the current revision.
+            if change.is_certain() {
+                let write = change.write.filter(|_| !has_rival);
+                changes.check_real_time(calls, Change { write, ..change }, results);
+            }
+            own.push(change);
         }
         Self { by_key: by_key.into_iter().collect(), ..changes }
     }
@@ -128,26 +157,30 @@ impl<'a> Changes<'a> {
         change: Change<'a>,
         results: &mut Results<'a>,
     ) {
-        let Some(write) =
-            change.write.filter(|_| change.value.is_some() || change.is_acknowledged())
-        else {
-            return;
-        };
-        match self.latest_sent.last() {
-            Some(&(revision, later, source)) if write.effect_by_ns() < later.sent_ns() => {
+        let write = change.write.filter(|_| change.value.is_some() || change.is_acknowledged());
+        // A change has happened once any client has learned of it.
+        let acknowledged = write.filter(|it| it.is_ok()).map(Call::last_line);
+        let learned =
+            acknowledged.into_iter().chain(change.delivered).min().unwrap_or(change.source);
+        match (self.latest_sent.last(), write) {
+            (Some(&(revision, later, source)), _) if calls.time_ns(learned) < later.sent_ns() => {
                 let text = format!(
                     "A write of {} got revision {revision}. It was sent after the completion of {}.",
                     later.sender(),
-                    change.with_source(calls)
+                    Change { source: learned, ..change }.with_source(calls)
                 );
                 if results.violations.last().is_none_or(|it| it.line != source) {
                     results.violations.push(
-                        REVISION_WENT_BACK.at(source, change.key, text).with([change.source]),
+                        REVISION_WENT_BACK
+                            .at(source, change.key, text)
+                            .with([change.source, learned]),
                     );
                 }
             }
-            Some((_, later, _)) if later.sent_ns() >= write.sent_ns() => {}
-            _ => self.latest_sent.push((change.revision, write, change.source)),
+            (last, Some(write)) if last.is_none_or(|it| it.1.sent_ns() < write.sent_ns()) => {
+                self.latest_sent.push((change.revision, write, change.source));
+            }
+            _ => {}
         }
     }
 
@@ -166,10 +199,39 @@ impl<'a> Changes<'a> {
             .map(|(_, changes)| &changes[..])
     }
 
-    pub(super) fn find(&self, key: &str, revision: u64) -> Option<&Change<'a>> {
+    /// The last change of a key up to a revision.
+    pub(super) fn latest(&self, key: &str, revision: u64) -> Option<&Change<'a>> {
         let own = self.by_key.get(key)?;
-        Some(&own[own.binary_search_by_key(&revision, |it| it.revision).ok()?])
+        own[..own.partition_point(|it| it.revision <= revision)].last()
     }
+
+    pub(super) fn find(&self, key: &str, revision: u64) -> Option<&Change<'a>> {
+        self.latest(key, revision).filter(|it| it.revision == revision)
+    }
+
+    /// For an acknowledged delete, a line which shows that it had something to remove.
+    pub(super) fn proof_of_effect(&self, delete: &Change<'_>) -> Option<Line> {
+        let before = || self.latest(delete.key, delete.revision.checked_sub(1)?);
+        let proof = delete
+            .delivered
+            .or_else(|| before().filter(|it| it.value.is_some()).map(|it| it.source));
+        proof.filter(|_| delete.value.is_none() && delete.is_acknowledged())
+    }
+}
+
+/// Some servers acknowledge a delete of an absent key with a revision, but send no event. So for a delete that no
+/// watcher received, this returns the revision below which a watch must start to be owed an event.
+fn weigh_delete(before: Option<&Change<'_>>, has_rival: bool) -> u64 {
+    match before.filter(|it| it.value.is_some()) {
+        None => 0,
+        // Either delete may have removed the put. A watch of all revisions after the put gets an event in both cases.
+        Some(put) if has_rival => put.revision.saturating_add(2),
+        Some(_) => u64::MAX,
+    }
+}
+
+fn is_any_sent(deletes: Option<&VecDeque<&Call<'_>>>, before: Line) -> bool {
+    deletes.and_then(VecDeque::front).is_some_and(|it| it.line < before)
 }
 
 /// The deletes of each key that may have taken effect at an unknown revision, in the order of their requests.
@@ -224,17 +286,19 @@ impl<'a> Reconstruction<'a> {
                 proof: None,
             });
         }
-        if let Some(known) =
-            self.by_revision.get(&(change.revision, change.key)).map(|at| self.all[*at])
-        {
-            let is_same = known.value == change.value && change.write.is_none();
-            return if is_same {
-                known.write.map_or(Ok(()), |it| check_possible(it, change))
-            } else {
-                Err(self.conflict(known))
-            };
+        if let Some(&at) = self.by_revision.get(&(change.revision, change.key)) {
+            let known = self.all[at];
+            // A second delete changes nothing, so it may return the revision of the first.
+            if known.value != change.value || change.write.is_some() && change.value.is_some() {
+                return Err(self.conflict(known));
+            }
+            if change.value.is_some() || !is_any_sent(self.deletes.get(change.key), change.source) {
+                known.write.map_or(Ok(()), |it| check_possible(it, change))?;
+            }
+            self.all[at].delivered = known.delivered.or(change.delivered);
+            return Ok(());
         }
-        if change.write.is_none() && self.calls.has_all_writes {
+        if change.write.is_none() && self.calls.start.all_writes {
             change.write = Some(self.find_write(change)?);
         }
         self.by_revision.insert((change.revision, change.key), self.all.len());

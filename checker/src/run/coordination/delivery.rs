@@ -4,66 +4,52 @@ use hashbrown::{HashMap, HashSet};
 
 use super::anomalies::{
     self as checks, Anomaly, BEFORE_START, GAP_AFTER_RESUME, MISSING_EVENT, OUT_OF_ORDER,
-    PROGRESS_AHEAD, REPEATED_EVENT, Results, Violation,
+    PROGRESS_AHEAD, PROGRESS_WENT_BACK, REPEATED_EVENT, Results, Violation,
 };
 use super::calls::{Calls, Line, Watch};
 use super::changes::{Change, Changes};
 use super::states::States;
 use crate::recording::coordination::Entry;
 
-pub(super) fn check<'a>(calls: &'a Calls<'a>, changes: &Changes<'a>, results: &mut Results<'a>) {
-    let (states, mut by_filter) = (States::new(calls, changes), HashMap::new());
+pub(super) fn check<'a>(
+    calls: &'a Calls<'a>,
+    changes: &Changes<'a>,
+    states: &States<'a, '_>,
+    results: &mut Results<'a>,
+) {
+    let mut by_filter: HashMap<_, Vec<_>> = HashMap::new();
     let (mut received, mut progress, mut started) = (0, 0, 0);
     for watch in calls.watches() {
-        let Some(first) = watch.call.notifications.first().map(|line| &calls.records[*line].entry)
-        else {
-            continue;
-        };
-        let expected: &[&Change<'_>] = by_filter.entry(watch.filter).or_insert_with(|| {
-            let mut all: Vec<_> = changes.matching(watch.filter).flatten().collect();
-            all.sort_by_cached_key(|it| it.revision);
-            all
+        let all = watch.call.notifications.iter().map(|line| &calls.records[*line].entry);
+        let Some(first) = all.clone().next() else { continue };
+        received += all.len();
+        progress += all.filter(|it| matches!(it, Entry::Progress { .. })).count();
+        started += usize::from(match first {
+            Entry::State { .. } => watch.resumes.is_some() && !calls.start.stale_reads,
+            _ => watch.resumes.is_some() || watch.from > 0,
         });
-        let start = match (watch.from, first) {
-            (0, Entry::Progress { revision }) => revision.saturating_add(1),
-            (0, first) => first.position().unwrap_or(0),
-            (from, _) => from,
-        };
-        let due = &expected[expected.partition_point(|it| it.revision < start)..];
-        let mut cursor = Cursor {
-            calls,
-            watch,
-            due,
-            last: None,
-            last_keys: HashSet::new(),
-            announced: None,
-            found: Vec::new(),
-        };
-        for &line in &watch.call.notifications {
-            match &calls.records[line].entry {
-                Entry::Event(event) => cursor.event(Change::reported(event, line)),
-                Entry::State { revision, keys } => {
-                    cursor.state(line, *revision);
-                    if !cursor.has_found(checks::WRONG_STATE) {
-                        cursor.found.extend(states.check(watch, line, *revision, keys));
-                    }
-                }
-                other => {
-                    progress += 1;
-                    cursor.progress(line, other.position().unwrap_or(0));
-                }
+        by_filter.entry(watch.filter).or_default().push(watch);
+    }
+    for (filter, watches) in by_filter {
+        if results.is_late() {
+            break;
+        }
+        let mut expected: Vec<_> =
+            changes.matching(filter).flatten().filter(|it| it.is_due(0)).collect();
+        expected.sort_by_cached_key(|it| it.revision);
+        for watch in &watches {
+            if !results.is_late() {
+                results.violations.extend(follow(calls, *watch, &expected));
             }
         }
-        received += watch.call.notifications.len();
-        started += usize::from(
-            watch.resumes.is_some() || watch.from > 0 && !matches!(first, Entry::State { .. }),
-        );
-        results.violations.extend(cursor.found);
+        results.violations.extend(states.check(&watches, &expected));
     }
     for check in [checks::EVENTS, checks::ORDER, checks::COMPLETE] {
         results.examined(check, received - progress, "delivered events or states", "a longer run");
     }
-    results.examined(checks::RESUME, started, "watches from a given revision", "a longer run");
+    let exercise =
+        if calls.start.stale_reads { "a target without stale reads" } else { "a longer run" };
+    results.examined(checks::RESUME, started, "watches from a given revision", exercise);
     results.examined(
         checks::PROGRESS,
         progress,
@@ -72,10 +58,36 @@ pub(super) fn check<'a>(calls: &'a Calls<'a>, changes: &Changes<'a>, results: &m
     );
 }
 
+/// Checks a watch that has notifications against the changes of its keys.
+fn follow<'a>(
+    calls: &'a Calls<'a>,
+    watch: Watch<'a>,
+    expected: &[&Change<'a>],
+) -> Vec<Violation<'a>> {
+    let start = match (watch.from, &calls.records[watch.call.notifications[0]].entry) {
+        (0, Entry::Progress { revision }) => revision.saturating_add(1),
+        (0, first) => first.position().unwrap_or(0),
+        (from, _) => from,
+    };
+    let due = &expected[expected.partition_point(|it| it.revision < start)..];
+    let (last, last_keys, announced, found) = Default::default();
+    let mut cursor = Cursor { calls, watch, start, due, last, last_keys, announced, found };
+    for &line in &watch.call.notifications {
+        match &calls.records[line].entry {
+            Entry::Event(event) => cursor.event(Change::reported(event, line)),
+            Entry::State { revision, .. } => cursor.state(line, *revision),
+            other => cursor.progress(line, other.position().unwrap_or(0)),
+        }
+    }
+    cursor.found
+}
+
 /// How far one watch has come.
 struct Cursor<'a, 'b> {
     calls: &'a Calls<'a>,
     watch: Watch<'a>,
+    /// The first revision that it must deliver.
+    start: u64,
     /// The changes that it has not moved past yet.
     due: &'b [&'b Change<'a>],
     /// The revision and line of its highest event or state.
@@ -151,6 +163,13 @@ impl<'a> Cursor<'a, '_> {
     }
 
     fn progress(&mut self, line: Line, revision: u64) {
+        // Below its start, a watch has promised nothing yet: the node may just be behind.
+        let reached = self.last.max(self.announced).filter(|it| it.0 >= self.watch.from);
+        if let Some((reached, at)) = reached.filter(|it| revision < it.0) {
+            self.report(PROGRESS_WENT_BACK, line, self.watch.filter.key, Some(at), || {
+format!("a progress notification for revision {revision} after it had reached revision {reached}")
+});
+        }
         let before = self.due;
         if let Some(skipped) = self.advance(|due| due <= revision) {
             // The change is still due. If it never comes, that is a second violation.
@@ -166,14 +185,14 @@ impl<'a> Cursor<'a, '_> {
     }
 
     /// A long poll that times out returns the current state, which may be from before the revision that it waited for.
-    /// So a state only must not be older than one that the client has seen.
+    /// So a state only must not be older than one that the client has seen, and with stale reads not even that.
     fn state(&mut self, line: Line, revision: u64) {
         let (anomaly, seen) = match (self.last, self.watch.resumes) {
             (Some((last, _)), _) => (OUT_OF_ORDER, last),
             (None, Some(_)) => (BEFORE_START, self.watch.from.saturating_sub(1)),
             (None, None) => (BEFORE_START, 0),
         };
-        if revision < seen {
+        if revision < seen && !self.calls.start.stale_reads {
             self.report(anomaly, line, self.watch.filter.key, None, || {
                 format!("the state at revision {revision} after that at revision {seen}")
             });
@@ -191,7 +210,7 @@ impl<'a> Cursor<'a, '_> {
         while let [next, rest @ ..] = self.due
             && is_passed(next.revision)
         {
-            if !self.has_just_received(next) {
+            if next.is_due(self.start) && !self.has_just_received(next) {
                 self.due = &rest[rest.partition_point(|it| is_passed(it.revision))..];
                 return Some(**next);
             }

@@ -2,16 +2,22 @@
 //!
 //! Keys there also change when a lease ends, so an event without a write is not a violation.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use whitewater_history::internal::file;
+use whitewater_history::internal::{TypedLines, ensure_memory, file};
 use whitewater_history::{CheckError, Options};
 
-use crate::recording::coordination::{Entry, KeyChange, Record};
+use super::etcd_reads::{Operation, Registers, text};
+use crate::recording::coordination::{Entry, KeyChange, Record, Start};
+
+/// The file name with which findings cite the converted lines.
+pub(super) const NAME: &str = "converted";
+/// The memory for converting a report, as a multiple of its size.
+const CONVERTED_FACTOR: usize = 6;
 
 const WATCHES: &str = "watch.json";
 const OPERATIONS: &str = "operations.json";
@@ -45,9 +51,14 @@ struct Response {
 struct Event {
     r#type: EventType,
     key: String,
-    #[serde(default)]
-    value: Value,
+    #[serde(default, deserialize_with = "value_text")]
+    value: String,
     revision: u64,
+}
+
+/// Keeping the JSON tree of each value would take many times the memory.
+fn value_text<'de, D: serde::Deserializer<'de>>(json: D) -> Result<String, D::Error> {
+    Value::deserialize(json).map(|it| text(&it))
 }
 
 #[derive(PartialEq, Deserialize)]
@@ -55,15 +66,6 @@ struct Event {
 enum EventType {
     PutOperation,
     DeleteOperation,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Operation {
-    input: Value,
-    call: u64,
-    output: Value,
-    r#return: u64,
 }
 
 /// Where a file of this name may be: in the folder, or one level below it.
@@ -87,10 +89,15 @@ fn is_inaccessible(path: &Path) -> bool {
     })
 }
 
-/// Returns the records, and a note on what they leave out.
-pub(super) fn read(path: &Path, options: &Options) -> Result<(Vec<Record>, String), CheckError> {
-    let mut records =
-        vec![Record::new(0, Entry::Start { watches: true, leases: false, all_writes: false })];
+/// Returns the watches with the writes, and the reads with the writes.
+pub(super) fn read(
+    path: &Path,
+    options: &Options,
+) -> Result<(TypedLines<Record>, Registers), CheckError> {
+    let mut records = vec![Record::new(
+        0,
+        Entry::Start(Start { watches: true, all_writes: false, ..Start::default() }),
+    )];
     // What cannot be read stays in the list, so that it is reported below.
     let mut files: Vec<_> = candidates(path, OPERATIONS)
         .filter(|it| it.is_file() || is_inaccessible(it))
@@ -98,29 +105,46 @@ pub(super) fn read(path: &Path, options: &Options) -> Result<(Vec<Record>, Strin
         .chain(watch_files(path))
         .collect();
     files.sort();
-    if files.iter().filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum::<u64>()
-        > options.memory_bytes
-    {
+    // A file may be compressed.
+    let size = |it: &PathBuf| {
+        io::copy(&mut file::text(it)?, &mut io::sink()).map_err(CheckError::read(it))
+    };
+    let bytes = files.iter().map(size).sum::<Result<u64, _>>()?;
+    if bytes > options.memory_bytes {
         return Err(CheckError::TooLarge {
             file: path.display().to_string(),
             what: "MiB of memory are needed (see --memory)",
             limit: options.memory_bytes >> 20,
         });
     }
+    ensure_memory(&path.display().to_string(), CONVERTED_FACTOR * bytes as usize)?;
+    // One client alone has read values that it did not write.
+    let is_whole = path.is_dir() && files.iter().all(|it| it.parent() != Some(path));
+    let mut registers = Registers::default();
     for file in files {
         let folder = file.parent().and_then(Path::file_name).and_then(|it| it.to_str());
         let client = folder.and_then(|it| it.strip_prefix("client-")?.parse().ok()).unwrap_or(1);
         match file.ends_with(OPERATIONS) {
-            true => each(&file, |it| add_writes(&mut records, client, &it))?,
+            true => each(&file, |it| {
+                add_writes(&mut records, client, &it);
+                if is_whole {
+                    registers.add(client, &it);
+                }
+            })?,
             false => each(&file, |it| add_watch(&mut records, client, it))?,
         }
     }
     records.sort_by_key(|it| it.time_ns);
     let writes = records.iter().filter(|it| matches!(it.entry, Entry::Ok { .. })).count();
     let note = format!(
-        "these are watches of etcd's robustness tests. They were compared with each other and with {writes} acknowledged writes. Previous values, create flags, the grouping of events into responses, events without a write, and reads were not checked"
+        "these are watches of etcd's robustness tests. They were compared with each other and with {writes} acknowledged writes. Previous values, create flags, the grouping of events into responses, and events without a write were not checked"
     );
-    Ok((records, note))
+    let reads = if is_whole {
+        registers.note()
+    } else {
+        "reads were not checked; for that, check the folder of the whole report".to_owned()
+    };
+    Ok((TypedLines { lines: records, bytes, notes: vec![note, reads], cut_at: None }, registers))
 }
 
 fn each<T: DeserializeOwned>(path: &Path, mut add: impl FnMut(T)) -> Result<(), CheckError> {
@@ -146,7 +170,7 @@ fn add_watch(records: &mut Vec<Record>, client: u32, Watch { request, responses 
         // Sorting by time must not reorder the responses.
         time_ns = time_ns.max(response.time);
         let events = response.events.into_iter().flatten().map(|it| {
-            let value = (it.r#type == EventType::PutOperation).then(|| text(&it.value));
+            let value = (it.r#type == EventType::PutOperation).then_some(it.value);
             Entry::Event(KeyChange { key: it.key, value, revision: it.revision })
         });
         let progress =
@@ -164,15 +188,13 @@ fn add_writes(records: &mut Vec<Record>, client: u32, operation: &Operation) {
     else {
         return;
     };
-    let branch =
-        if response["Failure"] == true { "OperationsOnFailure" } else { "OperationsOnSuccess" };
-    for (at, step) in operation.input["Txn"][branch].as_array().into_iter().flatten().enumerate() {
+    for (step, result) in operation.steps() {
         let key = |kind: &str| step[kind]["Key"].as_str().unwrap_or_default().to_owned();
         let entry = match EventType::deserialize(&step["Type"]) {
             Ok(EventType::PutOperation) => {
                 Entry::Put { key: key("Put"), value: text(&step["Put"]["Value"]) }
             }
-            Ok(EventType::DeleteOperation) if response["Results"][at]["Deleted"] == 1 => {
+            Ok(EventType::DeleteOperation) if result["Deleted"] == 1 => {
                 Entry::Delete { key: key("Delete") }
             }
             _ => continue,
@@ -181,15 +203,7 @@ fn add_writes(records: &mut Vec<Record>, client: u32, operation: &Operation) {
         records.push(Record { time_ns: operation.call, client, ..Record::new(call, entry) });
         records.push(Record {
             time_ns: operation.r#return.max(operation.call),
-            ..Record::new(call, Entry::Ok { revision: Some(revision), token: None })
+            ..Record::new(call, Entry::ok(Some(revision)))
         });
-    }
-}
-
-/// etcd records only a hash of a long value.
-fn text(value: &Value) -> String {
-    match value["Hash"].as_u64() {
-        Some(hash @ 1..) => format!("(hash {hash})"),
-        _ => value["Value"].as_str().unwrap_or_default().to_owned(),
     }
 }

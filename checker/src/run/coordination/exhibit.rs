@@ -57,18 +57,13 @@ pub fn witness_file(finding: &Finding) -> Option<String> {
     Some(records(finding)?.iter().map(|it| file::to_line(it) + "\n").collect())
 }
 
-/// When the recording that such a finding cites began.
-pub fn origin_ns(finding: &Finding) -> Option<u64> {
-    Some(records(finding)?[0].time_ns)
-}
-
 impl Exhibit {
     /// `None` unless the finding is a violation by a watch or a lease.
     pub fn of(finding: &Finding, faults: &[FaultRecord]) -> Option<Self> {
         let records = records(finding)?;
         let calls = Calls::new(&records).ok()?;
         let skewed = super::Circumstances::new(faults, Default::default()).skewed;
-        let same = examine(&calls, &skewed)
+        let same = examine(&calls, &skewed, None)
             .1
             .violations
             .into_iter()

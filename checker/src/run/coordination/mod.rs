@@ -2,12 +2,14 @@
 //!
 //! No check needs a search: revisions order the changes, and unique values identify their writes.
 
+mod activity;
 mod anomalies;
 mod calls;
 mod catch_up;
 mod changes;
 mod delivery;
 mod etcd;
+mod etcd_reads;
 pub(crate) mod exhibit;
 pub(crate) mod file;
 pub(crate) mod leases;
@@ -17,25 +19,28 @@ mod tests;
 mod witness;
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use whitewater_history::CheckError;
 use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::internal::{Assessment, Problem, SHOWN_MAX, grouped};
+use whitewater_history::internal::{Assessment, Problem, SHOWN_MAX, ensure_memory, grouped};
 
 use crate::recording::coordination::{Entry, Record};
 use crate::recording::fault::{FaultRecord, Scope};
 use crate::recording::spans::{Span, union};
 use crate::recording::starvation::{Starvation, unproven};
 pub(crate) use anomalies::CHECKS;
-use anomalies::{EVENTS, EXCLUSION, Examined, Results, Violation};
+use anomalies::{Examined, Results, Violation};
 use calls::Calls;
 use changes::Changes;
+use states::States;
 
 /// The violations of each kind that get a witness. The rest are counted.
 const WITNESSES_MAX: usize = 3;
 
-/// A kind of request that never succeeded counts as broken after this many errors.
-const ERRORS_UNTIL_BROKEN: usize = 5;
+/// The most memory that the tables take for a request or a change, and for any other line.
+const ITEM_BYTES: usize = 800;
+const LINE_BYTES: usize = 64;
 
 /// What the rest of a run says about time bounds.
 #[derive(Debug, Default)]
@@ -45,6 +50,8 @@ pub(crate) struct Circumstances {
     starvation: Starvation,
     has_unhealed_fault: bool,
     is_whole_run: bool,
+    /// The phase of the faults, and how many operations of a kind the plan requires in it.
+    required: Option<(Span, u64)>,
 }
 
 impl Circumstances {
@@ -53,7 +60,18 @@ impl Circumstances {
         let skewed = of_clocks
             .filter_map(|it| Some((it.injected_at_ns()?, it.healed_at_ns.unwrap_or(u64::MAX))));
         let has_unhealed_fault = faults.iter().any(|it| it.effective && it.healed_at_ns.is_none());
-        Self { skewed: union(skewed.collect()), starvation, has_unhealed_fault, is_whole_run: true }
+        Self {
+            skewed: union(skewed.collect()),
+            starvation,
+            has_unhealed_fault,
+            is_whole_run: true,
+            required: None,
+        }
+    }
+
+    /// Adds the plan's minimum of successes during the `faults`.
+    pub(crate) fn requiring(self, faults: Option<Span>, least: Option<u64>) -> Self {
+        Self { required: faults.zip(least), ..self }
     }
 
     fn to_problem(&self, violation: &Violation<'_>, finding: Finding) -> Problem {
@@ -76,19 +94,30 @@ pub(crate) fn assess(
     name: &str,
     records: &[Record],
     circumstances: &Circumstances,
+    budget: Duration,
 ) -> Result<Vec<Assessment>, CheckError> {
+    let deadline = Instant::now().checked_add(budget);
+    ensure_memory(name, working_bytes(records))?;
     let calls = Calls::new(records).map_err(|(line, error)| CheckError::Model {
         file: name.to_owned(),
-        line: line as u64 + 1,
+        line: line_number(records, line),
         message: error.to_string(),
     })?;
-    let (changes, mut results) = examine(&calls, &circumstances.skewed);
+    let (changes, mut results) = examine(&calls, &circumstances.skewed, deadline);
+    activity::require_usable_responses(&calls, &mut results);
+    activity::require_each_request(&calls, &mut results);
+    if let Some((faults, least)) = circumstances.required {
+        activity::require_in_each_phase(&calls, faults, least, &mut results);
+    }
     // A witness has only the calls that it needs.
-    if circumstances.is_whole_run || results.violations.is_empty() {
-        require_activity(&mut results);
+    if !results.is_cut_short && (circumstances.is_whole_run || results.violations.is_empty()) {
+        activity::require_any(&mut results);
     }
     let assess_one = |&Examined { check, count, what, exercise }: &Examined| {
         let mut assessment = match count {
+            _ if results.is_cut_short => {
+                check.result(CheckState::Undecided, "not finished".to_owned(), vec![out_of_time()])
+            }
             0 => check.not_exercised(&format!("there were no {what}"), exercise),
             _ => check.holds(format!("{what}: {}", grouped(count as u64))),
         };
@@ -106,67 +135,58 @@ pub(crate) fn assess(
         }
         let undecided =
             results.undecided.iter().filter(|it| it.0.name == check.name).take(WITNESSES_MAX);
+        assessment.findings.sort_by_key(|it| !it.is_violation());
         assessment.with(undecided.map(|it| inconclusive(it.1.clone()))).listing(SHOWN_MAX)
     };
     Ok(results.examined.iter().map(assess_one).collect())
 }
 
-fn examine<'a>(calls: &'a Calls<'a>, skewed: &[Span]) -> (Changes<'a>, Results<'a>) {
-    let mut results = Results::default();
+/// An upper bound for the memory that checking takes.
+fn working_bytes(records: &[Record]) -> usize {
+    // With all writes, an event is no change of its own.
+    let has_writes = records
+        .first()
+        .is_some_and(|it| matches!(it.entry, Entry::Start(start) if start.all_writes));
+    let bytes = |it: &Record| match it.entry.request_name() {
+        Some(_) => ITEM_BYTES,
+        None if has_writes => LINE_BYTES,
+        None => LINE_BYTES + ITEM_BYTES / 2 * it.entry.changes().len(),
+    };
+    records.iter().map(bytes).sum()
+}
+
+/// Where a record is in its file, or would be if it were written.
+fn line_number(records: &[Record], line: calls::Line) -> u64 {
+    records.get(line).map_or(0, |it| u64::from(it.number)).max(line as u64 + 1)
+}
+
+fn examine<'a>(
+    calls: &'a Calls<'a>,
+    skewed: &[Span],
+    deadline: Option<Instant>,
+) -> (Changes<'a>, Results<'a>) {
+    let mut results = Results { deadline, ..Results::default() };
     let changes = Changes::new(calls, &mut results);
-    if calls.has_watches || !calls.has_leases || !results.violations.is_empty() {
-        delivery::check(calls, &changes, &mut results);
-        catch_up::check(calls, &changes, &mut results);
+    if calls.start.watches || !calls.start.leases || !results.violations.is_empty() {
+        let states = States::new(calls, &changes);
+        delivery::check(calls, &changes, &states, &mut results);
+        catch_up::check(calls, &changes, &states, &mut results);
     }
-    if calls.has_leases {
+    if calls.start.leases {
         leases::check(calls, skewed, &mut results);
     }
-    require_evidence(calls, &mut results);
     results.violations.sort_by_key(|it| it.line);
     (changes, results)
 }
 
-/// Prevents a pass if responses were unusable, or if a part of a workload never worked.
-fn require_evidence(calls: &Calls<'_>, results: &mut Results<'_>) {
-    let mut kinds = BTreeMap::new();
-    for call in &calls.all {
-        let (check, kind) = match call.request.entry {
-            Entry::Put { .. } => (EVENTS, "put"),
-            Entry::Delete { .. } => (EVENTS, "delete"),
-            Entry::Compact { .. } => (EVENTS, "compaction"),
-            Entry::Watch { prefix: false, .. } => (EVENTS, "watch of a key"),
-            Entry::Watch { prefix: true, .. } => (EVENTS, "watch of a prefix"),
-            Entry::Acquire { .. } => (EXCLUSION, "request for a lock"),
-            Entry::Renew { .. } => (EXCLUSION, "renewal"),
-            _ => (EXCLUSION, "release"),
-        };
-        let (_, successes, errors) = kinds.entry(kind).or_insert((check, 0, Vec::new()));
-        *successes += usize::from(call.is_ok() || !call.notifications.is_empty());
-        match call.outcome() {
-            Some(Entry::Fail { error } | Entry::Unknown { error }) => errors.push(error),
-            Some(Entry::Unusable { error }) => results.undecided.push((
-                check,
-                format!("A response to the watch of {} could not be used: {error}.", call.sender()),
-            )),
-            _ => {}
-        }
-    }
-    for (kind, (check, successes, errors)) in kinds {
-        if let Some(error) =
-            errors.last().filter(|_| successes == 0 && errors.len() >= ERRORS_UNTIL_BROKEN)
-        {
-            results.undecided.push((check, format!("No {kind} succeeded. The last error was “{error}”. `whitewater try` tests each request.")));
-        }
-    }
-}
-
-/// Prevents a pass without any event, or without any handover of a lock.
-fn require_activity(results: &mut Results<'_>) {
-    let empty = results
-        .examined
-        .iter()
-        .filter(|it| it.count == 0 && [EVENTS.name, EXCLUSION.name].contains(&it.check.name));
-    results.undecided.extend(empty.map(|it| (it.check, format!("There were no {}.", it.what))));
+fn out_of_time() -> Finding {
+    let explanation =
+        "The time limit was reached before all calls were checked. Use a larger --budget.";
+    Finding::new(
+        "budget",
+        "The check of watches or leases ran out of time.",
+        explanation.to_owned(),
+    )
 }
 
 fn inconclusive(explanation: String) -> Problem {
@@ -203,7 +223,13 @@ fn finding(
             .into_iter()
             .collect(),
         evidence: lines
-            .map(|line| format!("{name}:{}: {}", line + 1, file::to_line(&calls.records[line])))
+            .map(|line| {
+                format!(
+                    "{name}:{}: {}",
+                    line_number(calls.records, line),
+                    file::to_line(&calls.records[line])
+                )
+            })
             .collect(),
         ..Finding::new(
             violation.anomaly.name,

@@ -51,7 +51,7 @@ pub(super) fn lines(
         if let Entry::State { keys, .. } = &calls.records[line].entry {
             let absent = subjects.iter().filter(|(key, _)| keys.iter().all(|it| it.key != *key));
             let deletes = absent.filter_map(|(key, revision)| {
-                states.possible_delete(changes.find(key, *revision)?, line)
+                states.possible_delete(changes.find(key, *revision)?).filter(|it| it.line < line)
             });
             lines.extend(deletes.flat_map(|it| it.lines()));
         }
@@ -91,6 +91,7 @@ fn add_writes<'a>(
             // One state would lead to another, and so through the whole run.
             let source = Some(known.source).filter(|_| !matches!(entry, Entry::State { .. }));
             let more = known.write.map(|it| it.last_line()).into_iter().chain(source);
+            let more = more.chain(changes.proof_of_effect(known));
             unread.extend(more.filter(|it| lines.insert(*it)));
         }
     }

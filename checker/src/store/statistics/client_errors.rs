@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use memchr::memmem;
-use whitewater_history::event::{Event, EventType};
+use whitewater_history::event::{Event, EventType, Process};
 
+use super::calls::ClientCalls;
+use super::recording::Outcome;
 use crate::recording::legacy::is_lost_race;
 use crate::store::run_folder::HISTORY;
 
@@ -44,6 +46,18 @@ impl ErrorGroup {
                 .for_each(|it| add(&mut groups, it));
             true
         });
+        for call in ClientCalls::read(folder, &mut Vec::new()).all {
+            let Some(time_ns) = call.ended_ns.filter(|it| (from_ns..=to_ns).contains(it)) else {
+                continue;
+            };
+            let kind =
+                if call.outcome == Outcome::Info { EventType::Info } else { EventType::Fail };
+            let event = Event::new(Process::Client(0), kind, call.name, ().into());
+            add(
+                &mut groups,
+                Event { time_ns, key: call.key, node: call.node, error: call.error, ..event },
+            );
+        }
         let mut groups: Vec<ErrorGroup> = groups.into_values().collect();
         groups.sort_by_key(|group| (group.is_lost_race, std::cmp::Reverse(group.count())));
         groups
@@ -99,7 +113,6 @@ pub fn message_form(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use whitewater_history::event::Process;
 
     use super::*;
 

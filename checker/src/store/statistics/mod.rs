@@ -4,6 +4,7 @@
 //! which comes only from the checks. Each field documents how its figure is defined, and reports
 //! print that definition beside the number.
 
+mod calls;
 pub(crate) mod client_errors;
 mod coverage;
 pub(crate) mod key_times;
@@ -18,6 +19,8 @@ use std::path::Path;
 use whitewater_raft::event::Event;
 
 pub use crate::run::observed::availability::AVAILABILITY_GAP_NS;
+#[doc(hidden)]
+pub use calls::ClientCalls;
 pub use coverage::{NAMED as NAMED_SITUATIONS, StateCoverage};
 pub use recording::{Operation, Outcome, Recording};
 pub use roles::{NodeRoles, Reign, Span, State, reigns};

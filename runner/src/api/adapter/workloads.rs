@@ -75,6 +75,7 @@ impl Workload {
             prefixes: C::HAS_PREFIXES,
             deletes: true,
             compaction: C::HAS_COMPACTION,
+            streamed: false,
         });
         workload
     }

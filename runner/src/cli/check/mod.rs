@@ -6,7 +6,7 @@ mod record;
 
 use std::env;
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -14,15 +14,18 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use whitewater_checker::internal::check_run_reduced_with_report;
-use whitewater_checker::internal::coordination::{check_coordination, is_coordination};
+use whitewater_checker::internal::coordination::{
+    CheckedFile, check_coordination, check_stream, is_coordination, recognize_stream,
+};
 use whitewater_checker::store::run_folder::{HISTORY, RUN};
 use whitewater_checker::{CheckError, Options, Verdict, check_run_with_report, objectives_of_run};
 use whitewater_history::generate::generate;
 use whitewater_history::history::{self, History};
+use whitewater_history::internal::file;
 use whitewater_history::options::{Progress, ProgressSink};
 use whitewater_history::{check_source, check_source_at};
 use whitewater_processes::OWN_PROGRAM;
-use whitewater_reports::{write_checked, write_history};
+use whitewater_reports::{write_calls, write_checked, write_history};
 
 use crate::console::archive::{self, OpenedRun};
 use crate::console::exit::{Exit, SetupError, expected, usage};
@@ -67,18 +70,17 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
         }
         return write_generated(path, settings);
     }
-    if !is_standard_input
+    let has_calls = !is_standard_input
         && !whitewater_checker::store::run_folder::is_run(path)
-        && is_coordination(path)
-    {
-        return Ok(print_outcome(arguments, &check_watches_and_leases(arguments, path)?));
-    }
+        && is_coordination(path);
     let is_archive = archive::is_archive(path);
     // If a path cannot be examined, reading it gives the reason.
     let is_forbidden =
         path.try_exists().is_err_and(|it| it.kind() == io::ErrorKind::PermissionDenied);
-    let is_history =
-        is_standard_input || is_forbidden || path.exists() && !path.is_dir() && !is_archive;
+    let is_history = has_calls
+        || is_standard_input
+        || is_forbidden
+        || path.exists() && !path.is_dir() && !is_archive;
     // A mistyped file name must not be taken for a run whose options are wrong.
     if !is_history && !path.exists() {
         arguments.store.open().find(&arguments.subject)?;
@@ -105,6 +107,9 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     let work = Arc::new(TaskProgress::start("reading", Verbosity::new(arguments.json)));
     let options = Options { progress: Some(sink(work.clone())), ..arguments.options() };
     let outcome = match is_history {
+        true if has_calls => {
+            check_watches_and_leases(arguments, || check_coordination(path, &options))?
+        }
         true => check_history_file(arguments, path, &options)?,
         false => check_stored_run(arguments, &options, &work)?,
     };
@@ -194,13 +199,21 @@ fn check_history_file(
     path: &Path,
     options: &Options,
 ) -> anyhow::Result<Outcome> {
-    let (name, source) = match arguments.subject == STANDARD_INPUT {
-        true => {
-            let name = "standard input".to_owned();
-            let source = history::read_from(&name, Box::new(io::stdin()), options);
-            (name, source)
+    let (name, stream): (_, Option<Box<dyn Read + Send>>) =
+        match arguments.subject == STANDARD_INPUT {
+            true => ("standard input".to_owned(), Some(Box::new(io::stdin()))),
+            false => (
+                path.display().to_string(),
+                file::pipe(path).map_err(refused)?.map(|it| Box::new(it) as _),
+            ),
+        };
+    let source = match stream.map(recognize_stream) {
+        Some(Ok((true, stream))) => {
+            return check_watches_and_leases(arguments, || check_stream(&name, stream, options));
         }
-        false => (path.display().to_string(), history::read(path, options)),
+        Some(Ok((false, stream))) => history::read_from(&name, stream, options),
+        Some(Err(error)) => Err(CheckError::read(name.as_ref())(error)),
+        None => history::read(path, options),
     };
     let mut source = source.map_err(refused)?;
     source.history.assume(&arguments.assumptions());
@@ -222,26 +235,22 @@ fn check_history_file(
     Ok(outcome)
 }
 
-fn check_watches_and_leases(arguments: &CheckArguments, path: &Path) -> anyhow::Result<Outcome> {
-    let others = [
-        ("--write", arguments.write),
-        ("--events", arguments.events.is_some()),
-        ("--export", arguments.export.is_some()),
-    ];
-    let others = others.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));
+fn check_watches_and_leases(
+    arguments: &CheckArguments,
+    check: impl FnOnce() -> Result<CheckedFile, CheckError>,
+) -> anyhow::Result<Outcome> {
+    let others = arguments.export.is_some().then_some("--export");
     if let Some(flag) = arguments.history_options().iter().map(|it| it.0).chain(others).next() {
         return Err(usage(format!(
             "{flag} does not apply to a file of watches or leases; remove it"
         )));
     }
-    let mut outcome =
-        Outcome::new(check_coordination(path, &arguments.options()).map_err(refused)?);
+    let CheckedFile { analysis, report, records } = check().map_err(refused)?;
+    let mut outcome = Outcome::new((analysis, report));
     if let Some(outputs) = arguments.outputs() {
         let again = invocation::command(["check", &arguments.subject]);
-        let mut history = History::default();
-        history.has_times = true;
         let written =
-            write_history(&history, &outcome.analysis, (&arguments.subject, &again), outputs);
+            write_calls(&records, &outcome.analysis, (&arguments.subject, &again), outputs);
         outcome.unwritten.extend(written.context("write the requested reports").err());
     }
     Ok(outcome)

@@ -108,10 +108,12 @@ impl WorkloadPlan {
 
     /// The watches and leases that the workload uses.
     pub(crate) fn coordination(&self) -> Support {
-        let Support { watches, lease_ttl_ms } = self.coordination.unwrap_or(Support::BUNDLED);
+        let Support { watches, lease_ttl_ms, lock_delay_ms } =
+            self.coordination.unwrap_or(Support::BUNDLED);
         Support {
             watches: watches.filter(|_| self.has(catalogue::WATCH)),
             lease_ttl_ms: lease_ttl_ms.filter(|_| self.has(catalogue::LEASE)),
+            lock_delay_ms: lock_delay_ms.filter(|_| self.has(catalogue::LEASE)),
         }
     }
 

@@ -107,7 +107,7 @@ pub fn text_of(path: &Path) -> io::Result<String> {
 ///
 /// # Errors
 /// Fails if the pipe cannot be opened.
-pub(crate) fn pipe(path: &Path) -> Result<Option<File>, CheckError> {
+pub fn pipe(path: &Path) -> Result<Option<File>, CheckError> {
     let is_pipe =
         std::fs::metadata(path).is_ok_and(|it| special_file_type(it.file_type()) == Some(PIPE));
     is_pipe.then(|| File::open(path).map_err(CheckError::read(path))).transpose()

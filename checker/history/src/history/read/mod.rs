@@ -14,6 +14,7 @@ pub(crate) mod line;
 pub(crate) mod memory;
 pub(crate) mod order;
 pub(crate) mod skim;
+pub(crate) mod typed;
 pub(crate) mod unused;
 
 use std::io::{self, Read};

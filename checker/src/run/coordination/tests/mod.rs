@@ -1,5 +1,6 @@
 //! Compares the checks with brute force on small random histories, and checks every witness again.
 
+mod examples;
 mod files;
 mod leases;
 mod watches;
@@ -10,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::exhibit::{Exhibit, witness_file};
 use super::*;
+use crate::recording::coordination::Start;
 
 struct Random(chacha20::ChaCha8Rng);
 
@@ -30,13 +32,16 @@ fn at(second: u64, call: u64, entry: Entry) -> Record {
 }
 
 fn sorted(mut records: Vec<Record>) -> Vec<Record> {
-    records.insert(0, at(0, 0, Entry::Start { watches: false, leases: false, all_writes: true }));
+    records.insert(
+        0,
+        at(0, 0, Entry::Start(Start { watches: false, all_writes: true, ..Start::default() })),
+    );
     records.sort_by_key(|it| it.time_ns);
     records
 }
 
 fn violations(records: &[Record], circumstances: &Circumstances) -> Vec<Finding> {
-    let checks = assess("test", records, circumstances).unwrap().into_iter();
+    let checks = assess("test", records, circumstances, Duration::MAX).unwrap().into_iter();
     checks.flat_map(|it| it.findings).filter(Problem::is_violation).map(|it| it.finding).collect()
 }
 

@@ -31,8 +31,8 @@ fn writes(random: &mut Random) -> Vec<Write> {
         let outcome = match random.below(20) {
             0 => Entry::Fail { error: String::new() },
             1..5 => Entry::Unknown { error: String::new() },
-            5..10 if change.value.is_none() => Entry::Ok { revision: None, token: None },
-            _ => Entry::Ok { revision: Some(change.revision), token: None },
+            5..10 if change.value.is_none() => Entry::ok(None),
+            _ => Entry::ok(Some(change.revision)),
         };
         Write { change, sent: 2 * number, ended: 2 * number + 1 + 2 * random.below(2), outcome }
     };
@@ -96,17 +96,23 @@ fn can_deliver(log: &[KeyChange], watch: &Watch, awaited: &[&KeyChange]) -> bool
     let log: Vec<_> = log.iter().filter(is_watched).cloned().collect();
     let mut unsent: Vec<_> = log.iter().filter(|it| it.revision >= watch.from).collect();
     let mut seen = if watch.is_resumed { watch.from - 1 } else { 0 };
-    let is_safe = watch.received.iter().all(|entry| match entry {
-        Entry::Event(event) => {
-            unsent.extract_if(.., |it| *it == event).count() == 1
-                && unsent.iter().all(|it| it.revision >= event.revision)
-        }
-        Entry::State { revision, keys } => {
-            std::mem::replace(&mut seen, *revision) <= *revision
-                && *keys == state_at(&log, *revision)
-        }
-        progress => unsent.iter().all(|it| Some(it.revision) > progress.position()),
+    let goes_back = watch.received.iter().enumerate().any(|(at, entry)| {
+        let is_ahead =
+            |it: &Entry| it.position() > entry.position() && it.position() >= Some(watch.from);
+        matches!(entry, Entry::Progress { .. }) && watch.received[..at].iter().any(is_ahead)
     });
+    let is_safe = !goes_back
+        && watch.received.iter().all(|entry| match entry {
+            Entry::Event(event) => {
+                unsent.extract_if(.., |it| *it == event).count() == 1
+                    && unsent.iter().all(|it| it.revision >= event.revision)
+            }
+            Entry::State { revision, keys } => {
+                std::mem::replace(&mut seen, *revision) <= *revision
+                    && *keys == state_at(&log, *revision)
+            }
+            progress => unsent.iter().all(|it| Some(it.revision) > progress.position()),
+        });
     let mut awaited =
         awaited.iter().copied().filter(is_watched).filter(|it| it.revision >= watch.from);
     is_safe
@@ -117,6 +123,9 @@ fn can_deliver(log: &[KeyChange], watch: &Watch, awaited: &[&KeyChange]) -> bool
 fn is_valid(writes: &[Write], watches: &[Watch], is_healed: bool) -> bool {
     // Revisions are tripled, so that a delete that no client places can lie between any two.
     let revisions = |write: &Write| match write.outcome {
+        Entry::Ok { revision: Some(revision), .. } if write.change.value.is_none() => {
+            vec![Some(revision * 3), None]
+        }
         Entry::Ok { revision: Some(revision), .. } => vec![Some(revision * 3)],
         Entry::Fail { .. } => vec![None],
         _ if write.change.value.is_some() => {
@@ -125,11 +134,7 @@ fn is_valid(writes: &[Write], watches: &[Watch], is_healed: bool) -> bool {
         // An acknowledged delete may also have found nothing. It then has no event.
         _ => (0..=REVISION_MAX * 3).map(|it| (it > 0).then_some(it)).collect(),
     };
-    let awaited: Vec<_> = writes
-        .iter()
-        .filter(|it| is_healed && matches!(it.outcome, Entry::Ok { revision: Some(_), .. }))
-        .map(|it| &it.change)
-        .collect();
+    let has_revision = |it: &Write| matches!(it.outcome, Entry::Ok { revision: Some(_), .. });
     let has_states =
         watches.iter().flat_map(|it| &it.received).any(|it| matches!(it, Entry::State { .. }));
     any_combination(&writes.iter().map(revisions).collect::<Vec<_>>(), &mut Vec::new(), &|chosen| {
@@ -144,7 +149,10 @@ fn is_valid(writes: &[Write], watches: &[Watch], is_healed: bool) -> bool {
             })
         });
         let is_complete = if has_states {
-            writes.iter().zip(chosen).all(|(write, it)| it.is_some() || !is_ok(write))
+            writes
+                .iter()
+                .zip(chosen)
+                .all(|(write, it)| it.is_some() || !is_ok(write) || has_revision(write))
         } else {
             placed.iter().all(|it| it.1 % 3 == 0)
         };
@@ -153,8 +161,38 @@ fn is_valid(writes: &[Write], watches: &[Watch], is_healed: bool) -> bool {
                 .iter()
                 .map(|(write, it)| KeyChange { revision: it.div_ceil(3), ..write.change.clone() })
                 .collect();
-            watches.iter().all(|watch| can_deliver(&log, watch, &awaited))
+            // If an acknowledged delete found no key, the delete that removed the key is awaited instead.
+            let acknowledged =
+                writes.iter().filter(|it| is_healed && has_revision(it)).map(|it| &it.change);
+            let awaited: Vec<_> = acknowledged
+                .filter_map(|change| {
+                    log.iter().rfind(|it| it.key == change.key && it.revision <= change.revision)
+                })
+                .collect();
+            // A delete with a revision is left out of the log only if it found no key.
+            let mut left_out =
+                writes.iter().zip(chosen).filter(|it| has_revision(it.0) && it.1.is_none());
+            left_out.all(|(delete, _)| {
+                state_at(&log, delete.change.revision).iter().all(|it| it.key != delete.change.key)
+            }) && watches.iter().all(|watch| can_deliver(&log, watch, &awaited))
         }
+    })
+}
+
+/// Whether the last thing that a watch shows is a put that a delete without a revision certainly followed.
+fn ends_with_a_deleted_put(writes: &[Write], watch: &Watch) -> bool {
+    let shown = watch.received.iter().rfind(|it| !matches!(it, Entry::Progress { .. }));
+    let shown =
+        shown.filter(|it| it.position() >= Some(watch.from - 1)).map_or(&[][..], Entry::changes);
+    let mut puts = writes.iter().filter(|it| {
+        it.change.value.is_some()
+            && matches!(it.outcome, Entry::Ok { .. })
+            && shown.contains(&it.change)
+    });
+    puts.any(|put| {
+        writes.iter().any(|it| {
+            it.outcome == Entry::ok(None) && it.change.key == put.change.key && it.sent > put.ended
+        })
     })
 }
 
@@ -196,7 +234,8 @@ fn the_verdict_is_that_of_brute_force() {
         let records = records(&writes, &watches, is_healed);
         let (found, is_valid) = (
             anomalies(&records, &Circumstances::default()),
-            is_valid(&writes, &watches, is_healed),
+            is_valid(&writes, &watches, is_healed)
+                && !(is_healed && watches.iter().any(|it| ends_with_a_deleted_put(&writes, it))),
         );
         // The checker does not search for the position of a delete that has no revision.
         let is_exact = writes.iter().all(|it| {
@@ -212,7 +251,7 @@ fn the_verdict_is_that_of_brute_force() {
         decisive.extend(found.first().filter(|_| found.len() == 1).cloned());
     }
     assert!((4_000..16_000).contains(&valid), "{valid}");
-    assert_eq!(decisive.len(), 12, "each anomaly must decide some verdict alone: {decisive:?}");
+    assert_eq!(decisive.len(), 13, "each anomaly must decide some verdict alone: {decisive:?}");
 }
 
 #[test]
@@ -223,10 +262,7 @@ fn a_state_must_show_a_delete_that_completed_between_two_of_its_puts() {
         revision,
     };
     let write = |change: KeyChange, sent, ended| Write {
-        outcome: Entry::Ok {
-            revision: change.value.as_ref().map(|_| change.revision),
-            token: None,
-        },
+        outcome: Entry::ok(change.value.as_ref().map(|_| change.revision)),
         change,
         sent,
         ended,
@@ -259,7 +295,7 @@ fn a_progress_notification_does_not_hide_a_lost_event() {
         change: change(it),
         sent: it,
         ended: 3,
-        outcome: Entry::Ok { revision: Some(it), token: None },
+        outcome: Entry::ok(Some(it)),
     });
     for (first, expected) in
         [(1, &["progress-ahead"][..]), (2, &["missing-event", "progress-ahead"])]

@@ -70,15 +70,18 @@ impl EtcdCoordinator {
             Request::Watch(watch) => Response::Notified(self.watch(watch).await?),
             Request::Acquire(Lease { key, holder, ttl, .. }) => {
                 let ttl = ttl.as_millis().div_ceil(1_000) as u64;
-                let lease =
-                    leases.lease_grant(wire::LeaseGrantRequest { ttl }).await?.into_inner().id;
+                let wire::LeaseResponse { id: lease, ttl } =
+                    leases.lease_grant(wire::LeaseGrantRequest { ttl }).await?.into_inner();
                 let compare = vec![wire::Compare { key: key.clone(), version: Some(0) }];
                 let success = vec![wire::RequestOp {
                     request_put: Some(PutRequest { key, value: holder, lease }),
                 }];
                 let reply = kv.txn(wire::TxnRequest { compare, success }).await?.into_inner();
                 if reply.succeeded {
-                    Response::Granted(Grant::new(lease, revision(reply.header)))
+                    Response::Granted(Grant {
+                        ttl: granted(ttl),
+                        ..Grant::new(lease, revision(reply.header))
+                    })
                 } else {
                     Response::Refused
                 }
@@ -86,7 +89,8 @@ impl EtcdCoordinator {
             Request::Renew(lease) => {
                 let mut replies =
                     leases.lease_keep_alive(tokio_stream::once(named(lease))).await?.into_inner();
-                done_if(replies.message().await?.ok_or_else(ended)?.ttl > 0, None)
+                granted(replies.message().await?.ok_or_else(ended)?.ttl)
+                    .map_or(Response::Refused, Response::Renewed)
             }
             Request::Release(lease) => {
                 refused_by(Code::NotFound, leases.lease_revoke(named(lease)).await)?
@@ -159,6 +163,11 @@ fn refused_by<T>(code: Code, result: Result<T, Status>) -> Result<Response, Stat
         Err(status) if status.code() == code => Ok(Response::Refused),
         other => other.map(|_| Response::Done(None)),
     }
+}
+
+/// The requested time to live is only advice: etcd raises it to a minimum that depends on the election timeout.
+fn granted(ttl_s: i64) -> Option<Duration> {
+    (ttl_s > 0).then(|| Duration::from_secs(ttl_s.unsigned_abs()))
 }
 
 fn revision(header: Option<wire::Header>) -> Option<u64> {

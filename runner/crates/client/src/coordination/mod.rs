@@ -18,6 +18,9 @@ pub use etcd::EtcdCoordinator;
 pub struct Support {
     pub watches: Option<WatchSupport>,
     pub lease_ttl_ms: Option<u32>,
+    /// How long a lock may stay unavailable after its lease has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_delay_ms: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,15 +31,24 @@ pub struct WatchSupport {
     pub prefixes: bool,
     pub deletes: bool,
     pub compaction: bool,
+    /// All notifications of a watch are known to come through one stream, and so from one process.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub streamed: bool,
 }
 
 impl Support {
-    pub const BUNDLED: Self = Self { watches: Some(WatchSupport::ALL), lease_ttl_ms: Some(1_000) };
+    pub const BUNDLED: Self =
+        Self { watches: Some(WatchSupport::ALL), lease_ttl_ms: Some(1_000), lock_delay_ms: None };
 }
 
 impl WatchSupport {
-    pub const ALL: Self =
-        Self { every_change: true, prefixes: true, deletes: true, compaction: true };
+    pub const ALL: Self = Self {
+        every_change: true,
+        prefixes: true,
+        deletes: true,
+        compaction: true,
+        streamed: false,
+    };
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +79,8 @@ pub enum Response {
     /// A put has its revision, and a delete may have it.
     Done(Option<u64>),
     Granted(Grant),
+    /// A renewal that states its time to live. Any other is `Done`.
+    Renewed(Duration),
     /// The lock is held, the lease has expired, or there was no key to delete.
     Refused,
     Notified(Vec<Notification>),
@@ -84,7 +98,7 @@ pub struct Watch {
     pub is_prefix: bool,
     /// The first revision that has not been delivered yet.
     pub from: u64,
-    /// How long to wait if there is no notification.
+    /// How long to wait if there is no notification. A notification must end the wait.
     pub wait: Duration,
     /// Whether to ask for a progress notification now, if the server has such a request.
     pub wants_progress: bool,
@@ -161,11 +175,19 @@ pub struct Grant {
     pub id: String,
     /// The fencing token, if the server has them.
     pub token: Option<u64>,
+    /// The time to live that the server chose, if it may differ from [`Lease::ttl`].
+    pub ttl: Option<Duration>,
 }
 
 impl Grant {
     /// A grant with the server's name for the lease, and a fencing token.
     pub fn new(id: impl ToString, token: Option<u64>) -> Self {
-        Self { id: id.to_string(), token }
+        Self { id: id.to_string(), token, ttl: None }
+    }
+
+    /// Sets the time to live that the server granted. The checks then use it instead of the requested one.
+    #[must_use]
+    pub fn with_ttl(self, ttl: Duration) -> Self {
+        Self { ttl: Some(ttl), ..self }
     }
 }

@@ -1,6 +1,7 @@
 //! Parses `[watch]` and `[lease]`. They define HTTP requests, or only settings if a shim or etcd's client sends the requests.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use toml::de::DeTable;
 use whitewater_checker::internal::coordination::{LEASE, WATCH};
@@ -83,7 +84,7 @@ const RENEW: RequestSpec = RequestSpec {
     is_required: true,
     needs: &[&["lease_id", "holder"]],
     may_use: &["key", "ttl_ms", "ttl_s"],
-    captures: "",
+    captures: "granted_ms granted_s",
 };
 const LEASE_REQUESTS: [RequestSpec; 3] = [
     RequestSpec {
@@ -91,11 +92,16 @@ const LEASE_REQUESTS: [RequestSpec; 3] = [
         is_required: true,
         needs: &[&["key"], TTL],
         may_use: &["holder"],
-        captures: "lease_id token",
+        captures: "lease_id token granted_ms granted_s",
     },
     RENEW,
-    RequestSpec { name: "release", ..RENEW },
+    RequestSpec { name: "release", captures: "", ..RENEW },
 ];
+
+/// Reads a time to live from a response: a number of `unit`s, or a time with its own unit, such as Consul's `15s`.
+pub(crate) fn granted_ttl(text: &str, unit: &str) -> Option<Duration> {
+    time(text).or_else(|| time(&format!("{text}{unit}")))?.ok()
+}
 
 fn captures(request: &Before, name: &str) -> bool {
     request
@@ -120,8 +126,13 @@ impl Reader<'_> {
             prefixes: has("watch_prefix"),
             deletes: has("delete"),
             compaction: has("compact"),
+            streamed: matches!(client, Some(ClientSection::Etcd(_))),
         });
-        let support = Support { watches, lease_ttl_ms: has(LEASE).then_some(DEFAULT_TTL_MS) };
+        let support = Support {
+            watches,
+            lease_ttl_ms: has(LEASE).then_some(DEFAULT_TTL_MS),
+            lock_delay_ms: None,
+        };
         if let Some(name) = ["watch_prefix", "delete", "compact"]
             .into_iter()
             .find(|it| has(it) && watches.is_none())
@@ -181,8 +192,13 @@ impl Reader<'_> {
         }
         let [prefixes, deletes, compaction] =
             ["prefix", "delete", "compact"].map(|it| table.contains_key(it));
-        section.support.watches =
-            Some(WatchSupport { every_change, prefixes, deletes, compaction });
+        section.support.watches = Some(WatchSupport {
+            every_change,
+            prefixes,
+            deletes,
+            compaction,
+            streamed: section.response.is_streamed,
+        });
         Ok(())
     }
 
@@ -233,14 +249,19 @@ impl Reader<'_> {
         value: &Value<'_>,
         section: &mut CoordinationSection,
     ) -> Result<(), FileError> {
-        let table = self.table(value, "ttl acquire renew release")?;
+        let table = self.table(value, "ttl lock_delay acquire renew release")?;
         let ttl_ms = optional(table, "ttl", |it| match self.parsed(it, TIME, time)?.as_millis() {
             ms @ 100..=60_000 => Ok(ms as u32),
             _ => Err(self.error(it.span(), "`ttl` must be between 100ms and 60s")),
         })?;
+        section.support.lock_delay_ms =
+            optional(table, "lock_delay", |it| match self.parsed(it, TIME, time)?.as_millis() {
+                ms @ ..=60_000 => Ok(ms as u32),
+                _ => Err(self.error(it.span(), "`lock_delay` must be at most 60s")),
+            })?;
         let is_native =
             section.support.lease_ttl_ms.replace(ttl_ms.unwrap_or(DEFAULT_TTL_MS)).is_some();
-        if is_native && table.len() == usize::from(ttl_ms.is_some()) {
+        if is_native && table.len() == ttl_ms.iter().chain(&section.support.lock_delay_ms).count() {
             return Ok(());
         }
         self.add_requests(value, &LEASE_REQUESTS, section)?;

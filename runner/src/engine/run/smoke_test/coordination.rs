@@ -61,10 +61,11 @@ impl SmokeTest<'_> {
             .await;
         }
         if let Some(ttl) = support.lease_ttl_ms.map(|it| Duration::from_millis(it.into())) {
+            let delay = Duration::from_millis(support.lock_delay_ms.unwrap_or(0).into());
             self.attempt(
                 LEASE,
                 "a lock is granted, renewed and released, and it expires",
-                async |it| it.leases(ttl).await,
+                async |it| it.leases(ttl, delay).await,
             )
             .await;
         }
@@ -125,7 +126,10 @@ impl Trial<'_> {
         response: Response,
         expected: &str,
     ) -> Result<(), Mistake> {
-        let result = self.send(request).await;
+        let result = match self.send(request).await {
+            Ok(Response::Renewed(_)) => Ok(Response::Done(None)),
+            other => other,
+        };
         if result == Ok(response) { Ok(()) } else { Err(mistake(expected, result)) }
     }
 
@@ -181,9 +185,9 @@ impl Trial<'_> {
         }
         if support.deletes {
             let result = self.send(Request::Delete { key: format!("{}-absent", self.key) }).await;
-            if !matches!(result, Ok(Response::Refused | Response::Done(None))) {
+            if !matches!(result, Ok(Response::Refused | Response::Done(_))) {
                 return Err(mistake(
-                    "`delete` of an absent key changes nothing, so it should be refused",
+                    "`delete` of an absent key should succeed or be refused",
                     result,
                 ));
             }
@@ -245,7 +249,7 @@ impl Trial<'_> {
         }
     }
 
-    async fn leases(&mut self, ttl: Duration) -> Result<(), Mistake> {
+    async fn leases(&mut self, ttl: Duration, delay: Duration) -> Result<(), Mistake> {
         let named = |holder: &str| {
             let mut lease = Lease::default();
             (lease.key, lease.holder, lease.ttl) =
@@ -253,7 +257,7 @@ impl Trial<'_> {
             lease
         };
         let [mut first, rival, mut second, mut third] = ["1", "2", "3", "4"].map(named);
-        let token =
+        let (Grant { token, .. }, _) =
             self.acquire(&mut first, None, Duration::ZERO, "`acquire` of a free lock").await?;
         self.expect(
             Request::Acquire(rival),
@@ -265,20 +269,24 @@ impl Trial<'_> {
             .await?;
         self.expect(Request::Release(first), Response::Done(None), "`release` should succeed")
             .await?;
-        let start = Instant::now();
-        let token =
-            self.acquire(&mut second, token, Duration::ZERO, "`acquire` after a release").await?;
+        let within = if delay.is_zero() { delay } else { delay + self.settling };
+        let (Grant { token, ttl: granted, .. }, start) =
+            self.acquire(&mut second, token, within, "`acquire` after a release").await?;
+        let ttl = granted.unwrap_or(ttl);
         self.acquire(
             &mut third,
             token,
-            ttl * TTL_FACTOR_MAX as u32 + self.settling,
+            ttl * TTL_FACTOR_MAX as u32 + delay + self.settling,
             "`acquire` after an expiry",
         )
         .await?;
         if start.elapsed() < ttl * 9 / 10 {
             return Err(Mistake {
                 expected: format!("a lease should last for {ttl:?}"),
-                seen: format!("its lock was free after {} ms", start.elapsed().as_millis()),
+                seen: format!(
+                    "its lock was free after {} ms; if the server grants less, capture that as `granted_ms` or `granted_s`",
+                    start.elapsed().as_millis()
+                ),
             });
         }
         self.expect(
@@ -290,22 +298,21 @@ impl Trial<'_> {
         self.expect(Request::Release(third), Response::Done(None), "`release` should succeed").await
     }
 
-    /// Waits up to `within` for the lock, and returns the token.
+    /// Waits up to `within` for the lock, and returns the grant and when it was requested.
     async fn acquire(
         &mut self,
         lease: &mut Lease,
         earlier: Option<u64>,
         within: Duration,
         what: &str,
-    ) -> Result<Option<u64>, Mistake> {
+    ) -> Result<(Grant, Instant), Mistake> {
         let end = Instant::now() + within;
         loop {
+            let sent = Instant::now();
             match self.send(Request::Acquire(lease.clone())).await {
-                Ok(Response::Granted(Grant { id, token, .. }))
-                    if earlier.is_none() || token > earlier =>
-                {
-                    lease.id = id;
-                    return Ok(token);
+                Ok(Response::Granted(grant)) if earlier.is_none() || grant.token > earlier => {
+                    lease.id.clone_from(&grant.id);
+                    return Ok((grant, sent));
                 }
                 Ok(Response::Refused) if Instant::now() < end => sleep(AGAIN).await,
                 other => {

@@ -5,7 +5,7 @@ use whitewater_checker::internal::coordination::{Entry, Record};
 use whitewater_target::coordination::{Request, Response};
 use whitewater_target::{ClientError, Next};
 
-use super::shared::Coordination;
+use super::shared::{Coordination, MARGIN_NS, RequestTally};
 use crate::engine::record::HistoryWriter;
 use crate::engine::rng::SeededRng;
 use crate::engine::workload::{Call, Step};
@@ -22,6 +22,8 @@ pub(super) struct Caller {
     pub(super) nodes: u32,
     /// The number of its latest call.
     pub(super) call: u64,
+    /// The name of that call's request.
+    pub(super) request: &'static str,
     pub(super) timeout_ns: u64,
     pub(super) rng: SeededRng,
 }
@@ -61,6 +63,7 @@ impl Turn<'_> {
     pub(super) fn begin(&mut self, entry: Entry) {
         self.shared.calls += 1;
         self.caller.call = self.shared.calls;
+        self.caller.request = entry.request_name().unwrap_or_default();
         self.history.coordination(Record {
             client: self.caller.number,
             node: self.caller.node,
@@ -87,6 +90,19 @@ impl Turn<'_> {
         )
     }
 
+    /// Deletes a key, or puts a new value.
+    pub(super) fn write(&mut self, key: String, is_delete: bool) -> Step {
+        self.shared.writes += 1;
+        let value = self.shared.writes.to_string();
+        match is_delete {
+            true => self.call(Entry::Delete { key: key.clone() }, Request::Delete { key }),
+            false => self.call(
+                Entry::Put { key: key.clone(), value: value.clone() },
+                Request::Put { key, value },
+            ),
+        }
+    }
+
     pub(super) fn send(&self, request: Request, timeout_ns: u64) -> Step {
         Step::Send {
             node: self.caller.node,
@@ -102,8 +118,15 @@ impl Turn<'_> {
     /// Records the outcome of [`Self::call`]. Returns `None` after an error.
     pub(super) fn complete(&mut self, result: Result<Response, ClientError>) -> Option<Response> {
         self.record(match &result {
-            Ok(Response::Done(revision)) => Entry::Ok { revision: *revision, token: None },
-            Ok(Response::Granted(grant)) => Entry::Ok { revision: None, token: grant.token },
+            Ok(Response::Done(revision)) => Entry::ok(*revision),
+            Ok(Response::Granted(grant)) => Entry::Ok {
+                revision: None,
+                token: grant.token,
+                ttl_ms: grant.ttl.map(|it| it.as_millis() as u64),
+            },
+            Ok(Response::Renewed(ttl)) => {
+                Entry::Ok { revision: None, token: None, ttl_ms: Some(ttl.as_millis() as u64) }
+            }
             Ok(Response::Refused) => Entry::Refused,
             Ok(Response::Notified(_)) => {
                 Entry::Unknown { error: "the response is that of a watch".into() }
@@ -112,6 +135,23 @@ impl Turn<'_> {
             Err(error) => Entry::Fail { error: error.reason.clone() },
         });
         result.inspect_err(|error| self.move_on(&error.next)).ok()
+    }
+
+    /// Counts the result of the latest request.
+    pub(super) fn count(&mut self, result: &Result<Response, ClientError>) {
+        let tally = self.shared.requests.entry(self.caller.request).or_default();
+        match result {
+            Ok(Response::Refused) | Err(ClientError { next: Next::Leader { .. }, .. }) => {}
+            Ok(_) => tally.successes += 1,
+            Err(_) => tally.errors += 1,
+        }
+    }
+
+    /// Whether the latest request has only ever failed, even for a while after the last fault. The run cannot pass then, so
+    /// waiting for the time bounds would only delay the message.
+    pub(super) fn is_hopeless(&self) -> bool {
+        self.shared.finish.is_some_and(|it| self.now_ns > it.since_ns + MARGIN_NS)
+            && self.shared.requests.get(self.caller.request).is_some_and(RequestTally::is_broken)
     }
 
     /// Follows a redirect, or else chooses another node.

@@ -6,13 +6,14 @@
 mod caller;
 mod holder;
 mod shared;
+mod wakeup;
 mod watcher;
 mod writer;
 
 use whitewater_checker::internal::MILLISECOND;
-use whitewater_checker::internal::coordination::{Entry, Record};
-use whitewater_target::ClientError;
+use whitewater_checker::internal::coordination::{Entry, Record, Start};
 use whitewater_target::coordination::Response;
+use whitewater_target::{ClientError, Reads};
 
 use super::{Actor, Input, Load, Reply, SharedWorkload, Step, Work};
 use crate::engine::plan::Plan;
@@ -21,6 +22,7 @@ use crate::engine::rng::SeededRng;
 use caller::{Caller, Turn};
 use holder::{Holder, Rivalry};
 pub(crate) use shared::Coordination;
+use wakeup::{Sleeper, Waker};
 use watcher::Watcher;
 use writer::{Compactor, Writer};
 
@@ -44,6 +46,8 @@ trait Role: Send + std::fmt::Debug {
 #[derive(Debug)]
 struct Participant {
     caller: Caller,
+    /// The first line of the recording, which the first client to act writes.
+    start: Start,
     /// `None` once it has finished.
     role: Option<Box<dyn Role>>,
 }
@@ -70,7 +74,21 @@ pub(super) fn participants(plan: &Plan) -> impl Iterator<Item = Box<dyn Actor>> 
             HOLDERS.into_iter().flat_map(|(rivalry, count)| std::iter::repeat_n(rivalry, count));
         roles.extend(holders.map(|rivalry| Box::new(Holder::new(rivalry, ttl_ms)) as _));
     }
-    (1..).zip(roles).map(|(number, role)| {
+    if let Some(watches) = support.watches {
+        // Successive clients start on successive nodes.
+        roles.extend(
+            (0..plan.nodes.max(2)).map(|it| Box::new(Sleeper::new(watches, it % 2 == 1)) as _),
+        );
+        roles.push(Box::new(Waker::default()));
+    }
+    let start = Start {
+        watches: support.watches.is_some(),
+        leases: support.lease_ttl_ms.is_some(),
+        all_writes: true,
+        stale_reads: plan.target.as_ref().is_some_and(|it| it.promises.reads == Reads::Stale),
+        lock_delay_ms: support.lock_delay_ms.unwrap_or(0),
+    };
+    (1..).zip(roles).map(move |(number, role)| {
         let rng = SeededRng::new(plan.seed, RNG_STREAM + u64::from(number));
         let timeout_ns = plan.workload.operation_deadline_ms * MILLISECOND;
         let caller = Caller {
@@ -78,10 +96,11 @@ pub(super) fn participants(plan: &Plan) -> impl Iterator<Item = Box<dyn Actor>> 
             node: number % plan.nodes + 1,
             nodes: plan.nodes,
             call: 0,
+            request: "",
             timeout_ns,
             rng,
         };
-        Box::new(Participant { caller, role: Some(role) }) as _
+        Box::new(Participant { caller, start, role: Some(role) }) as _
     })
 }
 
@@ -99,10 +118,7 @@ impl Actor for Participant {
         let (is_working, is_quiet) = (shared.work == Work::Load, shared.load == Load::ReadOnly);
         let shared = &mut shared.coordination;
         if !std::mem::replace(&mut shared.has_started, true) {
-            let (watches, leases) =
-                (shared.support.watches.is_some(), shared.support.lease_ttl_ms.is_some());
-            history
-                .coordination(Record::new(0, Entry::Start { watches, leases, all_writes: true }));
+            history.coordination(Record::new(0, Entry::Start(self.start)));
         }
         shared.active.insert(number);
         let is_quiet = is_quiet && shared.finish.is_none();
@@ -122,6 +138,7 @@ impl Actor for Participant {
             Input::Response(Ok(other)) => unreachable!("unexpected {other:?}"),
             Input::Response(Err(error)) => Err(error),
         };
+        turn.count(&response);
         Step::Wait { until_ns: now_ns + role.learn(turn, response) }
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use whitewater_checker::internal::MILLISECOND;
-use whitewater_checker::internal::coordination::{Entry, Record, TTL_FACTOR_MAX};
+use whitewater_checker::internal::coordination::{
+    Entry, FAILURES_UNTIL_BROKEN, Record, TTL_FACTOR_MAX,
+};
 use whitewater_target::coordination::Support;
 
 use crate::engine::record::HistoryWriter;
@@ -39,6 +41,34 @@ pub(crate) struct Coordination {
     pub(super) contested: BTreeMap<u32, u64>,
     /// The locks that have been requested, but not acquired after the last fault.
     pub(super) unfreed: BTreeSet<u64>,
+    /// The longest time to live that was requested or granted.
+    pub(super) longest_ttl_ns: u64,
+    /// How each kind of request has fared, by its name.
+    pub(super) requests: BTreeMap<&'static str, RequestTally>,
+    /// The clients whose long polls have not finished, and the change that each waits for.
+    pub(super) sleepers: BTreeMap<u32, Option<Wakeup>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct RequestTally {
+    pub(super) successes: u64,
+    /// Refusals and redirects are not counted.
+    pub(super) errors: usize,
+}
+
+impl RequestTally {
+    pub(super) fn is_broken(&self) -> bool {
+        self.successes == 0 && self.errors >= FAILURES_UNTIL_BROKEN
+    }
+}
+
+/// A write that is to end a long poll.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wakeup {
+    pub(super) is_delete: bool,
+    pub(super) due_ns: u64,
+    /// When it was acknowledged, and with which revision.
+    pub(super) done: Option<(u64, Option<u64>)>,
 }
 
 /// The period after the last fault, in which watchers catch up and abandoned locks are taken over.
@@ -51,7 +81,14 @@ pub(super) struct Finish {
 
 impl Coordination {
     pub(crate) fn new(support: Support) -> Self {
-        Self { support, ..Self::default() }
+        let longest_ttl_ns = u64::from(support.lease_ttl_ms.unwrap_or(0)) * MILLISECOND;
+        Self { support, longest_ttl_ns, ..Self::default() }
+    }
+
+    /// How long a healthy server may keep an abandoned lock.
+    pub(super) fn lock_life_ns(&self) -> u64 {
+        TTL_FACTOR_MAX * self.longest_ttl_ns
+            + u64::from(self.support.lock_delay_ms.unwrap_or(0)) * MILLISECOND
     }
 
     pub(crate) fn is_active(&self) -> bool {
@@ -68,8 +105,6 @@ impl Coordination {
         history.coordination(Record::new(0, Entry::Healed { within_ms }));
         let within_ns = within_ms * MILLISECOND;
         self.finish = Some(Finish { since_ns: now_ns, within_ns });
-        now_ns
-            + 2 * (within_ns + 2 * MARGIN_NS)
-            + TTL_FACTOR_MAX * u64::from(self.support.lease_ttl_ms.unwrap_or(0)) * MILLISECOND
+        now_ns + 2 * (within_ns + 2 * MARGIN_NS) + self.lock_life_ns()
     }
 }

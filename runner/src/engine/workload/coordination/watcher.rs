@@ -18,7 +18,7 @@ use super::shared::{Finish, KEYS, MARGIN_NS};
 use crate::engine::workload::Step;
 
 const PREFIXES: [&str; 3] = ["watch-", "watch-a", "watch-b"];
-const WAIT_NS: u64 = 200 * MILLISECOND;
+pub(super) const WAIT_NS: u64 = 200 * MILLISECOND;
 const LONG_LIFE_MS: (u64, u64) = (1_000, 20_000);
 const SHORT_LIFE_MS: (u64, u64) = (50, 800);
 /// The pause of a slow watcher after each response.
@@ -40,7 +40,11 @@ pub(super) struct Watcher {
     /// The watch that has delivered everything before `watch.from`.
     resumes: Option<u64>,
     open: Option<OpenWatch>,
-    has_failed: bool,
+    pub(super) has_failed: bool,
+    /// Whether its latest watch ended with an error, such as the timeout of a poll.
+    was_interrupted: bool,
+    /// Whether its latest event was a put, or its latest state had a key.
+    pub(super) shows_value: bool,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +58,8 @@ struct OpenWatch {
     delivered_ns: u64,
     bytes: u64,
     last_state: Option<Entry>,
+    /// The revision of its latest notification.
+    position: u64,
 }
 
 impl Watcher {
@@ -65,7 +71,32 @@ impl Watcher {
             resumes: None,
             open: None,
             has_failed: false,
+            was_interrupted: false,
+            shows_value: false,
         }
+    }
+
+    /// Makes the next watch follow these keys from now on.
+    pub(super) fn follow(&mut self, turn: &Turn<'_>, key: String, is_prefix: bool) {
+        (self.watch.key, self.watch.is_prefix, self.watch.from) =
+            (key, is_prefix, next_revision(turn));
+    }
+
+    pub(super) fn has_reached(&self, revision: u64) -> bool {
+        // After a compaction, only a new watch records where the client goes on.
+        (self.open.is_some() || self.was_interrupted) && revision < self.watch.from
+    }
+
+    /// Asks for the next notifications, in a new watch if none is open.
+    pub(super) fn poll(&mut self, turn: &mut Turn<'_>, wait_ns: u64) -> Step {
+        let open = self.open.take().unwrap_or_else(|| self.open(turn));
+        self.watch.wants_progress = open.asks_for_progress && turn.one_in(4);
+        (self.open, self.watch.wait) = (Some(open), Duration::from_nanos(wait_ns));
+        // Consul adds up to a sixteenth to the wait.
+        turn.send(
+            Request::Watch(self.watch.clone()),
+            wait_ns + wait_ns / 16 + turn.caller.timeout_ns,
+        )
     }
 
     fn choose_keys_and_start(&mut self, turn: &mut Turn<'_>) {
@@ -100,7 +131,7 @@ impl Watcher {
             from: self.watch.from,
             resumes: self.resumes,
         });
-        (self.watch.id, self.watch.wait) = (turn.caller.call, Duration::from_nanos(WAIT_NS));
+        self.watch.id = turn.caller.call;
         let life_ms =
             if self.home == Some(turn.caller.node) { LONG_LIFE_MS } else { SHORT_LIFE_MS };
         OpenWatch {
@@ -117,60 +148,57 @@ impl Watcher {
         }
     }
 
-    fn close(&mut self, turn: &mut Turn<'_>, entry: Entry) {
+    pub(super) fn close(&mut self, turn: &mut Turn<'_>, entry: Entry) {
+        self.was_interrupted = matches!(entry, Entry::Fail { .. });
         self.has_failed |= matches!(entry, Entry::Unusable { .. });
         if self.open.take().is_some() {
             turn.record(entry);
         }
     }
 
-    /// Whether the open watch has reached every acknowledged write, or has had more than enough time for that.
+    /// Whether it has reached every acknowledged write, or has had more than enough time for that.
     fn is_done(&self, turn: &Turn<'_>, finish: Finish) -> bool {
-        let Some(open) = self.open.as_ref().filter(|_| turn.shared.writers.is_empty()) else {
+        if !turn.shared.writers.is_empty() {
             return false;
-        };
-        let Watch { key, is_prefix, from, .. } = &self.watch;
+        }
+        let Watch { key, is_prefix, .. } = &self.watch;
         let mut watched = turn
             .shared
             .latest
             .iter()
             .filter(|(it, _)| *it == key || *is_prefix && it.starts_with(key));
-        watched.all(|(_, revision)| revision < from)
-            || turn.now_ns
-                > open.delivered_ns.max(turn.shared.written_ns) + finish.within_ns + MARGIN_NS
+        let end_ns = |open: &OpenWatch| {
+            open.delivered_ns.max(turn.shared.written_ns) + finish.within_ns + MARGIN_NS
+        };
+        watched.all(|(_, revision)| self.has_reached(*revision))
+            || self.open.as_ref().is_some_and(|it| turn.now_ns > end_ns(it))
+            || turn.is_hopeless()
     }
 
     /// Records a notification, unless it only repeats what is known. Returns whether it was an event or a new state.
     fn receive(&mut self, turn: &mut Turn<'_>, notification: Notification) -> bool {
         let Some(open) = &mut self.open else { return false };
-        let mut bytes = open.bytes + RECORD_BYTES as u64;
-        let mut change = |WatchEvent { key, value, revision, .. }| {
-            bytes += (RECORD_BYTES + key.len() + value.as_ref().map_or(0, String::len)) as u64;
-            KeyChange { key, value, revision }
-        };
-        let mut entry = match (notification, self.support.every_change) {
-            (Notification::Event(event), true) => Entry::Event(change(event)),
-            (Notification::State(revision, keys), false) => {
-                Entry::State { revision, keys: keys.into_iter().map(change).collect() }
+        let mut entry = match notification {
+            // A stream must not go back. But each poll is a request of its own, which a restarted node may answer.
+            Notification::Progress(revision)
+                if self.support.every_change
+                    && revision < self.watch.from
+                    && !(self.support.streamed && revision < open.position) =>
+            {
+                return false;
             }
-            (Notification::Progress(revision), true) if revision < self.watch.from => return false,
-            (Notification::Progress(revision), true) => Entry::Progress { revision },
-            (Notification::Compacted(oldest), _) => {
+            Notification::Compacted(oldest) => {
                 (self.watch.from, self.resumes) =
                     (if oldest > self.watch.from { oldest } else { next_revision(turn) }, None);
                 Entry::Compacted
             }
-            (Notification::Unusable(error), _) => Entry::Unusable { error },
-            (_, true) => Entry::Unusable {
-                error: "it is a state, but the target declares that it delivers every change"
-                    .into(),
-            },
-            (_, false) => Entry::Unusable {
-                error:
-                    "it is not a state, but the target declares that it delivers only the latest"
-                        .into(),
-            },
+            other => to_entry(other, self.support.every_change),
         };
+        let sizes = entry
+            .changes()
+            .iter()
+            .map(|it| RECORD_BYTES + it.key.len() + it.value.as_ref().map_or(0, String::len));
+        let bytes = open.bytes + (RECORD_BYTES + sizes.sum::<usize>()) as u64;
         if bytes > ALLOWANCE_BYTES.0 + ALLOWANCE_BYTES.1 * turn.shared.writes {
             entry = Entry::Unusable {
                 error: format!(
@@ -197,9 +225,32 @@ impl Watcher {
         };
         let is_news = !matches!(entry, Entry::Progress { .. });
         (self.resumes, open.heard_ns, open.bytes) = (Some(self.watch.id), turn.now_ns, bytes);
-        open.delivered_ns = if is_news { turn.now_ns } else { open.delivered_ns };
+        open.position = next - 1;
+        if is_news {
+            open.delivered_ns = turn.now_ns;
+            self.shows_value = entry.changes().iter().any(|it| it.value.is_some());
+        }
         turn.record(entry);
         is_news
+    }
+}
+
+fn to_entry(notification: Notification, every_change: bool) -> Entry {
+    let change = |WatchEvent { key, value, revision, .. }| KeyChange { key, value, revision };
+    match (notification, every_change) {
+        (Notification::Event(event), true) => Entry::Event(change(event)),
+        (Notification::State(revision, keys), false) => {
+            Entry::State { revision, keys: keys.into_iter().map(change).collect() }
+        }
+        (Notification::Progress(revision), true) => Entry::Progress { revision },
+        (Notification::Unusable(error), _) => Entry::Unusable { error },
+        (_, true) => Entry::Unusable {
+            error: "it is a state, but the target declares that it delivers every change".into(),
+        },
+        (_, false) => Entry::Unusable {
+            error: "it is not a state, but the target declares that it delivers only the latest"
+                .into(),
+        },
     }
 }
 
@@ -232,10 +283,7 @@ impl Role for Watcher {
             }
             _ => {}
         }
-        let open = self.open.take().unwrap_or_else(|| self.open(turn));
-        self.watch.wants_progress = open.asks_for_progress && turn.one_in(4);
-        self.open = Some(open);
-        turn.send(Request::Watch(self.watch.clone()), WAIT_NS + turn.caller.timeout_ns)
+        self.poll(turn, WAIT_NS)
     }
 
     fn learn(&mut self, turn: &mut Turn<'_>, response: Result<Response, ClientError>) -> u64 {

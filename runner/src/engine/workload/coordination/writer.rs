@@ -1,5 +1,7 @@
 //! The clients that change the watched keys, and the one that compacts their history.
 
+use std::collections::BTreeSet;
+
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::coordination::Entry;
 use whitewater_target::ClientError;
@@ -22,17 +24,31 @@ pub(super) struct Writer {
     has_deletes: bool,
     mean_pause_ns: u64,
     key: &'static str,
+    is_deleting: bool,
+    /// The keys that it has tried to delete, and has not put since.
+    deleted: BTreeSet<&'static str>,
 }
 
 impl Writer {
     pub(super) fn new(has_deletes: bool, mean_pause_ns: u64) -> Self {
-        Self { has_deletes, mean_pause_ns, key: KEYS[0] }
+        Self {
+            has_deletes,
+            mean_pause_ns,
+            key: KEYS[0],
+            is_deleting: false,
+            deleted: BTreeSet::new(),
+        }
     }
 }
 
 impl Role for Writer {
     fn act(&mut self, turn: &mut Turn<'_>) -> Step {
-        if turn.shared.finish.is_some_and(|it| turn.now_ns > it.since_ns + LAST_WRITES_NS) {
+        // A delete may have no revision or no event, so a watcher cannot wait for it. Each key therefore ends with a put.
+        let ending = turn.shared.finish.filter(|it| turn.now_ns > it.since_ns + LAST_WRITES_NS);
+        let restored = ending
+            .filter(|it| turn.now_ns < it.since_ns + it.within_ns && !turn.is_hopeless())
+            .and(self.deleted.first().copied());
+        if ending.is_some() && restored.is_none() {
             turn.shared.writers.remove(&turn.caller.number);
             return Step::Idle;
         }
@@ -40,22 +56,19 @@ impl Role for Writer {
         if turn.is_quiet {
             return turn.wait(RETRY_PAUSE_NS);
         }
-        self.key = turn.pick(&KEYS);
-        turn.shared.writes += 1;
-        let (key, value) = (self.key.to_owned(), turn.shared.writes.to_string());
-        match self.has_deletes && turn.one_in(DELETE_ONCE_IN) {
-            true => turn.call(Entry::Delete { key: key.clone() }, Request::Delete { key }),
-            false => turn.call(
-                Entry::Put { key: key.clone(), value: value.clone() },
-                Request::Put { key, value },
-            ),
-        }
+        self.key = restored.unwrap_or_else(|| turn.pick(&KEYS));
+        self.is_deleting = ending.is_none() && self.has_deletes && turn.one_in(DELETE_ONCE_IN);
+        self.deleted.extend(self.is_deleting.then_some(self.key));
+        turn.write(self.key.to_owned(), self.is_deleting)
     }
 
     fn learn(&mut self, turn: &mut Turn<'_>, response: Result<Response, ClientError>) -> u64 {
         turn.shared.written_ns = turn.now_ns;
         let Some(response) = turn.complete(response) else { return RETRY_PAUSE_NS };
         if let Response::Done(Some(revision)) = response {
+            if !self.is_deleting {
+                self.deleted.remove(self.key);
+            }
             let latest = turn.shared.latest.entry(self.key).or_default();
             *latest = revision.max(*latest);
             turn.shared.recent.push_back(revision);
