@@ -13,6 +13,7 @@ mod deterministic;
 mod errors;
 mod evidence;
 mod harness;
+mod interception;
 mod interrupted;
 mod journal;
 mod json_fields;

@@ -195,6 +195,11 @@ impl Ending {
             return;
         }
         for check in checks {
+            // This says why the nodes were down, and what to do about it.
+            if check.findings.iter().any(|it| it.anomaly == super::interception::INTERRUPTED) {
+                check.state = CheckState::Error;
+                check.findings.iter_mut().for_each(|it| it.state = CheckState::Error);
+            }
             let is_outside = !check.findings.is_empty() && OUTSIDE.contains(&check.name.as_str());
             let is_kept = match check.state {
                 CheckState::NotExercised | CheckState::Error => true,

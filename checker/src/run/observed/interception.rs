@@ -26,6 +26,7 @@ const WAITS: [&str; 12] = [
 ];
 /// A panic this soon after a pause counts as its result.
 const AFTER_PAUSE_NS: u64 = 1_000 * MILLISECOND;
+pub(super) const INTERRUPTED: &str = "interrupted-call";
 const HEADLINE: &str = "A server failed with EINTR, which Whitewater's interception can cause.";
 const ADVICE: &str = "Whitewater intercepts `connect` and file calls such as `rename` and `fsync`, so a signal can \
     interrupt them. Install the server's signal handlers with SA_RESTART (in Python, call \
@@ -45,7 +46,7 @@ pub(super) fn reassign(
         outside.summary += ", but a system call was interrupted";
     }
     let findings = moved.into_iter().map(|Problem { finding, .. }| Finding {
-        anomaly: "interrupted-call".to_owned(),
+        anomaly: INTERRUPTED.to_owned(),
         headline: HEADLINE.to_owned(),
         explanation: format!("{} {ADVICE}", finding.explanation),
         ..finding
