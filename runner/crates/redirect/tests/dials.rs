@@ -159,13 +159,7 @@ fn the_program_plays_its_part() {
             own.connect(to).unwrap();
             assert_eq!(own.peer_addr().unwrap(), to);
         }
-        "one buffer" => {
-            let (address, own) =
-                (Box::new(in_address(to)), UdpSocket::bind("127.0.0.1:0").unwrap());
-            connect(tcp(SockFlag::empty()).as_raw_fd(), &*address).unwrap();
-            connect(own.as_raw_fd(), &*address).unwrap();
-            assert_eq!(own.peer_addr().unwrap(), to);
-        }
+        "one buffer" => connect_both_kinds(to),
         "fast open" => {
             let own = tcp(SockFlag::empty());
             let flags = MsgFlags::from_bits_retain(0x2000_0000);
@@ -243,6 +237,14 @@ try:
 except Heard: pass
 "#;
 
+/// Connects a stream socket and then a datagram socket, with the address in the same buffer.
+fn connect_both_kinds(to: SocketAddr) {
+    let (address, own) = (Box::new(in_address(to)), UdpSocket::bind("127.0.0.1:0").unwrap());
+    connect(tcp(SockFlag::empty()).as_raw_fd(), &*address).unwrap();
+    connect(own.as_raw_fd(), &*address).unwrap();
+    assert_eq!(own.peer_addr().unwrap(), to);
+}
+
 fn read_letter(mut stream: TcpStream) -> u8 {
     let mut letter = [0];
     stream.read_exact(&mut letter).unwrap();
@@ -286,7 +288,7 @@ fn redirected(scenario: &str) -> Vec<Dial> {
 fn is_installed(program: &str, flag: &str) -> bool {
     let is_found = Command::new(program).arg(flag).output().is_ok_and(|it| it.status.success());
     if !is_found {
-        println!("skipped: {program} is not installed");
+        eprintln!("skipped: {program} is not installed");
     }
     is_found
 }
