@@ -134,7 +134,7 @@ pub struct FaultRecord {
 }
 
 impl FaultRecord {
-    /// Whether this is an optional fault for which the run had no time left.
+    /// Whether the reason for skipping this fault is [`OUT_OF_TIME`].
     pub fn is_out_of_time(&self) -> bool {
         matches!(&self.status, FaultStatus::Skipped { reason } if reason == OUT_OF_TIME)
     }

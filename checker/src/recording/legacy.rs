@@ -7,7 +7,8 @@ use whitewater_history::analysis::{Analysis, CheckResult, Finding};
 pub(crate) use whitewater_history::internal::{BUSY, crash, crash_line, is_cause, is_stored};
 
 use super::fact::Fact;
-use super::fault::FaultRecord;
+use super::fault::{FaultRecord, OUT_OF_TIME};
+use super::stored_fault::SkipCause;
 
 /// The reason in the summary of a version 1 check that was not exercised, and was stored as a pass.
 pub(crate) fn not_checked(summary: &str) -> Option<&str> {
@@ -139,6 +140,15 @@ impl Remedy {
 pub(crate) fn nodes_in(reason: &str) -> Vec<String> {
     let is_node = |word: &&str| word.strip_prefix('n').is_some_and(|id| id.parse::<u64>().is_ok());
     reason.split(|c: char| !c.is_alphanumeric()).filter(is_node).map(str::to_owned).collect()
+}
+
+/// The cause of a skipped fault in a run that stored only its reason.
+pub(super) fn skip_cause(reason: &str) -> SkipCause {
+    match nodes_in(reason) {
+        _ if reason == OUT_OF_TIME => SkipCause::OutOfTime,
+        nodes if nodes.is_empty() => SkipCause::Other,
+        nodes => SkipCause::NotRecovered { nodes },
+    }
 }
 
 // The oldest histories have no facts. Those are only in the findings of `run.json`.

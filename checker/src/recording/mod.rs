@@ -13,4 +13,5 @@ pub mod observation;
 pub mod raft_event;
 pub(crate) mod spans;
 pub mod starvation;
+pub(crate) mod stored_fault;
 pub mod target;

@@ -37,7 +37,7 @@ use crate::run::ranking::{KnownFinding, Operations, apply_known, look_past};
 use crate::store::objectives::Outcomes;
 use crate::store::run_folder::{
     ATTEMPTS, CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline,
-    STATUS, Settings, TRACES, event_sources, recorded, trace,
+    STATUS, STORED_FAULTS, Settings, TRACES, event_sources, recorded, trace,
 };
 use crate::store::statistics::Statistics;
 
@@ -195,8 +195,8 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
     if let Some(source) = &mut history {
         source.history.notes.extend(notes.iter().map(|it| format!("{COORDINATION}: {it}")));
     }
-    let faults = FAULTS.read(folder)?.unwrap_or_default();
-    let mut faults: Vec<FaultRecord> = faults.into_iter().map(|(_, fault)| fault).collect();
+    let stored_faults = STORED_FAULTS.read(folder)?.unwrap_or_default();
+    let mut faults: Vec<FaultRecord> = stored_faults.iter().map(|it| it.1.record.clone()).collect();
     let nemesis = history.iter().flat_map(|source| &source.history.nemesis);
     add_unrecorded(&mut faults, nemesis.map(|(_, event)| event));
     let plan = PlanOutline::read(folder)?;
@@ -220,6 +220,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         status: STATUS.read(folder)?,
         processes: PROCESSES.read(folder)?,
         faults,
+        stored_faults: stored_faults.into_iter().map(|(_, fault)| fault).collect(),
         requirements: if is_planned { planned } else { RunRequirements::Unknown },
         required_faults: crate::store::run_folder::plan::read_part(folder)?.unwrap_or_default(),
         bounds: plan.bounds,
@@ -378,6 +379,7 @@ impl Recorded<'_> {
             status: Some((1..).zip(self.status.iter().cloned()).collect()),
             processes: Some((1..).zip(self.processes.iter().cloned()).collect()),
             faults: self.faults.to_vec(),
+            stored_faults: self.faults.iter().cloned().map(Into::into).collect(),
             requirements: self
                 .requirements
                 .cloned()

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::Context;
 use whitewater_checker::store::run_folder::{
-    BACKGROUND_FAULTS, COORDINATION, DATA, FAULTS, HISTORY, PLAN, PROCESSES, STATUS, log, trace,
-    write_whole,
+    BACKGROUND_FAULTS, COORDINATION, DATA, HISTORY, PLAN, PROCESSES, STATUS, STORED_FAULTS, log,
+    trace, write_whole,
 };
 use whitewater_checker::{Options, check_run};
 use whitewater_processes::OWN_PROGRAM;
@@ -66,7 +66,7 @@ pub(crate) fn save(
     if !recording.coordination.is_empty() {
         COORDINATION.write(&folder.path, &recording.coordination)?;
     }
-    FAULTS.write(&folder.path, &recording.faults)?;
+    STORED_FAULTS.write(&folder.path, &recording.faults)?;
     STATUS.write(&folder.path, &recording.status)?;
     PROCESSES.write(&folder.path, &recording.processes)?;
     for node in 1..=plan.nodes {

@@ -60,7 +60,8 @@ impl Simulated {
 
     /// The state coverage of the run.
     pub(crate) fn state_coverage(&self) -> StateCoverage {
-        let Recording { trace, processes, faults, .. } = &self.recording;
+        let Recording { trace, processes, .. } = &self.recording;
+        let faults = &self.recording.fault_records();
         Statistics::of_recording(&Cluster::of_cluster(trace, processes, faults)).situations
     }
 }
@@ -99,7 +100,7 @@ pub(crate) fn check(plan: &Plan, run: &Simulated) -> Analysis {
         trace: &recording.trace,
         status: &recording.status,
         processes: &recording.processes,
-        faults: &recording.faults,
+        faults: &recording.fault_records(),
         requirements: Some(&plan.requirements),
         promises: plan.bounds,
     };

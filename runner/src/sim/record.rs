@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context;
+use whitewater_checker::internal::StoredFault;
 use whitewater_checker::internal::coordination;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::recording::observation::{ProcessEvent, StatusPoll};
@@ -27,13 +28,17 @@ pub(super) struct Recording {
     /// The trace records of all nodes, in time order.
     pub(super) trace: Vec<Record>,
     pub(super) coordination: Vec<coordination::Record>,
-    pub(super) faults: Vec<FaultRecord>,
+    pub(super) faults: Vec<StoredFault>,
     pub(super) processes: Vec<ProcessEvent>,
     pub(super) status: Vec<StatusPoll>,
     hash: Fnv,
 }
 
 impl Recording {
+    pub(super) fn fault_records(&self) -> Vec<FaultRecord> {
+        self.faults.iter().map(|fault| fault.record.clone()).collect()
+    }
+
     pub(super) fn at(&mut self, now_ns: u64) -> Now<'_> {
         Now { now_ns, recording: self }
     }

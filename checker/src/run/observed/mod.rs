@@ -35,6 +35,7 @@ use crate::recording::fact::Fact;
 use crate::recording::fault::{FaultRecord, FaultStatus, Scope};
 use crate::recording::observation::{ProcessEvent, StatusPoll};
 use crate::recording::starvation::Starvation;
+use crate::recording::stored_fault::StoredFault;
 use crate::recording::target::TargetOutline;
 use crate::run::conformance::{Journals, conformance};
 use crate::run::custom::StoredResults;
@@ -56,6 +57,8 @@ pub(crate) struct Observed {
     pub(crate) status: Option<Numbered<StatusPoll>>,
     pub(crate) processes: Option<Numbered<ProcessEvent>>,
     pub(crate) faults: Vec<FaultRecord>,
+    /// The faults that have a line in `faults.jsonl`, with all its fields.
+    pub(crate) stored_faults: Vec<StoredFault>,
     /// The calls of the watch and lease workloads.
     pub(crate) coordination: Vec<crate::recording::coordination::Record>,
     pub(crate) requirements: RunRequirements,

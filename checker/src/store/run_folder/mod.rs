@@ -39,6 +39,7 @@ use whitewater_raft::event::Record;
 use crate::recording::fault::FaultRecord;
 use crate::recording::observation::{ProcessEvent, StatusPoll};
 use crate::recording::raft_event::{EventRecord, EventSources, Source};
+use crate::recording::stored_fault::StoredFault;
 use crate::run::conformance::JournalReplay;
 
 pub use plan::PlanOutline;
@@ -66,6 +67,9 @@ pub const ATTEMPTS: Stream<crate::recording::attempt::Attempt> =
     Stream::large(Cow::Borrowed("attempts.jsonl"));
 /// The outcome of each fault.
 pub const FAULTS: Stream<FaultRecord> = Stream::named("faults.jsonl");
+/// The same file with all its fields.
+#[doc(hidden)]
+pub const STORED_FAULTS: Stream<StoredFault> = Stream::named("faults.jsonl");
 /// The nodes' responses to status polls.
 pub const STATUS: Stream<StatusPoll> = Stream::large(Cow::Borrowed("status.jsonl"));
 /// Starts and exits of the servers.

@@ -19,7 +19,7 @@ use super::turns;
 use crate::recording::fault::{FaultRecord, add_unrecorded};
 use crate::recording::observation::{ProcessEvent, StatusPoll};
 use crate::recording::starvation::Starvation;
-use crate::store::run_folder::{FAULTS, HISTORY, PROCESSES, PlanOutline, STATUS, traces};
+use crate::store::run_folder::{HISTORY, PROCESSES, PlanOutline, STATUS, STORED_FAULTS, traces};
 
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -104,8 +104,8 @@ impl Recording {
         let mut history = HistoryReader::default();
         let remarks = &mut recording.remarks;
         HISTORY.each_line(folder, remarks, |line| history.line(line));
-        recording.faults = FAULTS.read_leniently(folder, remarks);
-        recording.faults.retain(|fault| !fault.is_out_of_time());
+        let faults = STORED_FAULTS.read_leniently(folder, remarks).into_iter();
+        recording.faults = faults.filter(|it| !it.is_out_of_time()).map(|it| it.record).collect();
         recording.polls = STATUS.read_leniently(folder, remarks);
         recording.processes = PROCESSES.read_leniently(folder, remarks);
         history.finish(&mut recording);

@@ -2,7 +2,7 @@
 //! the observed effects.
 
 use serde_json::json;
-use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::{MILLISECOND, StoredFault};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
 
@@ -345,7 +345,7 @@ impl ActiveFault {
         self.record.healed_at_ns = is_healed.then(|| backend.now_ns());
         self.note_leaders(backend);
         self.state = State::Over;
-        notes.push(FaultUpdate::Over(self.record.clone()));
+        notes.push(FaultUpdate::Over(self.record.clone().into()));
     }
 
     /// Records the leader changes between the start and the end of the fault.
@@ -375,7 +375,7 @@ pub(crate) enum FaultUpdate {
     Begins(FaultRecord),
     Injected(FaultRecord),
     /// The fault has ended or was skipped.
-    Over(FaultRecord),
+    Over(StoredFault),
     /// The fault is in effect, and asks the clients for a burst of writes.
     Burst(Burst),
     /// A sequence asks the clients for another load.
@@ -398,7 +398,7 @@ impl FaultUpdate {
                 return Some(Event::new(Process::Nemesis, EventType::Info, "load", json!(load)));
             }
             FaultUpdate::Begins(record) => ("start", record),
-            FaultUpdate::Over(record) if record.started_at_ns.is_some() => ("heal", record),
+            FaultUpdate::Over(it) if it.started_at_ns.is_some() => ("heal", &it.record),
             FaultUpdate::Over(_) | FaultUpdate::Injected(_) | FaultUpdate::Burst(_) => return None,
         };
         let value = json!({

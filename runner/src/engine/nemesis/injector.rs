@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::mem;
 
-use whitewater_checker::internal::MILLISECOND;
-use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
+use whitewater_checker::internal::{MILLISECOND, StoredFault};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 
 use super::act::{ActiveActs, ProcessState};
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
@@ -27,7 +27,6 @@ const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
 /// Optional faults may end this much later than planned, plus 1/n of the planned time.
 const OVERTIME_MS: u64 = 2_000;
 const OVERTIME_SHARE: u64 = 30;
-const STALLED: &str = "the cluster had not recovered from the previous fault";
 /// The RNG stream for roles.
 const ROLES_PURPOSE: u64 = 1;
 
@@ -173,14 +172,14 @@ impl Injector {
             .is_some_and(|end_ms| now_ns >= self.origin_ns + end_ms * MILLISECOND)
         {
             let cancelled = self.sequencer.cancel_queued(|it| it.optional);
-            self.note_skipped(cancelled, OUT_OF_TIME);
+            self.note_skipped(cancelled, &SkipReason::OutOfTime);
         }
         let is_up = |end_ms: &mut u64| {
             let limit_ms = *end_ms + OVERTIME_MS + *end_ms / OVERTIME_SHARE;
             now_ns >= self.origin_ns + limit_ms * MILLISECOND
         };
         let Some(end_ms) = self.optional_end_ms.take_if(is_up) else { return };
-        self.skip_pending(|it| it.optional, OUT_OF_TIME);
+        self.skip_pending(|it| it.optional, &SkipReason::OutOfTime);
         // The remaining faults follow as if the optional ones had ended now.
         (self.over_ns, self.over_by_plan_ms) = (now_ns, Some(end_ms));
         for live in self.live.iter_mut().filter(|live| live.planned.optional) {
@@ -190,16 +189,16 @@ impl Injector {
     }
 
     /// Skips the matching faults that have not been injected.
-    fn skip_pending(&mut self, is_it: fn(&PlannedFault) -> bool, reason: &str) {
+    fn skip_pending(&mut self, is_it: fn(&PlannedFault) -> bool, reason: &SkipReason) {
         let waiting = self.waiting.extract_if(.., |it| is_it(&it.planned)).map(|it| it.planned);
         let cancelled = waiting.chain(self.sequencer.cancel(is_it)).collect();
         self.note_skipped(cancelled, reason);
     }
 
-    fn note_skipped(&mut self, cancelled: Vec<PlannedFault>, reason: &str) {
+    fn note_skipped(&mut self, cancelled: Vec<PlannedFault>, reason: &SkipReason) {
         for planned in cancelled {
             let waiting = PendingFault::timed(planned, self.origin_ns);
-            self.notes.push(FaultUpdate::Over(self.skipped(&waiting, reason.into())));
+            self.skip(&waiting, reason);
         }
     }
 
@@ -239,7 +238,7 @@ impl Injector {
             Readiness::Ready => {}
             Readiness::NotYet => return Some(now_ns + LEADER_POLL_NS),
             Readiness::Stalled => {
-                self.skip_pending(|_| true, STALLED);
+                self.skip_pending(|_| true, &SkipReason::Stalled);
                 return None;
             }
         }
@@ -265,10 +264,7 @@ impl Injector {
                 When::Never => {
                     let waiting = self.waiting.remove(index);
                     let missed = waiting.planned.trigger.map(|it| it.timeout_message());
-                    let reason =
-                        format!("the trigger did not fire: {}", missed.unwrap_or_default());
-                    let record = self.skipped(&waiting, reason);
-                    self.notes.push(FaultUpdate::Over(record));
+                    self.skip(&waiting, &SkipReason::NoTrigger(missed.unwrap_or_default()));
                     again_ns = Some(backend.now_ns());
                 }
                 When::Now => {
@@ -398,8 +394,7 @@ impl Injector {
     fn inject(&mut self, waiting: &PendingFault, backend: &dyn FaultBackend) {
         let planned = &waiting.planned;
         let Some((_, fault)) = find(&planned.fault) else {
-            let record = self.skipped(waiting, "unknown fault".into());
-            return self.notes.push(FaultUpdate::Over(record));
+            return self.skip(waiting, &SkipReason::UnknownFault);
         };
         let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
         let mut roster = self.roster(trigger_event, backend);
@@ -419,10 +414,7 @@ impl Injector {
         };
         let resolved = match resolved.and_then(|resolved| self.if_recoverable(resolved, backend)) {
             Ok(resolved) => resolved,
-            Err(reason) => {
-                let record = self.skipped(waiting, reason.to_string());
-                return self.notes.push(FaultUpdate::Over(record));
-            }
+            Err(reason) => return self.skip(waiting, &reason),
         };
         self.last_hit = resolved.nodes.first().copied();
         let now_ns = backend.now_ns();
@@ -462,7 +454,9 @@ impl Injector {
             matches!(backend.process(*node), ProcessState::Runs(_)) && since.count() > 1
         };
         match resolved.nodes.iter().all(is_missing) {
-            true => Err(SkipReason::NotRecovered { nodes: resolved.detail }),
+            true => Err(SkipReason::NotRecovered {
+                nodes: resolved.nodes.into_iter().map(node_name).collect(),
+            }),
             false => Ok(resolved),
         }
     }
@@ -519,8 +513,10 @@ impl Injector {
         }
     }
 
-    fn skipped(&self, waiting: &PendingFault, reason: String) -> FaultRecord {
-        FaultRecord { status: FaultStatus::Skipped { reason }, ..self.record(waiting) }
+    fn skip(&mut self, waiting: &PendingFault, reason: &SkipReason) {
+        let status = FaultStatus::Skipped { reason: reason.to_string() };
+        let record = FaultRecord { status, ..self.record(waiting) };
+        self.notes.push(FaultUpdate::Over(StoredFault { record, skip: Some(reason.cause()) }));
     }
 }
 

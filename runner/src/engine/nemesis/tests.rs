@@ -256,7 +256,7 @@ pub(super) fn execute_on(
         }
         injector.step(&mut backend, &mut active_acts);
         records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
-            FaultUpdate::Over(record) => Some(record),
+            FaultUpdate::Over(fault) => Some(fault.record),
             _ => None,
         }));
         backend.now_ns += MS;
@@ -342,7 +342,7 @@ fn a_pause_that_was_resumed_externally_had_no_effect() {
             backend.now_ns = at_ms * MS;
             injector.step(&mut backend, &mut active_acts);
             records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
-                FaultUpdate::Over(record) => Some(record),
+                FaultUpdate::Over(fault) => Some(fault.record),
                 _ => None,
             }));
             if continued && at_ms == 100 {

@@ -21,15 +21,15 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::{broadcast, watch};
+use whitewater_checker::internal::StoredFault;
 use whitewater_checker::internal::coordination::Record;
 use whitewater_checker::recording::attempt::Attempt;
 use whitewater_checker::recording::fact::Fact;
-use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::recording::raft_event::{EventRecord, EventSources, Source};
 use whitewater_checker::store::run_folder::{
-    ATTEMPTS, COORDINATION, EVENT_SOURCES, EVENTS, FAULTS, HISTORY, Lines, PROCESSES, STATUS,
-    write_json,
+    ATTEMPTS, COORDINATION, EVENT_SOURCES, EVENTS, HISTORY, Lines, PROCESSES, STATUS,
+    STORED_FAULTS, write_json,
 };
 use whitewater_history::event::{Event, EventType, Process};
 use whitewater_processes::monotonic_ns;
@@ -102,7 +102,7 @@ struct Files {
     attempts: Mutex<Lines<Attempt>>,
     status: Mutex<Lines<StatusPoll>>,
     processes: Mutex<Lines<ProcessEvent>>,
-    faults: Mutex<Lines<FaultRecord>>,
+    faults: Mutex<Lines<StoredFault>>,
     /// Only third-party servers have this file.
     raft_events: OnceLock<Mutex<Lines<EventRecord>>>,
     /// Only the watch and lease workloads have this file.
@@ -121,7 +121,7 @@ impl Recorder {
             attempts: Mutex::new(ATTEMPTS.create(folder)?),
             status: Mutex::new(STATUS.create(folder)?),
             processes: Mutex::new(PROCESSES.create(folder)?),
-            faults: Mutex::new(FAULTS.create(folder)?),
+            faults: Mutex::new(STORED_FAULTS.create(folder)?),
             raft_events: OnceLock::new(),
             coordination: OnceLock::new(),
             subscribers: broadcast::Sender::new(SUBSCRIBER_LAG_MAX),
@@ -206,7 +206,7 @@ impl Recorder {
         self.append(&self.files.processes, &event);
     }
 
-    pub(crate) fn fault(&self, record: &FaultRecord) {
+    pub(crate) fn fault(&self, record: &StoredFault) {
         self.append(&self.files.faults, record);
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::task::JoinSet;
-use whitewater_checker::internal::{MILLISECOND, SCENARIO};
+use whitewater_checker::internal::{MILLISECOND, SCENARIO, StoredFault};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::store::run_folder::PLAN;
@@ -86,7 +86,9 @@ impl<'a> ScriptDriver<'a> {
             if let FaultUpdate::Over(record) = &update {
                 self.active.remove(&record.id);
             }
-            if let FaultUpdate::Injected(record) | FaultUpdate::Over(record) = update {
+            if let FaultUpdate::Injected(record) | FaultUpdate::Over(StoredFault { record, .. }) =
+                update
+            {
                 self.injecting
                     .extract_if(.., |it| it.0 == record.id)
                     .for_each(|it| drop(it.1.send(record.clone())));

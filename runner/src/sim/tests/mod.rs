@@ -354,7 +354,7 @@ fn a_fault_on_a_node_that_is_down_already_has_no_effect() {
         }
         let run = simulate(&batch.plan(seed).unwrap(), None);
         let on_processes = |fault: &&FaultRecord| ["kill", "pause"].contains(&fault.kind.as_str());
-        for fault in run.recording.faults.iter().filter(on_processes) {
+        for fault in run.recording.fault_records().iter().filter(on_processes) {
             match &fault.status {
                 FaultStatus::Installed => assert!(fault.effective, "{seed}: {fault:?}"),
                 FaultStatus::Skipped { .. } => assert!(!fault.effective, "{seed}: {fault:?}"),

@@ -174,7 +174,7 @@ fn lost_early_and_late_events_cause_no_violation() {
             threads: 1,
         };
         let recording = simulate(&batch.plan(seed).unwrap(), None).recording;
-        held.extend(check_variants(&recording.trace, &recording.faults, seed));
+        held.extend(check_variants(&recording.trace, &recording.fault_records(), seed));
     }
     assert!(held.len() >= 14, "too few checks had anything to examine: {held:?}");
 }

@@ -22,8 +22,8 @@ use whitewater_history::internal::{Assessment, Heading, Problem, grouped, times}
 use super::{Observed, began_ns, facts, phases};
 use crate::recording::fact::Fact;
 use crate::recording::fault::{FaultRecord, FaultStatus, Scope};
-use crate::recording::legacy;
 use crate::recording::observation::StatusPoll;
+use crate::recording::stored_fault::{SkipCause, StoredFault};
 use crate::store::run_folder::PLAN;
 use required_faults::shortfalls;
 
@@ -130,7 +130,7 @@ pub(crate) fn strength(observed: &Observed) -> Assessment {
         .with(outage.map(|it| Problem::new(CheckState::Undecided, it)))
         .with(too_few)
         .with(reasons.into_iter().map(weakness))
-        .with(skipped(required, &observed.faults))
+        .with(skipped(required, &observed.stored_faults))
         .with(unavailable.map(weakness))
 }
 
@@ -380,15 +380,18 @@ fn leader_spared_or_hit(required: &Requirements, faults: &[FaultRecord]) -> Vec<
 
 /// Describes the requested faults that were skipped, since the run then differs from its plan.
 /// Families that were not requested are only injected when possible, so they may be skipped.
-fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<Problem> {
+fn skipped(required: &Requirements, faults: &[StoredFault]) -> Option<Problem> {
     let kinds = &required.fault_kinds;
-    let is_required_kind = |fault: &&FaultRecord| kinds.is_empty() || kinds.contains(&fault.kind);
+    let is_required_kind = |fault: &&StoredFault| kinds.is_empty() || kinds.contains(&fault.kind);
     // The distinct descriptions with their counts.
     let mut texts: Vec<(String, u64)> = Vec::new();
+    let mut depends_on = Vec::new();
     for fault in faults.iter().filter(is_required_kind) {
         let FaultStatus::Skipped { reason } = &fault.status else { continue };
-        if fault.is_out_of_time() {
-            continue;
+        match fault.skip_cause() {
+            Some(SkipCause::OutOfTime) => continue,
+            Some(SkipCause::NotRecovered { nodes }) => depends_on.extend(nodes),
+            _ => {}
         }
         let text = format!("{} ({reason})", fault.name);
         match texts.iter_mut().find(|(known, _)| *known == text) {
@@ -400,7 +403,6 @@ fn skipped(required: &Requirements, faults: &[FaultRecord]) -> Option<Problem> {
         return None;
     }
     let (count, all) = (texts.iter().map(|(_, count)| count).sum(), grouped(faults.len() as u64));
-    let depends_on = texts.iter().flat_map(|(text, _)| legacy::nodes_in(text)).collect();
     let more = if texts.len() > SKIPPED_SHOWN_MAX { ", …" } else { "" };
     let shown = texts.into_iter().take(SKIPPED_SHOWN_MAX).map(|(text, count)| match count {
         1 => text,
@@ -471,7 +473,8 @@ mod tests {
         faults: &[FaultRecord],
     ) -> Observed {
         let (requested, faults) = (RunRequirements::For(requested), faults.to_vec());
-        Observed { history, faults, requirements: requested, ..Observed::default() }
+        let stored_faults = faults.iter().cloned().map(Into::into).collect();
+        Observed { history, faults, stored_faults, requirements: requested, ..Observed::default() }
     }
 
     fn required() -> Requirements {

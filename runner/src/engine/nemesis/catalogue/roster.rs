@@ -1,5 +1,7 @@
 //! The cluster state from which a fault selects its nodes, and the resulting resolved fault.
 
+use whitewater_checker::internal::SkipCause;
+use whitewater_checker::recording::fault::OUT_OF_TIME;
 use whitewater_target::CustomFault;
 
 use super::super::act::{Act, DirectedLink};
@@ -52,9 +54,36 @@ pub(crate) enum SkipReason {
     NothingToCut,
     #[error("the target file does not define this fault")]
     UndefinedCustomFault,
-    /// `nodes` is the fault's [`ResolvedFault::detail`].
-    #[error("{nodes} did not recover from earlier faults")]
-    NotRecovered { nodes: String },
+    #[error("{} did not recover from earlier faults", nodes.join(", "))]
+    NotRecovered { nodes: Vec<String> },
+    #[error("the cluster had not recovered from the previous fault")]
+    Stalled,
+    /// The value describes the wait.
+    #[error("the trigger did not fire: {0}")]
+    NoTrigger(String),
+    #[error("{OUT_OF_TIME}")]
+    OutOfTime,
+    #[error("unknown fault")]
+    UnknownFault,
+}
+
+impl SkipReason {
+    /// The form that is stored for programs.
+    pub(crate) fn cause(&self) -> SkipCause {
+        match self {
+            Self::OutOfTime => SkipCause::OutOfTime,
+            Self::NoTrigger(_) => SkipCause::NoTrigger,
+            Self::NoLeader => SkipCause::NoLeader,
+            Self::NotRecovered { nodes } => SkipCause::NotRecovered { nodes: nodes.clone() },
+            Self::Stalled => SkipCause::NotRecovered { nodes: Vec::new() },
+            Self::NoFollower
+            | Self::NoVoters
+            | Self::TooFewVoters(_)
+            | Self::NothingToCut
+            | Self::UndefinedCustomFault
+            | Self::UnknownFault => SkipCause::Other,
+        }
+    }
 }
 
 impl Roster {

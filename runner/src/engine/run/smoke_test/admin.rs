@@ -76,7 +76,8 @@ impl SmokeTest<'_> {
         let injected = context.backend.run(&mut injector, &context.recorder, &traces, &updates);
         Wait::new(context, what.to_owned(), 2 * self.patience()).during(injected).await;
         while let Ok(update) = inbox.try_recv() {
-            let FaultUpdate::Over(record) = update else { continue };
+            let FaultUpdate::Over(fault) = update else { continue };
+            let record = fault.record;
             match record.status {
                 FaultStatus::Skipped { reason } => {
                     self.facts.wrong(what, format!("not tried: {reason}"), advice)

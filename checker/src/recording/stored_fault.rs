@@ -1,0 +1,90 @@
+//! A line of `faults.jsonl`. [`FaultRecord`] is released and cannot grow, so newer fields are here.
+
+use std::ops::Deref;
+
+use serde::{Deserialize, Serialize};
+
+use super::fault::{FaultRecord, FaultStatus};
+use super::legacy;
+
+/// Everything that a run records about one fault.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct StoredFault {
+    /// The fields of all releases.
+    #[serde(flatten)]
+    pub record: FaultRecord,
+    /// Why the fault was skipped. Older runs have only the text, so prefer [`Self::skip_cause`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skip: Option<SkipCause>,
+}
+
+/// Why a fault was skipped. The record's `reason` says the same for people.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "cause", rename_all = "kebab-case")]
+pub enum SkipCause {
+    /// The fault was optional, and the schedule ran late. This does not prevent a pass.
+    OutOfTime,
+    /// The fault's trigger did not fire.
+    NoTrigger,
+    /// The fault selects its nodes by role, and there was no leader.
+    NoLeader,
+    /// The cluster had not recovered from earlier faults.
+    NotRecovered {
+        /// The nodes that had not, if they are known.
+        nodes: Vec<String>,
+    },
+    /// The cluster cannot have this fault, or this build does not know the cause.
+    #[serde(other)]
+    Other,
+}
+
+impl StoredFault {
+    /// Why the fault was skipped. `None` if it was or may have been injected.
+    pub fn skip_cause(&self) -> Option<SkipCause> {
+        let FaultStatus::Skipped { reason } = &self.status else { return None };
+        Some(self.skip.clone().unwrap_or_else(|| legacy::skip_cause(reason)))
+    }
+
+    /// Whether this is an optional fault for which the run had no time left.
+    pub fn is_out_of_time(&self) -> bool {
+        self.skip_cause() == Some(SkipCause::OutOfTime)
+    }
+}
+
+impl From<FaultRecord> for StoredFault {
+    fn from(record: FaultRecord) -> Self {
+        Self { record, ..Self::default() }
+    }
+}
+
+impl Deref for StoredFault {
+    type Target = FaultRecord;
+
+    fn deref(&self) -> &FaultRecord {
+        &self.record
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::recording::fault::OUT_OF_TIME;
+
+    #[test]
+    fn the_reason_is_read_only_if_the_line_has_no_cause() {
+        let cause = |reason: &str, field: &str| {
+            let line = format!(
+                r#"{{"id":1,"kind":"kill","name":"","target":"","nodes":[],"detail":"","planned_at_ns":0,
+                    {field}"status":"skipped","reason":"{reason}","effects":[],"effective":false}}"#
+            );
+            serde_json::from_str::<FaultRecord>(&line).expect("the released type reads the line");
+            serde_json::from_str::<StoredFault>(&line).unwrap().skip_cause().unwrap()
+        };
+        assert_eq!(cause("too late", r#""skip":{"cause":"out-of-time"},"#), SkipCause::OutOfTime);
+        assert_eq!(cause(OUT_OF_TIME, r#""skip":{"cause":"no-leader"},"#), SkipCause::NoLeader);
+        assert_eq!(cause(OUT_OF_TIME, r#""skip":{"cause":"newer","x":1},"#), SkipCause::Other);
+        assert_eq!(cause(OUT_OF_TIME, ""), SkipCause::OutOfTime);
+        let nodes = vec!["n2".to_owned()];
+        assert_eq!(cause("n2 did not recover", ""), SkipCause::NotRecovered { nodes });
+    }
+}
