@@ -387,8 +387,12 @@ impl FaultUpdate {
         if let Some(event) = self.event() {
             recorder.event(event);
         }
-        if let FaultUpdate::Over(record) = self {
-            recorder.fault(record);
+        match self {
+            FaultUpdate::Begins(record) | FaultUpdate::Injected(record) => {
+                recorder.open_fault(record)
+            }
+            FaultUpdate::Over(fault) => recorder.fault(fault),
+            FaultUpdate::Burst(_) | FaultUpdate::Load(_) => {}
         }
     }
 

@@ -25,6 +25,7 @@ use whitewater_checker::internal::StoredFault;
 use whitewater_checker::internal::coordination::Record;
 use whitewater_checker::recording::attempt::Attempt;
 use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::recording::raft_event::{EventRecord, EventSources, Source};
 use whitewater_checker::store::run_folder::{
@@ -103,6 +104,8 @@ struct Files {
     status: Mutex<Lines<StatusPoll>>,
     processes: Mutex<Lines<ProcessEvent>>,
     faults: Mutex<Lines<StoredFault>>,
+    /// The faults that have begun and have no line yet, by id.
+    open_faults: Mutex<BTreeMap<u32, FaultRecord>>,
     /// Only third-party servers have this file.
     raft_events: OnceLock<Mutex<Lines<EventRecord>>>,
     /// Only the watch and lease workloads have this file.
@@ -122,6 +125,7 @@ impl Recorder {
             status: Mutex::new(STATUS.create(folder)?),
             processes: Mutex::new(PROCESSES.create(folder)?),
             faults: Mutex::new(STORED_FAULTS.create(folder)?),
+            open_faults: Mutex::default(),
             raft_events: OnceLock::new(),
             coordination: OnceLock::new(),
             subscribers: broadcast::Sender::new(SUBSCRIBER_LAG_MAX),
@@ -207,7 +211,28 @@ impl Recorder {
     }
 
     pub(crate) fn fault(&self, record: &StoredFault) {
+        self.open_faults().remove(&record.id);
         self.append(&self.files.faults, record);
+    }
+
+    /// Keeps what is known about an active fault, in case the run ends before the fault does.
+    pub(crate) fn open_fault(&self, record: &FaultRecord) {
+        self.open_faults().insert(record.id, record.clone());
+    }
+
+    /// Writes the faults whose end was never recorded. The nemesis must have stopped.
+    pub(crate) fn close_faults(&self) {
+        let open = std::mem::take(&mut *self.open_faults());
+        for record in open.into_values() {
+            let reason = "the run ended before the fault was confirmed to be healed".to_owned();
+            self.fault(
+                &FaultRecord { status: FaultStatus::Indeterminate { reason }, ..record }.into(),
+            );
+        }
+    }
+
+    fn open_faults(&self) -> MutexGuard<'_, BTreeMap<u32, FaultRecord>> {
+        self.files.open_faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn flush(&self) -> io::Result<()> {
@@ -318,5 +343,24 @@ mod tests {
         let failed = tokio::time::timeout(Duration::from_secs(5), recorder.failed()).await;
         let text = failed.expect("the write error is reported");
         assert!(text.contains("history.jsonl") && text.contains("No space left"), "{text}");
+    }
+
+    #[test]
+    fn a_fault_that_outlasts_the_run_gets_one_line_with_its_effects() {
+        let folder = tempfile::tempdir().unwrap();
+        let recorder = Recorder::create(folder.path()).unwrap();
+        let fault = |id, effective| FaultRecord { id, effective, ..FaultRecord::default() };
+        for record in [fault(1, false), fault(2, false), fault(2, true)] {
+            recorder.open_fault(&record);
+        }
+        recorder.fault(&fault(1, true).into());
+        recorder.close_faults();
+        recorder.flush().unwrap();
+        let lines = STORED_FAULTS.read_leniently(folder.path(), &mut Vec::new());
+        let lines: Vec<_> = lines
+            .iter()
+            .map(|it| (it.id, it.effective, it.status == FaultStatus::Installed))
+            .collect();
+        assert_eq!(lines, [(1, true, true), (2, true, false)]);
     }
 }

@@ -142,6 +142,7 @@ pub(super) async fn tear_down(context: &RunContext, log: &mut PhaseLog) -> Vec<S
     log.begin("end", None, &mut context.recorder.clone());
     context.backend.heal_now();
     let stubborn = context.cluster.stop().await;
+    context.recorder.close_faults();
     let notes = stubborn
         .iter()
         .map(|node| format!("n{node} had to be killed, because it did not shut down in time"));
