@@ -77,7 +77,7 @@ impl StarvationMonitor {
             while woken.recv_timeout(SLEEP) == Err(RecvTimeoutError::Timeout) {
                 for fact in gauge.look(monotonic_ns(), waited_us) {
                     let event = fact.event();
-                    let time_ns = recorder.event(event.clone());
+                    let time_ns = recorder.stall(event.clone());
                     noted.push(Event { time_ns, ..event });
                 }
                 pace.take();

@@ -6,7 +6,7 @@ use whitewater_checker::internal::{MILLISECOND, StoredFault};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
 
-use super::act::{Act, ActiveActs, DesiredState, ProcessState};
+use super::act::{Act, ActiveActs, DesiredState, DirectedLink, ProcessState};
 use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
@@ -49,6 +49,8 @@ pub(super) struct ActiveFault {
     pub(super) at_once: bool,
     /// The stage of its sequence that must begin before the fault ends.
     pub(super) kept_until: Option<u32>,
+    /// Set while the schedule waits for the end of an outage.
+    pub(super) is_prolonged: bool,
     is_noted: bool,
 }
 
@@ -88,6 +90,7 @@ impl ActiveFault {
             plan_end_ms: planned.end_ms(),
             at_once: planned.at_once,
             kept_until: planned.stage.as_ref().and_then(|stage| stage.until),
+            is_prolonged: false,
             is_noted: false,
         }
     }
@@ -98,6 +101,16 @@ impl ActiveFault {
 
     pub(super) fn is_installing(&self) -> bool {
         self.state == State::Installing
+    }
+
+    /// The links to which the fault applies a rule.
+    pub(super) fn links(&self) -> impl Iterator<Item = &DirectedLink> {
+        self.acts.iter().flat_map(Act::links)
+    }
+
+    /// Whether the fault has been in effect from this time until now.
+    pub(super) fn has_lasted_since(&self, time_ns: u64) -> bool {
+        self.state == State::Active && self.record.effective_at_ns.is_some_and(|it| it <= time_ns)
     }
 
     /// Whether the next stage of the sequence still has to wait for this fault.
@@ -250,7 +263,7 @@ impl ActiveFault {
             self.is_noted = true;
             notes.push(FaultUpdate::Injected(self.record.clone()));
         }
-        let is_kept = self.kept_until.is_some() && now_ns >= self.until_ns;
+        let is_kept = (self.kept_until.is_some() || self.is_prolonged) && now_ns >= self.until_ns;
         if self.is_awaiting_failover(context.backend) || is_kept {
             return Some(now_ns + EFFECT_POLL_NS);
         }
@@ -281,6 +294,7 @@ impl ActiveFault {
                 self.until_ns = self.until_ns.max(now_ns + awaited.after_ms * MILLISECOND);
                 format!("n{node} acknowledged a new write after {waited_s:.2} s")
             }
+            None if self.is_prolonged => return true,
             None if now_ns < since_ns + awaited.within_ms * MILLISECOND => return true,
             None => format!("no other node acknowledged a write within {waited_s:.1} s"),
         };
@@ -380,6 +394,8 @@ pub(crate) enum FaultUpdate {
     Burst(Burst),
     /// A sequence asks the clients for another load.
     Load(Load),
+    /// Tells the user why the schedule departs from the plan.
+    Info(String),
 }
 
 impl FaultUpdate {
@@ -392,7 +408,7 @@ impl FaultUpdate {
                 recorder.open_fault(record)
             }
             FaultUpdate::Over(fault) => recorder.fault(fault),
-            FaultUpdate::Burst(_) | FaultUpdate::Load(_) => {}
+            FaultUpdate::Burst(_) | FaultUpdate::Load(_) | FaultUpdate::Info(_) => {}
         }
     }
 
@@ -403,7 +419,10 @@ impl FaultUpdate {
             }
             FaultUpdate::Begins(record) => ("start", record),
             FaultUpdate::Over(it) if it.started_at_ns.is_some() => ("heal", &it.record),
-            FaultUpdate::Over(_) | FaultUpdate::Injected(_) | FaultUpdate::Burst(_) => return None,
+            FaultUpdate::Over(_)
+            | FaultUpdate::Injected(_)
+            | FaultUpdate::Burst(_)
+            | FaultUpdate::Info(_) => return None,
         };
         let value = json!({
             "fault": record.id, "kind": record.kind, "scope": record.scope(), "name": record.name,

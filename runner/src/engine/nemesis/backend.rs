@@ -62,6 +62,11 @@ pub(crate) trait FaultBackend {
     /// For each node, when the latest write that it acknowledged was invoked.
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64>;
 
+    /// The end of the machine's latest stall, or 0 if there was none.
+    fn stalled_ns(&self) -> u64 {
+        0
+    }
+
     fn process(&self, node: u32) -> ProcessState;
 
     /// Describes how the node's latest process has failed, if it exited unexpectedly or logged a

@@ -12,6 +12,7 @@ use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
 use super::catalogue::{ResolvedFault, Roster, SkipReason, Targeting, find};
 use super::durability::{StepChoice, StepWait};
+use super::outage_wait::{LivenessDemand, OutageWait, Situation};
 use super::pending_fault::PendingFault;
 use super::recovery::{Readiness, RecoveryWait};
 use super::roles::{Role, Roles};
@@ -24,6 +25,7 @@ use crate::engine::rng::SeededRng;
 use crate::engine::workload::Load;
 
 const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
+const OUTAGE_POLL_NS: u64 = 200 * MILLISECOND;
 /// Optional faults may end this much later than planned, plus 1/n of the planned time.
 const OVERTIME_MS: u64 = 2_000;
 const OVERTIME_SHARE: u64 = 30;
@@ -41,6 +43,7 @@ pub(crate) struct Injector {
     load: Load,
     /// Set while the next sequence is waiting for the cluster to recover.
     recovery: Option<RecoveryWait>,
+    outage: OutageWait,
     /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
     over_ns: u64,
     over_by_plan_ms: Option<u64>,
@@ -56,6 +59,8 @@ pub(crate) struct Injector {
     is_stopped: bool,
     /// The election and restart times seen so far.
     pub(crate) samples: Samples,
+    /// The typical election time according to the samples.
+    election_ms: Option<u64>,
     /// The finished faults, with the start times and durations that they really had.
     pub(crate) executed: Vec<PlannedFault>,
 }
@@ -78,6 +83,16 @@ impl Injector {
         self.sequencer.add(faults);
         self.over_by_plan_ms = None;
         self.optional_end_ms = faults.iter().filter(|it| it.optional).map(|it| it.end_ms()).max();
+    }
+
+    /// Makes the schedule wait during an outage. By default it does not.
+    pub(crate) fn demand(&mut self, demand: LivenessDemand) {
+        self.outage.demand = demand;
+    }
+
+    /// Whether an outage has outlasted the liveness bound.
+    pub(crate) fn has_exceeded_bound(&self) -> bool {
+        self.outage.expired_ns.is_some()
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
@@ -154,6 +169,7 @@ impl Injector {
     /// Cancels the remaining faults. Active ones are healed in the next step.
     pub(crate) fn stop(&mut self) {
         self.is_stopped = true;
+        self.demand(LivenessDemand::default());
         self.waiting.clear();
         self.sequencer.cancel(|_| true);
         self.live.iter_mut().for_each(ActiveFault::cut_short);
@@ -209,19 +225,47 @@ impl Injector {
         backend: &mut dyn FaultBackend,
         active_acts: &mut ActiveActs,
     ) -> Option<u64> {
+        if self.waits_for_outage(backend) {
+            let again_ns = self.step_faults(backend, active_acts);
+            return sooner(again_ns, Some(backend.now_ns() + LEADER_POLL_NS));
+        }
         self.keep_to_time(backend.now_ns());
         loop {
             let begins_ns = self.begin_sequence(backend);
             let again_ns = self.step_faults(backend, active_acts);
             let resumes_ns = self.sequencer.resumes_ns(backend.now_ns());
             if !self.sequencer.advance(&mut self.waiting, &mut self.live, backend) {
-                return sooner(again_ns, begins_ns.or(resumes_ns));
+                // An outage must be noticed before the next fault is due.
+                let watches_ns = (self.outage.demand.bound_ms.is_some() && !self.is_over())
+                    .then(|| backend.now_ns() + OUTAGE_POLL_NS);
+                return sooner(sooner(again_ns, watches_ns), begins_ns.or(resumes_ns));
             }
             if self.load != self.sequencer.load() {
                 self.load = self.sequencer.load();
                 self.notes.push(FaultUpdate::Load(self.load));
             }
         }
+    }
+
+    /// Whether the faults must stay as they are, because a healthy majority is not serving.
+    fn waits_for_outage(&mut self, backend: &dyn FaultBackend) -> bool {
+        let was_waiting = self.outage.is_waiting();
+        let situation = Situation {
+            faults: &self.live,
+            clients: if self.load == Load::ReadOnly { 0 } else { self.clients },
+            election_ms: self.election_ms.unwrap_or_else(|| backend.timing().election_ms),
+        };
+        self.outage.step(&situation, backend);
+        let is_waiting = self.outage.is_waiting();
+        self.live.iter_mut().for_each(|fault| fault.is_prolonged = is_waiting);
+        if let Some(bound_ms) = self.outage.demand.bound_ms.filter(|_| is_waiting && !was_waiting) {
+            self.notes.push(FaultUpdate::Info(format!(
+                "a healthy majority acknowledges no writes; waiting until it does, or until the \
+                 liveness bound of {:.1} s has passed",
+                bound_ms as f64 / 1e3
+            )));
+        }
+        is_waiting
     }
 
     /// Begins the next sequence if it is due and the cluster has recovered. Otherwise returns the
@@ -301,6 +345,7 @@ impl Injector {
         }
         for over in self.live.extract_if(.., |live| live.is_over()) {
             over.add_samples(&mut self.samples, backend);
+            self.election_ms = Some(backend.timing().measured(&self.samples).election_ms);
             self.sequencer.note_end(&over, backend.now_ns());
             let started_ns = over.record.started_at_ns.unwrap_or(self.origin_ns);
             self.executed.push(PlannedFault {
@@ -343,6 +388,10 @@ impl Injector {
         let mut at_ns = it.due_ns;
         if now_ns < at_ns {
             return When::At(at_ns);
+        }
+        // A trigger that has fired may have halted its node, which only the injection releases.
+        if self.outage.is_waiting() && it.fired.is_none() {
+            return When::Blocked;
         }
         let is_timed = planned.stage.is_none();
         let follows_sequence = || self.sequencer.upcoming().any(|it| it.end_ms() <= planned.at_ms);

@@ -16,6 +16,7 @@ mod catalogue;
 mod durability;
 mod execution;
 mod injector;
+mod outage_wait;
 mod pending_fault;
 mod real;
 mod recovery;
@@ -41,6 +42,7 @@ pub(crate) use catalogue::{
 pub(crate) use durability::{CrashPoint, DurabilitySteps, Side, StepWait, file_pattern};
 pub(crate) use execution::Healer;
 pub(crate) use injector::Injector;
+pub(crate) use outage_wait::LivenessDemand;
 pub(crate) use real::RealBackend;
 pub(crate) use roles::Role;
 pub(crate) use trigger::{PlannedFault, Stage, Trigger, TriggerError, TriggerKind, UntilFailover};

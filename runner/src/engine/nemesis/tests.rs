@@ -37,6 +37,10 @@ pub(super) struct FakeBackend {
     pub(super) wipes_ms: Vec<u64>,
     /// The commit index of node 3 is behind until this time.
     pub(super) lags_until_ms: u64,
+    /// No write is acknowledged in this time.
+    pub(super) outage_ms: std::ops::Range<u64>,
+    /// The machine is overloaded until this time.
+    pub(super) stalls_until_ms: u64,
 }
 
 /// How a follower shows which entries it has.
@@ -131,7 +135,13 @@ impl FaultBackend for FakeBackend {
 
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
         let since = self.writes_from_ms.iter().filter(|(_, at_ms)| **at_ms * MS <= self.now_ns);
-        since.map(|(node, _)| (*node, self.now_ns)).collect()
+        let is_out = self.outage_ms.contains(&(self.now_ns / MS));
+        let latest_ns = if is_out { self.outage_ms.start * MS } else { self.now_ns };
+        since.map(|(node, _)| (*node, latest_ns)).collect()
+    }
+
+    fn stalled_ns(&self) -> u64 {
+        self.now_ns.min(self.stalls_until_ms * MS)
     }
 
     fn failure(&self, node: u32) -> Option<String> {
@@ -241,12 +251,19 @@ fn execute(
 }
 
 pub(super) fn execute_on(
-    mut backend: FakeBackend,
+    backend: FakeBackend,
     faults: &[PlannedFault],
     trigger_events: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
+    execute_with(backend, Injector::new(faults, 4, 0), trigger_events)
+}
+
+pub(super) fn execute_with(
+    mut backend: FakeBackend,
+    mut injector: Injector,
+    trigger_events: &[(u64, TriggerEvent)],
+) -> (FakeBackend, Vec<FaultRecord>) {
     let mut active_acts = ActiveActs::default();
-    let mut injector = Injector::new(faults, 4, 0);
     let mut records = Vec::new();
     while !injector.is_over() {
         for (_, trigger_event) in

@@ -174,6 +174,8 @@ pub(crate) struct Phases<'a> {
     reported: StatusFields,
     /// The source of the timeouts.
     pub(crate) timing: Timing,
+    /// The longest time for which the nemesis waits for an outage to end.
+    pub(crate) outage_wait_ms: u64,
     /// The quiet period between the final writes and the final reads. It lets delayed updates
     /// arrive, so that nodes that still differ have really diverged.
     pub(crate) rest_ns: u64,
@@ -242,6 +244,7 @@ impl<'a> Phases<'a> {
             logs,
             reported,
             timing,
+            outage_wait_ms: plan.liveness_demand().wait_max_ms(),
             rest_ns: 0,
             rotates_leader: false,
             unread: 0,
@@ -692,7 +695,8 @@ impl<'a> Phases<'a> {
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
             // A correct cluster may serve nothing during a fault and its recovery.
             let longest_ms = self.plan.faults.iter().map(|fault| fault.duration_ms).max();
-            longest_ms.unwrap_or(0) + 2 * self.timing.recovers_within_ms()
+            let recovery_ms = self.timing.recovers_within_ms();
+            longest_ms.unwrap_or(0) + recovery_ms + recovery_ms.max(self.outage_wait_ms)
         } else {
             // All faults are healed, and the recovery time has already passed.
             self.timing.settles_within_ms()

@@ -36,7 +36,8 @@ use whitewater_checker::store::run_folder::plan::SCHEMA_VERSION;
 use whitewater_history::Newer;
 
 use crate::engine::nemesis::{
-    AdminSupport, CUSTOM, Family, KILL, PlannedFault, Requirement, SWAP, SWAP_NEXT, family, find,
+    AdminSupport, CUSTOM, Family, KILL, LivenessDemand, PlannedFault, Requirement, SWAP, SWAP_NEXT,
+    family, find,
 };
 use crate::engine::plan::timing::Timing;
 pub(crate) use crate::engine::workload::WorkloadPlan;
@@ -54,6 +55,8 @@ pub(crate) use server_settings::{
 const SWAP_DOWN_MS: u64 = 300;
 /// The time for a node to restart and catch up before the next step of the upgrade.
 const SWAPS_APART_MS: u64 = 1_500;
+/// The fault phase has time for this many of the longest waits for an outage.
+const OUTAGES_AWAITED: u64 = 2;
 
 /// The complete specification of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,7 +176,15 @@ impl Plan {
         let failovers = self.faults.iter().filter_map(|it| it.until_failover);
         let failovers_ms: u64 = failovers.map(|it| it.within_ms + it.after_ms).sum();
         let elections_ms = timing.election_ms * self.faults.len() as u64;
-        20_000 + failovers_ms + elections_ms + timing.restart_ms * restarts as u64
+        let outages_ms = OUTAGES_AWAITED * self.liveness_demand().wait_max_ms();
+        20_000 + failovers_ms + elections_ms + outages_ms + timing.restart_ms * restarts as u64
+    }
+
+    /// What the plan expects of a healthy majority. A target that reports a leader must replace it.
+    pub(crate) fn liveness_demand(&self) -> LivenessDemand {
+        let bound_ms =
+            self.bounds.and_then(|it| it.service_within_ms).filter(|_| !self.is_scripted);
+        LivenessDemand { bound_ms, fails_over: self.reports_leader(), do_partitions_leak: false }
     }
 
     /// The time allowed for the final reads. A longer run has more keys to read.

@@ -14,6 +14,7 @@ pub(crate) mod tail;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
@@ -114,6 +115,7 @@ struct Files {
     /// The first successful client operation since the last call to `take_served`.
     served: Mutex<Option<Event>>,
     writes: Mutex<AcknowledgedWrites>,
+    stalled_ns: AtomicU64,
     failure: watch::Sender<Option<String>>,
 }
 
@@ -131,6 +133,7 @@ impl Recorder {
             subscribers: broadcast::Sender::new(SUBSCRIBER_LAG_MAX),
             served: Mutex::default(),
             writes: Mutex::default(),
+            stalled_ns: AtomicU64::new(0),
             failure: watch::Sender::new(None),
         });
         let weak = Arc::downgrade(&files);
@@ -151,6 +154,18 @@ impl Recorder {
             self.served().get_or_insert(event);
         }
         time_ns
+    }
+
+    /// Like [`Self::event`], for the end of a stall of the machine.
+    pub(crate) fn stall(&self, event: Event) -> u64 {
+        let time_ns = self.event(event);
+        self.files.stalled_ns.store(time_ns, Ordering::Relaxed);
+        time_ns
+    }
+
+    /// The end of the machine's latest stall, or 0 if there was none.
+    pub(crate) fn stalled_ns(&self) -> u64 {
+        self.files.stalled_ns.load(Ordering::Relaxed)
     }
 
     /// Returns the first successful client operation since the last call.

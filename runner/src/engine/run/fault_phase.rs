@@ -12,9 +12,10 @@ use whitewater_processes::monotonic_ns;
 use whitewater_target::Target;
 
 use super::setup::{Measured, RunContext};
-use crate::engine::nemesis::{FaultUpdate, Injector, RealBackend};
+use crate::engine::nemesis::{FaultUpdate, Injector, LivenessDemand, RealBackend};
 use crate::engine::plan::Plan;
 use crate::engine::plan::timing::{Samples, Timing};
+use crate::engine::proxy::DialStats;
 use crate::engine::record::Recorder;
 
 pub(super) struct FaultPhase {
@@ -26,6 +27,7 @@ pub(super) struct FaultPhase {
     updates: mpsc::UnboundedSender<FaultUpdate>,
     measured: Arc<OnceLock<Measured>>,
     origin_ns: u64,
+    dial_stats: Option<Arc<DialStats>>,
 }
 
 impl FaultPhase {
@@ -44,6 +46,7 @@ impl FaultPhase {
             updates,
             measured: context.measured.clone(),
             origin_ns: monotonic_ns(),
+            dial_stats: context.dial_stats.clone(),
         }
     }
 
@@ -51,6 +54,7 @@ impl FaultPhase {
         let settled = self.plan.settled_faults();
         let traces = self.folder.join(TRACES);
         let mut injector = Injector::new(settled, self.plan.workload.clients, self.origin_ns);
+        injector.demand(self.demand(&self.plan));
         self.backend.run(&mut injector, &self.recorder, &traces, &self.updates).await;
         if self.plan.provisional.is_none() || injector.is_stopped() {
             return;
@@ -62,9 +66,20 @@ impl FaultPhase {
             return;
         }
         self.backend.set_timing(measured.limits);
+        injector.demand(self.demand(&measured.plan));
         injector.add(&measured.plan.faults[settled.len()..]);
         self.measured.get_or_init(|| measured);
         self.backend.run(&mut injector, &self.recorder, &traces, &self.updates).await;
+    }
+
+    fn demand(&self, plan: &Plan) -> LivenessDemand {
+        let mut demand = plan.liveness_demand();
+        demand.fails_over |= self.target.liveness_limit().is_some();
+        demand.do_partitions_leak = self
+            .dial_stats
+            .as_ref()
+            .is_some_and(|it| !it.undeclared().is_empty() || !it.uninspected().is_empty());
+        demand
     }
 
     fn complete_plan(&self, injector: &Injector) -> Measured {
@@ -73,7 +88,8 @@ impl FaultPhase {
         let limits = timing.at_least(declared);
         let now_ms = (monotonic_ns() - self.origin_ns) / MILLISECOND;
         let mut plan = self.plan.clone().completed(&injector.executed, now_ms, timing);
-        if plan.target.is_some() {
+        // An outage that was kept until its bound had passed must be checked against that bound.
+        if plan.target.is_some() && !injector.has_exceeded_bound() {
             plan.bounds = Some(limits.liveness_bounds(self.target.liveness_limit()));
             plan.allow_for_stalls();
         }

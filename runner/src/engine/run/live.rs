@@ -105,6 +105,7 @@ pub(super) async fn live(
         run.poll_nemesis(&mut phases.log);
         if let Some(measured) = context.measured.get() {
             phases.timing = measured.limits;
+            phases.outage_wait_ms = measured.plan.liveness_demand().wait_max_ms();
         }
         let input = run.observe(phases.awaits_nodes());
         let begun = phases.log.phases.len();
@@ -258,7 +259,10 @@ impl Run<'_> {
             match note {
                 FaultUpdate::Burst(burst) => self.clients.with_shared(|it| it.burst = Some(burst)),
                 FaultUpdate::Load(load) => self.clients.with_shared(|it| it.load = load),
-                FaultUpdate::Begins(_) | FaultUpdate::Injected(_) | FaultUpdate::Over(_) => {}
+                FaultUpdate::Begins(_)
+                | FaultUpdate::Injected(_)
+                | FaultUpdate::Over(_)
+                | FaultUpdate::Info(_) => {}
             }
         }
         let measured = self.context.measured.get().map(|measured| &measured.summary);

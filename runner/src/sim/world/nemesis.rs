@@ -85,6 +85,7 @@ impl World<'_> {
         let plan = self.build.plan;
         let now_ns = self.now_ns;
         self.nemesis.faults.injector = Injector::new(&plan.faults, plan.workload.clients, now_ns);
+        self.nemesis.faults.injector.demand(plan.liveness_demand());
         self.nemesis.is_active = true;
         self.step_nemesis();
     }
@@ -126,7 +127,7 @@ impl World<'_> {
                 FaultUpdate::Over(record) => self.recording.faults.push(record),
                 FaultUpdate::Burst(burst) => self.shared.burst = Some(burst),
                 FaultUpdate::Load(load) => self.shared.load = load,
-                FaultUpdate::Begins(_) | FaultUpdate::Injected(_) => {}
+                FaultUpdate::Begins(_) | FaultUpdate::Injected(_) | FaultUpdate::Info(_) => {}
             }
         }
         let known_ns = self.nemesis.again_ns.filter(|at_ns| *at_ns > self.now_ns);

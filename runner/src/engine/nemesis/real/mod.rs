@@ -270,6 +270,10 @@ impl FaultBackend for &RealBackend {
         self.cluster.recorder().acknowledged_writes()
     }
 
+    fn stalled_ns(&self) -> u64 {
+        self.cluster.recorder().stalled_ns()
+    }
+
     fn process(&self, node: u32) -> ProcessState {
         self.cluster.process(node)
     }

@@ -1,0 +1,265 @@
+//! Keeps the faults as they are while a healthy majority acknowledges no write.
+//!
+//! Healing a fault, or injecting the next one, usually repairs a stuck cluster. If that happened
+//! before the liveness bound, the outage would prove nothing. The schedule therefore stands still
+//! until a write succeeds or the bound has passed. The verdict is left to the `liveness` check.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use whitewater_checker::internal::MILLISECOND;
+
+use super::act::ProcessState;
+use super::active_fault::ActiveFault;
+use super::backend::FaultBackend;
+use crate::engine::proxy::Endpoint;
+use crate::engine::workload::Routing;
+
+/// A shorter outage is an ordinary election, which many faults are meant to interrupt.
+const ORDINARY_ELECTIONS: u64 = 2;
+const ORDINARY_LEAST_MS: u64 = 1_000;
+/// Added to the bound, because the check leaves out the second after a stall of the machine.
+const MARGIN_MS: u64 = 1_500;
+/// A stall of the machine restarts the wait, but it never lasts longer than this many bounds.
+const BOUNDS_MAX: u64 = 3;
+
+/// What a run may expect of a healthy majority.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LivenessDemand {
+    /// The time within which it must serve. `None` means that the schedule never waits.
+    pub(crate) bound_ms: Option<u64>,
+    /// Whether the target claims to serve without any minority. A fixed primary does not.
+    pub(crate) fails_over: bool,
+    /// Whether some traffic between nodes bypasses the partitions.
+    pub(crate) do_partitions_leak: bool,
+}
+
+impl LivenessDemand {
+    /// The longest time for which one outage can delay the schedule.
+    pub(crate) fn wait_max_ms(self) -> u64 {
+        self.bound_ms.map_or(0, |bound_ms| BOUNDS_MAX * (bound_ms + MARGIN_MS))
+    }
+}
+
+/// The state of the schedule, as far as it matters to an [`OutageWait`].
+pub(super) struct Situation<'a> {
+    pub(super) faults: &'a [ActiveFault],
+    /// The number of clients that are following the workload. It is 0 while they only read.
+    pub(super) clients: u32,
+    pub(super) election_ms: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct OutageWait {
+    pub(super) demand: LivenessDemand,
+    /// The healthy nodes, each with the time since which it has been healthy.
+    healthy: BTreeMap<u32, u64>,
+    /// The acknowledged writes at the previous step, and the time of that step.
+    writes: BTreeMap<u32, u64>,
+    stepped_ns: u64,
+    /// The last write was acknowledged no earlier than this.
+    served_ns: u64,
+    /// The sets of nodes that have acknowledged a write without the others.
+    sufficient: BTreeSet<BTreeSet<u32>>,
+    since_ns: Option<u64>,
+    /// When a wait last ended without a write.
+    pub(super) expired_ns: Option<u64>,
+}
+
+impl OutageWait {
+    /// Whether the schedule must stand still.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.since_ns.is_some()
+    }
+
+    /// Begins or ends a wait.
+    pub(super) fn step(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
+        let (since_ns, now_ns) = (self.since_ns.take(), backend.now_ns());
+        let Some(bound_ms) = self.demand.bound_ms else { return };
+        let healthy = situation.unaffected(backend.nodes(), self.demand);
+        let since = |node| (node, self.healthy.get(&node).copied().unwrap_or(now_ns));
+        self.healthy = healthy.into_iter().map(since).collect();
+        self.note_writes(situation, backend);
+        let ordinary_ns = situation.ordinary_outage_ms().min(bound_ms / 2) * MILLISECOND;
+        if self.outage_ns(backend) <= ordinary_ns {
+            return;
+        }
+        // A node may have crashed by itself. Reading the process states is too slow for every step.
+        self.healthy.retain(|node, _| matches!(backend.process(*node), ProcessState::Runs(_)));
+        if self.outage_ns(backend) <= ordinary_ns || !self.must_serve(backend) {
+            return;
+        }
+        let since_ns = since_ns.unwrap_or(now_ns);
+        let end_ns = since_ns.max(backend.stalled_ns()) + (bound_ms + MARGIN_MS) * MILLISECOND;
+        if now_ns < end_ns.min(since_ns + self.demand.wait_max_ms() * MILLISECOND) {
+            self.since_ns = Some(since_ns);
+        } else {
+            self.expired_ns = Some(now_ns);
+        }
+    }
+
+    fn note_writes(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
+        let writes = backend.acknowledged_writes();
+        if writes != self.writes {
+            // The times are those of the invocations, and a slow write was invoked long ago.
+            self.served_ns = writes.values().copied().fold(self.stepped_ns, u64::max);
+            let is_proof = |(node, invoked_ns): (&u32, &u64)| {
+                self.healthy.contains_key(node)
+                    && situation.faults.iter().all(|it| it.has_lasted_since(*invoked_ns))
+            };
+            if writes.iter().any(is_proof) {
+                self.sufficient.insert(self.healthy.keys().copied().collect());
+            }
+        }
+        (self.writes, self.stepped_ns) = (writes, backend.now_ns());
+    }
+
+    /// For how long one majority has been healthy without a write.
+    fn outage_ns(&self, backend: &dyn FaultBackend) -> u64 {
+        let mut since: Vec<u64> = self.healthy.values().copied().collect();
+        since.sort_unstable();
+        let majority_ns = since.get(backend.nodes().len() / 2);
+        majority_ns.map_or(0, |it| backend.now_ns().saturating_sub(self.served_ns.max(*it)))
+    }
+
+    /// Whether it is worth waiting for the healthy nodes to acknowledge a write.
+    fn must_serve(&self, backend: &dyn FaultBackend) -> bool {
+        // The workload has no writes, or this outage has already exceeded the bound.
+        if self.writes.is_empty() || self.expired_ns > Some(self.served_ns) {
+            return false;
+        }
+        // Without a claim, nodes only have to do again what they have done before.
+        let are_healthy =
+            |nodes: &BTreeSet<u32>| nodes.iter().all(|it| self.healthy.contains_key(it));
+        self.demand.fails_over
+            || self.healthy.len() == backend.nodes().len()
+            || self.sufficient.iter().any(are_healthy)
+    }
+}
+
+impl Situation<'_> {
+    /// The nodes that no fault affects. There are none if a fault can keep a correct majority from
+    /// serving.
+    fn unaffected(&self, mut nodes: Vec<u32>, demand: LivenessDemand) -> Vec<u32> {
+        nodes.retain(|node| self.faults.iter().all(|fault| !fault.nodes.contains(node)));
+        let is_cut = |from, to: &u32| {
+            self.faults
+                .iter()
+                .flat_map(ActiveFault::links)
+                .any(|it| *it == (from, Endpoint::Node(*to)))
+        };
+        // A node that can send but not receive keeps its followers, or deposes every new leader.
+        // Basic Raft is not live then.
+        let is_silenced = |node: &u32| {
+            !demand.do_partitions_leak && nodes.iter().all(|to| is_cut(Endpoint::Node(*node), to))
+        };
+        let frees_them = |fault: &ActiveFault| {
+            fault.record.scope().frees_the_others()
+                && (fault.links().next().is_none() || fault.nodes.iter().all(is_silenced))
+        };
+        // With very few clients, all writers can be cut off together with the leader.
+        let can_write = |client| {
+            !Routing::for_client(client, 1).only_reads()
+                && !nodes.iter().any(|to| is_cut(Endpoint::Client(client), to))
+        };
+        let can_serve = self.faults.iter().all(frees_them) && (0..self.clients).any(can_write);
+        if can_serve { nodes } else { Vec::new() }
+    }
+
+    /// The longest outage for which the schedule does not wait.
+    fn ordinary_outage_ms(&self) -> u64 {
+        // A stored plan may know the server's speed better than this run does so far.
+        let planned =
+            self.faults.iter().filter_map(|it| Some(it.planned.until_failover?.within_ms / 2));
+        planned.fold(ORDINARY_ELECTIONS * self.election_ms, u64::min).max(ORDINARY_LEAST_MS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{FakeBackend, execute_with, planned, times};
+    use super::super::{Injector, PlannedFault};
+    use super::*;
+
+    const DEMAND: LivenessDemand =
+        LivenessDemand { bound_ms: Some(10_000), fails_over: true, do_partitions_leak: false };
+
+    /// A cluster that acknowledges no write between these times.
+    fn stuck(outage_ms: std::ops::Range<u64>) -> FakeBackend {
+        let mut backend = FakeBackend::default();
+        backend.writes_from_ms.insert(2, 0);
+        backend.outage_ms = outage_ms;
+        backend
+    }
+
+    /// The start and end of each fault, in whole seconds.
+    fn spans(
+        backend: FakeBackend,
+        demand: LivenessDemand,
+        clients: u32,
+        faults: &[PlannedFault],
+    ) -> Vec<(u64, u64)> {
+        let mut injector = Injector::new(faults, clients, 0);
+        injector.demand(demand);
+        let (_, records) = execute_with(backend, injector, &[]);
+        records.iter().map(times).map(|(from, to)| (from / 1_000, to / 1_000)).collect()
+    }
+
+    /// When a fault that is planned from second 1 to second 3 ends.
+    fn end(fault: &str, backend: FakeBackend, demand: LivenessDemand, clients: u32) -> u64 {
+        spans(backend, demand, clients, &[planned(1, fault, (1_000, 2_000))])[0].1
+    }
+
+    #[test]
+    fn a_fault_lasts_until_the_majority_serves_or_the_bound_has_passed() {
+        for fault in [
+            "kill-leader",
+            "pause-leader",
+            "pause-follower",
+            "partition-leader-mute",
+            "partition-leader-with-clients",
+        ] {
+            let ends =
+                [2_000, 7_000, 99_000].map(|to_ms| end(fault, stuck(1_000..to_ms), DEMAND, 4));
+            assert_eq!(ends, [3, 7, 13], "{fault}");
+        }
+    }
+
+    #[test]
+    fn a_fault_that_can_stop_a_correct_cluster_ends_as_planned() {
+        let leaking = LivenessDemand { do_partitions_leak: true, ..DEMAND };
+        for (fault, demand, clients) in [
+            ("kill-majority", DEMAND, 4),
+            ("partition-leader-deaf", DEMAND, 4),
+            ("partition-bridge", DEMAND, 4),
+            ("partition-leader-with-clients", DEMAND, 2),
+            ("partition-isolate-leader", leaking, 4),
+        ] {
+            assert_eq!(end(fault, stuck(1_000..99_000), demand, clients), 3, "{fault}");
+        }
+    }
+
+    #[test]
+    fn no_new_fault_repairs_an_outage_and_one_outage_is_awaited_once() {
+        let faults = [planned(1, "kill-leader", (3_000, 2_000))];
+        assert_eq!(spans(stuck(1_000..99_000), DEMAND, 4, &faults), [(13, 15)]);
+    }
+
+    #[test]
+    fn a_target_that_claims_no_failover_must_only_repeat_one_that_it_has_shown() {
+        let demand = LivenessDemand { fails_over: false, ..DEMAND };
+        assert_eq!(end("pause-leader", stuck(900..99_000), demand, 4), 3);
+        let faults =
+            [planned(1, "kill-leader", (0, 500)), planned(2, "pause-leader", (1_000, 2_000))];
+        assert_eq!(spans(stuck(900..99_000), demand, 4, &faults)[1], (1, 13));
+    }
+
+    #[test]
+    fn a_stall_of_the_machine_restarts_the_wait_within_a_limit() {
+        let ends = [8_000, 99_000].map(|until_ms| {
+            let mut backend = stuck(1_000..99_000);
+            backend.stalls_until_ms = until_ms;
+            end("pause-leader", backend, DEMAND, 4)
+        });
+        assert_eq!(ends, [19, 36]);
+    }
+}
