@@ -25,6 +25,9 @@ const NEED_MORE: [&str; 4] = ["undisturbed-leader", "outside", "agreement", "dur
 const OF_LASTING_NODES: &str = "terms";
 /// On a prefix, this check only reports state hashes that differ at the same applied index.
 const OF_STATES: &str = "final-state";
+/// An outage that has exceeded its bound can only grow. A stall that excuses it is recorded within
+/// a second, so the next look would see it.
+const OF_OUTAGES: &str = "liveness";
 
 /// Follows the findings of a running test from one look to the next.
 #[derive(Clone, Debug, Default)]
@@ -60,7 +63,8 @@ impl Certainty {
         let are_replaced = self.are_replaced;
         let of_beginning = |name: &str| {
             let needs_more = NEED_MORE.contains(&name) || are_replaced && name == OF_LASTING_NODES;
-            (check_level(name) <= CheckLevel::Clients || name == OF_STATES) && !needs_more
+            (check_level(name) <= CheckLevel::Clients || [OF_STATES, OF_OUTAGES].contains(&name))
+                && !needs_more
         };
         let checks = analysis.checks.iter();
         let broken = checks.filter(|it| it.state == CheckState::Broken && of_beginning(&it.name));
@@ -131,6 +135,14 @@ mod tests {
     }
 
     #[test]
+    fn an_outage_is_certain_on_the_second_look() {
+        let (mut certainty, stuck) =
+            (Certainty::default(), broken(&[(OF_OUTAGES, "no-service", 7)]));
+        assert_eq!(certainty.look(&stuck), Look::Perhaps);
+        assert_eq!(certainty.look(&stuck), Look::Certain("liveness/no-service".into()));
+    }
+
+    #[test]
     fn the_finding_that_will_lead_the_report_decides() {
         let both = broken(&[("linearizability", "stale-read", 7), ("read-index", "behind", 8)]);
         let mut certainty = Certainty::default();
@@ -140,7 +152,7 @@ mod tests {
 
     #[test]
     fn checks_that_need_the_whole_run_never_stop_it_early() {
-        let late = ["liveness", "recovery", "strength", "canary", "run"];
+        let late = ["recovery", "strength", "canary", "run"];
         for name in late.into_iter().chain(NEED_MORE).chain([OF_LASTING_NODES]) {
             let mut certainty = Certainty::new(true);
             for _ in 0..3 {

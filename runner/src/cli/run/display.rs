@@ -60,7 +60,8 @@ impl Display {
             (RunEvent::Tick(snapshot), Some(bars)) => {
                 bars.operations.set_message(snapshot.to_string());
                 let done = snapshot.faults_for.map(|done| done.as_millis() as u64);
-                done.into_iter().for_each(|done| bars.time.set_position(done));
+                // The faults can take longer than planned.
+                done.min(bars.time.length()).into_iter().for_each(|it| bars.time.set_position(it));
             }
             (RunEvent::Tick(_), None) => {}
             (RunEvent::Phase(_), Some(bars)) => bars.time.set_message(text()),

@@ -276,7 +276,7 @@ impl<'a> Phases<'a> {
     /// The time elapsed in the fault phase, or `None` in any other phase.
     pub(crate) fn faults_for_ns(&self, now_ns: u64) -> Option<u64> {
         match self.awaited {
-            Awaited::Plan(origin_ns) => Some((now_ns - origin_ns).min(self.faults_ns())),
+            Awaited::Plan(origin_ns) => Some(now_ns - origin_ns),
             _ => None,
         }
     }
