@@ -15,6 +15,7 @@
 //! if stalls or faults left it little or nothing to examine.
 //! [`crate::recording::bounds`] derives the bounds.
 
+mod conduct;
 mod outage;
 mod stretches;
 

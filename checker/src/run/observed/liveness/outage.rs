@@ -4,6 +4,7 @@ use whitewater_history::analysis::Finding;
 use whitewater_history::history::{History, Operation};
 use whitewater_history::internal::{MILLISECOND, seconds};
 
+use super::conduct::{Conduct, IDLE_LEADER, NO_ELECTION, NO_LEADER};
 use super::stretches::Stretch;
 use super::{SLOW_ADVICE, has_requests, stalled_ns};
 use crate::recording::fault::FaultRecord;
@@ -69,17 +70,15 @@ impl Outage<'_> {
         // If the traces contain no campaign at all, they may simply not record campaigns.
         let within_ms = self.observed.bounds?.stands_within_ms;
         let within_ms = within_ms.filter(|_| self.stood().next().is_some());
-        let headline = "A healthy majority without a leader held no election.";
-        self.broken(within_ms, rest, "no-election", headline, || {
+        self.broken(within_ms, rest, "no-election", NO_ELECTION, || {
             let lasted = seconds(rest.1 - rest.0);
             format!("none of them was leader, and no node campaigned for {lasted} of that time")
         })
     }
 
     fn no_leader(&self) -> Option<Finding> {
-        let headline = "A healthy majority did not elect a leader within the time limit.";
         let within_ms = self.observed.bounds?.leader_within_ms;
-        self.broken(within_ms, self.stretch.span, "no-leader", headline, || {
+        self.broken(within_ms, self.stretch.span, "no-leader", NO_LEADER, || {
             let begun = self.elections();
             format!("none of them was leader, and none of {begun} elections succeeded")
         })
@@ -92,9 +91,8 @@ impl Outage<'_> {
             Some((id, reign.term, intersection(reign.span, self.stretch.span)?))
         });
         let (node, term, reign) = parts.max_by_key(|(.., part)| part.1 - part.0)?;
-        let headline = "A leader connected to a majority served no request within the time limit.";
         let within_ms = self.observed.bounds?.in_office_within_ms;
-        let broken = self.broken(within_ms, reign, "no-service", headline, || {
+        let broken = self.broken(within_ms, reign, "no-service", IDLE_LEADER, || {
             let lasted = seconds(reign.1 - reign.0);
             format!(
                 "no operation succeeded, although n{node} was the leader of term {term} for \
@@ -105,12 +103,22 @@ impl Outage<'_> {
     }
 
     fn no_service(&self) -> Option<Finding> {
-        let headline = "A healthy majority served no request within the time limit.";
         let within_ms = self.observed.bounds?.service_within_ms;
-        self.broken(within_ms, self.stretch.span, "no-service", headline, || {
-            let begun = self.elections();
-            format!("no operation succeeded ({begun} elections were started)")
-        })
+        let broken = self.broken(within_ms, self.stretch.span, "no-service", "", || match self
+            .stood()
+            .next()
+        {
+            Some(_) => {
+                format!("no operation succeeded ({} elections were started)", self.elections())
+            }
+            // Only a trace shows every election.
+            None => "no operation succeeded".to_owned(),
+        })?;
+        Some(Finding { headline: self.conduct().headline().to_owned(), ..broken })
+    }
+
+    fn conduct(&self) -> Conduct {
+        Conduct::of(self.observed, &self.names(), self.stretch.span)
     }
 
     /// Checks each of the given parts of the stretch separately.
@@ -147,12 +155,13 @@ impl Outage<'_> {
             later_ns => format!("Starting {} into the outage, ", seconds(later_ns)),
         };
         let explanation = format!(
-            "{} {lead}{} were running, connected and free of faults for {}, but {}. The limit is \
+            "{} {lead}{} were running, connected and free of faults for {}, but {}.{} The limit is \
              {}{stalled}.{}",
             self.ending(),
             self.names().join(", "),
             seconds(self.stretch.length_ns()),
             symptom(),
+            self.conduct().sentence(),
             seconds(bound_ns),
             self.leaders(),
         );
@@ -167,10 +176,11 @@ impl Outage<'_> {
         }
         let explanation = format!(
             "{} {} were running, connected and free of faults for {}, but no operation \
-             succeeded. At most {} is expected.{} {SLOW_ADVICE}",
+             succeeded.{} At most {} is expected.{} {SLOW_ADVICE}",
             self.ending(),
             self.names().join(", "),
             seconds(self.stretch.length_ns()),
+            self.conduct().sentence(),
             seconds(expected_ns),
             self.leaders(),
         );
