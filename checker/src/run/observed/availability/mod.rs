@@ -6,7 +6,7 @@
 //! `recovery_allowance_ms`. The longest server start-up time is added to that, because a machine
 //! that starts servers slowly also recovers slowly. The remaining time is *stable*, and clients
 //! must be served in it. Outside interference does not excuse downtime, whether or not it was
-//! detected.
+//! detected. Measured stalls of the machine are left out, as they are for every time bound.
 //!
 //! The downtime allowed in the stable time is 10% ([`UNCAUSED_SHARE`]) plus one recovery. This
 //! covers spontaneous elections on a busy machine.
@@ -22,10 +22,11 @@ use std::collections::HashMap;
 use whitewater_history::internal::{MILLISECOND, seconds};
 
 use super::Observed;
-use super::liveness::{OUTAGE_OPERATIONS_MIN, SLOW_ADVICE, STOPPED, Stretches, gaps, load_spans};
+use super::liveness::{OUTAGE_OPERATIONS_MIN, STOPPED, Stretches, gaps, load_spans};
 use crate::recording::fault::FaultRecord;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::recording::spans::{Span, length_ns, overlap_ns, union, without};
+use crate::recording::starvation::Starvation;
 
 /// A longer gap between two successful operations counts as downtime. Half a second is about one
 /// election timeout of the bundled server, and far above its normal latency.
@@ -33,6 +34,8 @@ pub const AVAILABILITY_GAP_NS: u64 = 500_000_000;
 
 /// The fraction of time that the cluster may be down without a fault to explain it.
 const UNCAUSED_SHARE: f64 = 0.1;
+
+const ADVICE: &str = "Look at the outages in the report's timeline, and at the nodes' logs.";
 
 /// The expected and actual availability of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +72,9 @@ impl Availability {
         let losses = moments.iter().filter(|at_ns| was_served(**at_ns, &gaps)).count() as u64;
         let with_majority: Vec<Span> =
             without(stretches.healthy(span), &load_spans(history, &[STOPPED]));
+        let starvation = Starvation::from_history(Some(history));
+        let with_majority: Vec<Span> =
+            with_majority.into_iter().flat_map(|span| starvation.free(span)).collect();
         let recoveries = moments.into_iter().map(|at_ns| (at_ns, at_ns + allowance_ns)).collect();
         let expected = without(with_majority.iter().copied(), &union(recoveries));
         let long: Vec<Span> = gaps
@@ -105,7 +111,7 @@ impl Availability {
                 format!(
                     "The cluster had a healthy majority for {}, but served nothing for {} of \
                      that time. The limit is {}: {} for each of {} leader losses and one spare, \
-                     plus {:.0} % of the time. {SLOW_ADVICE}",
+                     plus {:.0} % of the time. {ADVICE}",
                     seconds(self.with_majority_ns),
                     seconds(self.away_ns),
                     seconds(self.away_allowed_ns()),
@@ -118,7 +124,7 @@ impl Availability {
         Some(format!(
             "The cluster had a healthy majority for {} (excluding {} after each leader loss), \
              but served nothing for {} of that time. The limit is {}: {:.0} % of the time plus \
-             one recovery. {SLOW_ADVICE}",
+             one recovery. {ADVICE}",
             seconds(self.expected_ns),
             seconds(self.allowance_ns),
             seconds(self.lost_ns),

@@ -4,6 +4,7 @@ use whitewater_history::internal::written::source;
 
 use super::*;
 use crate::recording::bounds::LivenessBounds;
+use crate::recording::fact::{Fact, StallSymptom};
 use crate::recording::fault::FaultStatus;
 use crate::run::observed::written::{self, S, clients, five, process};
 
@@ -166,4 +167,15 @@ fn interval_arithmetic() {
     assert_eq!(without([(0, 2)], &[]), [(0, 2)]);
     assert_eq!(overlap_ns((0, 5), (3, 9)), 2);
     assert_eq!(overlap_ns((0, 2), (3, 9)), 0);
+}
+
+#[test]
+fn only_a_measured_stall_excuses_downtime() {
+    let mut run = observed(|at_ms| !(10_000..20_000).contains(&at_ms), &five(), &[], Some(2_000));
+    let text = Availability::measure(&run).unwrap().shortfall().unwrap();
+    assert!(!text.contains("machine"), "{text}");
+    let mut stall = Fact::Starved { for_ms: 9_000, sign: StallSymptom::CpuPressure }.event();
+    stall.time_ns = 19 * S;
+    run.history.as_mut().unwrap().history.nemesis.push((0, stall));
+    assert_eq!(Availability::measure(&run).unwrap().shortfall(), None);
 }

@@ -40,9 +40,6 @@ pub(crate) const OUTAGE_OPERATIONS_MIN: usize = 5;
 /// Clients time out after one second, so a longer time without any client event means that the host
 /// stalled.
 const STILL_NS: u64 = 1_500_000_000;
-/// The advice for downtime that makes a run undecided.
-pub(crate) const SLOW_ADVICE: &str = "A busy machine can cause this, so it is not a violation. Run \
-    again on an idle machine; if it recurs, look at the outages in the report's timeline.";
 
 pub(crate) fn liveness(observed: &Observed) -> Assessment {
     if observed.bounds.is_none() && observed.target.is_some() {
@@ -169,7 +166,7 @@ impl Outages {
                         None => outages.late.push(unproven(broken, &stalls)),
                     },
                 },
-                None => outages.late.extend(outage.later()),
+                None => outages.late.extend(outage.later(&starvation)),
             }
         }
         outages

@@ -6,10 +6,11 @@ use whitewater_history::internal::{MILLISECOND, seconds};
 
 use super::conduct::{Conduct, IDLE_LEADER, NO_ELECTION, NO_LEADER};
 use super::stretches::Stretch;
-use super::{SLOW_ADVICE, has_requests, stalled_ns};
+use super::{has_requests, stalled_ns};
 use crate::recording::fault::FaultRecord;
 use crate::recording::legacy::fault_words;
 use crate::recording::spans::{Span, between, intersection};
+use crate::recording::starvation::Starvation;
 use crate::run::observed::Observed;
 use crate::run::raft::Leadership;
 
@@ -156,7 +157,7 @@ impl Outage<'_> {
         };
         let explanation = format!(
             "{} {lead}{} were running, connected and free of faults for {}, but {}.{} The limit is \
-             {}{stalled}.{}",
+             {}{stalled}.{}{}",
             self.ending(),
             self.names().join(", "),
             seconds(self.stretch.length_ns()),
@@ -164,19 +165,28 @@ impl Outage<'_> {
             self.conduct().sentence(),
             seconds(bound_ns),
             self.leaders(),
+            self.how_to_set_the_limit(),
         );
         Some(self.finding(anomaly, headline, explanation))
     }
 
     /// The undecided finding for an outage that is within the bound but longer than expected.
-    pub(super) fn later(&self) -> Option<Finding> {
+    pub(super) fn later(&self, starvation: &Starvation) -> Option<Finding> {
         let expected_ns = self.observed.bounds?.service_expected_ms? * MILLISECOND;
         if self.stretch.length_ns() <= expected_ns {
             return None;
         }
+        let advice = match starvation.excuse(self.stretch.span, expected_ns) {
+            Some(stalls) => format!("{stalls}. Run again on a less busy machine."),
+            None => format!(
+                "A violation needs more than {}. Look at the nodes' logs for that time.{}",
+                seconds(self.observed.bounds?.service_within_ms? * MILLISECOND + self.stalled_ns),
+                self.how_to_set_the_limit()
+            ),
+        };
         let explanation = format!(
             "{} {} were running, connected and free of faults for {}, but no operation \
-             succeeded.{} At most {} is expected.{} {SLOW_ADVICE}",
+             succeeded.{} At most {} is expected.{} {advice}",
             self.ending(),
             self.names().join(", "),
             seconds(self.stretch.length_ns()),
@@ -186,6 +196,15 @@ impl Outage<'_> {
         );
         let headline = "A healthy majority was unavailable for longer than expected.";
         Some(self.finding("too-little-service", headline, explanation))
+    }
+
+    /// A sentence with a leading space, if the limit is only the default for an unknown server.
+    fn how_to_set_the_limit(&self) -> &'static str {
+        let is_default = self.observed.bounds.is_some_and(|it| it.service_expected_ms.is_some());
+        match is_default && self.observed.target.is_some() {
+            true => " If the server promises another limit, set `[times] liveness`.",
+            false => "",
+        }
     }
 
     /// A finding that spans the whole outage.
