@@ -16,6 +16,10 @@ pub struct StoredFault {
     /// Why the fault was skipped. Older runs have only the text, so prefer [`Self::skip_cause`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skip: Option<SkipCause>,
+    /// For a fault that tests failover: whether an unaffected node acknowledged a write before the
+    /// wait for it ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_over: Option<bool>,
 }
 
 /// Why a fault was skipped. The record's `reason` says the same for people.

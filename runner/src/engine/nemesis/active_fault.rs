@@ -43,6 +43,8 @@ pub(super) struct ActiveFault {
     awaited: Option<UntilFailover>,
     /// When a write showed that the cluster had failed over.
     failover_ns: Option<u64>,
+    /// Whether the wait for the failover has run its course.
+    has_waited: bool,
     /// The latest end according to the plan.
     pub(super) plan_end_ms: u64,
     /// Kill immediately, instead of at the node's next disk write.
@@ -87,6 +89,7 @@ impl ActiveFault {
             until_ns: backend.now_ns() + planned.duration_ms * MILLISECOND,
             awaited: planned.until_failover,
             failover_ns: None,
+            has_waited: false,
             plan_end_ms: planned.end_ms(),
             at_once: planned.at_once,
             kept_until: planned.stage.as_ref().and_then(|stage| stage.until),
@@ -299,7 +302,7 @@ impl ActiveFault {
             None => format!("no other node acknowledged a write within {waited_s:.1} s"),
         };
         self.record.effects.push(effect);
-        self.awaited = None;
+        (self.awaited, self.has_waited) = (None, true);
         false
     }
 
@@ -359,7 +362,10 @@ impl ActiveFault {
         self.record.healed_at_ns = is_healed.then(|| backend.now_ns());
         self.note_leaders(backend);
         self.state = State::Over;
-        notes.push(FaultUpdate::Over(self.record.clone().into()));
+        // In a sequence, the wait only paces the stages, and no majority may be left.
+        let is_test = self.has_waited && self.planned.stage.is_none();
+        let failed_over = is_test.then_some(self.failover_ns.is_some());
+        notes.push(FaultUpdate::Over(StoredFault { failed_over, ..self.record.clone().into() }));
     }
 
     /// Records the leader changes between the start and the end of the fault.

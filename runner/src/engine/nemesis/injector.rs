@@ -565,7 +565,8 @@ impl Injector {
     fn skip(&mut self, waiting: &PendingFault, reason: &SkipReason) {
         let status = FaultStatus::Skipped { reason: reason.to_string() };
         let record = FaultRecord { status, ..self.record(waiting) };
-        self.notes.push(FaultUpdate::Over(StoredFault { record, skip: Some(reason.cause()) }));
+        self.notes
+            .push(FaultUpdate::Over(StoredFault { skip: Some(reason.cause()), ..record.into() }));
     }
 }
 

@@ -28,6 +28,7 @@ use whitewater_history::internal::{Assessment, Heading, MILLISECOND, SHOWN_MAX, 
 
 use super::stuck::is_write;
 use super::{Observed, began_ns};
+use crate::recording::legacy::fault_words;
 use crate::recording::spans::{Span, between, length_ns, overlap_ns, without};
 use crate::recording::starvation::{Starvation, unproven};
 use crate::store::run_folder::{HISTORY, PROCESSES};
@@ -87,11 +88,35 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
     let broken = [all.broken, writes.broken].concat();
     let late = [all.late, writes.late].concat();
     match (broken.len() as u64, late.len() as u64) {
-        (0, 0) => return as_far_as_examined(summary, history, &stretches),
+        (0, 0) => {
+            return healed_too_soon(observed, history, service_ms)
+                .unwrap_or_else(|| as_far_as_examined(summary, history, &stretches));
+        }
         (0, count) => summary += &format!("; longer than expected {}", times(count)),
         (count, _) => summary += &format!("; exceeded {}", times(count)),
     }
     HEADING.result(CheckState::Broken, summary, broken).with_undecided(late).listing(SHOWN_MAX)
+}
+
+/// The result if a test of failover was given up before the bound. The cluster might never have
+/// served again without the heal, so the check must not hold.
+fn healed_too_soon(observed: &Observed, history: &History, bound_ms: u64) -> Option<Assessment> {
+    let mut given_up = observed.stored_faults.iter().filter(|it| it.failed_over == Some(false));
+    given_up.find_map(|fault| {
+        let (from_ns, to_ns) = (fault.effective_at_ns?, fault.healed_at_ns?);
+        // An isoearlyd primary may go on serving by itself, which is no outage.
+        let early = history.invoked_during((from_ns, from_ns.midpoint(to_ns)));
+        if early.iter().any(|it| is_write(it) && it.outcome == Outcome::Ok) {
+            return None;
+        }
+        let why = format!(
+            "the cluster did not fail over during {}, which was healed after {}; the limit is {}",
+            fault_words(fault),
+            seconds(to_ns - from_ns),
+            seconds(bound_ms * MILLISECOND)
+        );
+        Some(HEADING.not_exercised(&why, "`[times] liveness`, if the server is meant to fail over"))
+    })
 }
 
 /// The result if no outage was too long. The check holds only if it could examine at least half of

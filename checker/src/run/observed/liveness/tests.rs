@@ -10,6 +10,7 @@ use crate::recording::bounds::LivenessBounds;
 use crate::recording::fact::{Fact, StallSymptom};
 use crate::recording::fault::FaultRecord;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
+use crate::recording::stored_fault::StoredFault;
 use crate::run::observed::written::{S, clients, fault, five, process};
 use crate::run::raft::{Line, LineLocation, Nodes};
 
@@ -377,4 +378,20 @@ fn an_outage_during_a_host_stall_is_undecided() {
     assert_eq!((short.state, short.findings.len()), (CheckState::Broken, 1), "{short:?}");
     assert_eq!(short.findings[0].anomaly, "no-service");
     assert_eq!(state(&[(3_000, 8_000)]).state, CheckState::Broken);
+}
+
+#[test]
+fn the_check_does_not_hold_if_a_failover_was_given_up_before_the_bound() {
+    let state = |failed_over| {
+        let pause = fault("pause", &[1], 10, Some(13));
+        let stored_faults = vec![StoredFault { failed_over, ..pause.clone().into() }];
+        liveness(&Observed {
+            faults: vec![pause],
+            stored_faults,
+            ..observed((10, 13), &Nodes::default(), PROMISES)
+        })
+        .state
+    };
+    assert_eq!([None, Some(true)].map(state), [CheckState::Holds; 2]);
+    assert_eq!(state(Some(false)), CheckState::NotExercised);
 }
