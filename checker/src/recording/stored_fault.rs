@@ -20,6 +20,9 @@ pub struct StoredFault {
     /// wait for it ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_over: Option<bool>,
+    /// The id of the planned fault that this one repeats.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<u32>,
 }
 
 /// Why a fault was skipped. The record's `reason` says the same for people.
@@ -43,6 +46,16 @@ pub enum SkipCause {
 }
 
 impl StoredFault {
+    /// The id of this fault's entry in the plan.
+    pub fn planned_id(&self) -> u32 {
+        self.repeats.unwrap_or(self.id)
+    }
+
+    /// Whether any try of the same planned fault was injected.
+    pub fn was_injected_in(&self, all: &[StoredFault]) -> bool {
+        all.iter().any(|it| it.planned_id() == self.planned_id() && it.was_injected())
+    }
+
     /// Why the fault was skipped. `None` if it was or may have been injected.
     pub fn skip_cause(&self) -> Option<SkipCause> {
         let FaultStatus::Skipped { reason } = &self.status else { return None };

@@ -20,8 +20,8 @@ use whitewater_checker::run::custom::Test;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{
-    Environment, FAULTS, HISTORY, LAST_FAILED, PLAN, Part, REPLAY_RUNS, REPLAYS, REPORT, RunRecord,
-    WITNESS_PLAN,
+    Environment, HISTORY, LAST_FAILED, PLAN, Part, REPLAY_RUNS, REPLAYS, REPORT, RunRecord,
+    STORED_FAULTS, WITNESS_PLAN,
 };
 use whitewater_history::analysis::Finding;
 use whitewater_processes::OWN_PROGRAM;
@@ -389,9 +389,9 @@ impl OriginalRun {
             Some(finding.at_ns? + if finding.until_ns.is_some() { NEXT_NS } else { 0 })
         });
         let Some(at_ns) = certain else { return all };
-        let faults = FAULTS.read_leniently(&self.folder.path, &mut Vec::new());
+        let faults = STORED_FAULTS.read_leniently(&self.folder.path, &mut Vec::new());
         let has_begun = |id: u32| {
-            let mut of_plan = faults.iter().filter(|fault| fault.id == id);
+            let mut of_plan = faults.iter().filter(|fault| fault.planned_id() == id);
             of_plan.any(|fault| fault.started_at_ns.is_some_and(|begun_ns| begun_ns <= at_ns))
         };
         let last = self.plan.faults.iter().rposition(|planned| has_begun(planned.id));

@@ -365,7 +365,11 @@ impl ActiveFault {
         // In a sequence, the wait only paces the stages, and no majority may be left.
         let is_test = self.has_waited && self.planned.stage.is_none();
         let failed_over = is_test.then_some(self.failover_ns.is_some());
-        notes.push(FaultUpdate::Over(StoredFault { failed_over, ..self.record.clone().into() }));
+        notes.push(FaultUpdate::Over(StoredFault {
+            failed_over,
+            repeats: self.planned.repeats,
+            ..self.record.clone().into()
+        }));
     }
 
     /// Records the leader changes between the start and the end of the fault.

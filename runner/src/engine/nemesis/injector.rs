@@ -63,6 +63,8 @@ pub(crate) struct Injector {
     election_ms: Option<u64>,
     /// The finished faults, with the start times and durations that they really had.
     pub(crate) executed: Vec<PlannedFault>,
+    /// The finished and skipped faults whose updates have been taken.
+    pub(crate) outcomes: Vec<StoredFault>,
 }
 
 impl Injector {
@@ -144,6 +146,11 @@ impl Injector {
     }
 
     pub(crate) fn take_updates(&mut self) -> Vec<FaultUpdate> {
+        for note in &self.notes {
+            if let FaultUpdate::Over(fault) = note {
+                self.outcomes.push(fault.clone());
+            }
+        }
         mem::take(&mut self.notes)
     }
 
@@ -565,8 +572,11 @@ impl Injector {
     fn skip(&mut self, waiting: &PendingFault, reason: &SkipReason) {
         let status = FaultStatus::Skipped { reason: reason.to_string() };
         let record = FaultRecord { status, ..self.record(waiting) };
-        self.notes
-            .push(FaultUpdate::Over(StoredFault { skip: Some(reason.cause()), ..record.into() }));
+        self.notes.push(FaultUpdate::Over(StoredFault {
+            repeats: waiting.planned.repeats,
+            skip: Some(reason.cause()),
+            ..record.into()
+        }));
     }
 }
 

@@ -47,6 +47,9 @@ pub(crate) struct PlannedFault {
     /// Clients send a burst of writes to the affected leader, and wait for its responses.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) burst: bool,
+    /// The id of the fault that this one repeats. Repeats are not part of a stored plan.
+    #[serde(skip)]
+    pub(crate) repeats: Option<u32>,
 }
 
 /// A fault's place in a sequence. The sequence begins no earlier than the `at_ms` of its first fault.

@@ -13,6 +13,7 @@ pub(crate) mod for_target;
 mod latency;
 mod opening;
 mod pools;
+mod repeats;
 pub(crate) mod requirements;
 mod schedule;
 mod scripted;
@@ -44,6 +45,7 @@ pub(crate) use crate::engine::workload::WorkloadPlan;
 pub(crate) use error::{PlanError, PlanFormatError};
 use latency::Latency;
 use pools::ClusterTraits;
+pub(crate) use repeats::REPEATS_MAX;
 use requirements::PassCriteria;
 use schedule::Schedule;
 pub(crate) use server_settings::{
@@ -177,7 +179,17 @@ impl Plan {
         let failovers_ms: u64 = failovers.map(|it| it.within_ms + it.after_ms).sum();
         let elections_ms = timing.election_ms * self.faults.len() as u64;
         let outages_ms = OUTAGES_AWAITED * self.liveness_demand().wait_max_ms();
-        20_000 + failovers_ms + elections_ms + outages_ms + timing.restart_ms * restarts as u64
+        20_000
+            + self.extension_ms()
+            + failovers_ms
+            + elections_ms
+            + outages_ms
+            + timing.restart_ms * restarts as u64
+    }
+
+    /// How much longer a phase may go on to get the faults or operations that a pass still lacks.
+    pub(crate) fn extension_ms(&self) -> u64 {
+        60_000 + self.time_ms / 10
     }
 
     /// What the plan expects of a healthy majority. A target that reports a leader must replace it.

@@ -1,5 +1,6 @@
 //! Drives the nemesis of a real run. If the server's speed is only an estimate, the opening faults
-//! measure it, and the rest of the schedule is planned from the result.
+//! measure it, and the rest of the schedule is planned from the result. Faults that a pass still
+//! lacks at the end are repeated.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -12,9 +13,9 @@ use whitewater_processes::monotonic_ns;
 use whitewater_target::Target;
 
 use super::setup::{Measured, RunContext};
-use crate::engine::nemesis::{FaultUpdate, Injector, LivenessDemand, RealBackend};
-use crate::engine::plan::Plan;
+use crate::engine::nemesis::{FaultUpdate, Injector, LivenessDemand, PlannedFault, RealBackend};
 use crate::engine::plan::timing::{Samples, Timing};
+use crate::engine::plan::{Plan, REPEATS_MAX};
 use crate::engine::proxy::DialStats;
 use crate::engine::record::Recorder;
 
@@ -50,30 +51,62 @@ impl FaultPhase {
         }
     }
 
-    pub(super) async fn run(self) {
-        let settled = self.plan.settled_faults();
-        let traces = self.folder.join(TRACES);
-        let mut injector = Injector::new(settled, self.plan.workload.clients, self.origin_ns);
-        injector.demand(self.demand(&self.plan));
-        self.backend.run(&mut injector, &self.recorder, &traces, &self.updates).await;
-        if self.plan.provisional.is_none() || injector.is_stopped() {
-            return;
+    pub(super) async fn run(mut self) {
+        let mut injector = Injector::new(&[], self.plan.workload.clients, self.origin_ns);
+        let settled = self.plan.settled_faults().len();
+        self.inject(&mut injector, &self.plan.faults[..settled]).await;
+        if self.plan.provisional.is_some() && !injector.is_stopped() {
+            let measured = self.complete_plan(&injector);
+            if let Err(error) = write_json(&self.folder.join(PLAN), &measured.plan) {
+                let reason = format!("could not save the plan for the measured timing: {error}");
+                self.recorder.event(Fact::Incomplete { reason }.event());
+                return;
+            }
+            self.backend.set_timing(measured.limits);
+            self.plan = measured.plan.clone();
+            self.measured.get_or_init(|| measured);
+            self.inject(&mut injector, &self.plan.faults[settled..]).await;
         }
-        let measured = self.complete_plan(&injector);
-        if let Err(error) = write_json(&self.folder.join(PLAN), &measured.plan) {
-            let reason = format!("could not save the plan for the measured timing: {error}");
-            self.recorder.event(Fact::Incomplete { reason }.event());
-            return;
-        }
-        self.backend.set_timing(measured.limits);
-        injector.demand(self.demand(&measured.plan));
-        injector.add(&measured.plan.faults[settled.len()..]);
-        self.measured.get_or_init(|| measured);
-        self.backend.run(&mut injector, &self.recorder, &traces, &self.updates).await;
+        self.repeat_what_is_lacking(&mut injector).await;
     }
 
-    fn demand(&self, plan: &Plan) -> LivenessDemand {
-        let mut demand = plan.liveness_demand();
+    /// Returns when all these faults are over.
+    async fn inject(&self, injector: &mut Injector, faults: &[PlannedFault]) {
+        injector.demand(self.demand());
+        injector.add(faults);
+        self.backend.run(injector, &self.recorder, &self.folder.join(TRACES), &self.updates).await;
+    }
+
+    async fn repeat_what_is_lacking(&self, injector: &mut Injector) {
+        let end_ms = self.elapsed_ms() + self.plan.extension_ms();
+        for round in 1..=REPEATS_MAX {
+            let now_ms = self.elapsed_ms();
+            let repeats = self.plan.repeats(&injector.outcomes, round, now_ms);
+            // After an outage beyond the bound, the run cannot pass whatever follows.
+            let is_decided = injector.is_stopped() || injector.has_exceeded_bound();
+            if repeats.is_empty() || is_decided || now_ms >= end_ms {
+                return;
+            }
+            let names = repeats
+                .iter()
+                .filter_map(|it| Some(format!("fault {} as fault {}", it.repeats?, it.id)));
+            let text = format!(
+                "the run repeats {}, to get an effect that a pass requires",
+                Vec::from_iter(names).join(", ")
+            );
+            self.recorder.event(Fact::Note { text: text.clone() }.event());
+            // The receiver may be gone.
+            let _ = self.updates.send(FaultUpdate::Info(text));
+            self.inject(injector, &repeats).await;
+        }
+    }
+
+    fn elapsed_ms(&self) -> u64 {
+        (monotonic_ns() - self.origin_ns) / MILLISECOND
+    }
+
+    fn demand(&self) -> LivenessDemand {
+        let mut demand = self.plan.liveness_demand();
         demand.fails_over |= self.target.liveness_limit().is_some();
         demand.do_partitions_leak = self
             .dial_stats
@@ -86,7 +119,7 @@ impl FaultPhase {
         let declared = Timing::for_target(&*self.target);
         let timing = declared.measured(&injector.samples);
         let limits = timing.at_least(declared);
-        let now_ms = (monotonic_ns() - self.origin_ns) / MILLISECOND;
+        let now_ms = self.elapsed_ms();
         let mut plan = self.plan.clone().completed(&injector.executed, now_ms, timing);
         // An outage that was kept until its bound had passed must be checked against that bound.
         if plan.target.is_some() && !injector.has_exceeded_bound() {

@@ -22,6 +22,7 @@ use whitewater_history::internal::{Assessment, Heading, Problem, grouped, times}
 use super::{Observed, began_ns, facts, phases};
 use crate::recording::fact::Fact;
 use crate::recording::fault::{FaultRecord, FaultStatus, Scope};
+use crate::recording::legacy::fault_words;
 use crate::recording::observation::StatusPoll;
 use crate::recording::stored_fault::{SkipCause, StoredFault};
 use crate::store::run_folder::PLAN;
@@ -118,7 +119,8 @@ pub(crate) fn strength(observed: &Observed) -> Assessment {
     let mut reasons = Vec::from_iter(too_little_contention(required, &counts));
     reasons.extend(without_effect(required, observed));
     reasons.extend(leader_spared_or_hit(required, &observed.faults));
-    let lacking = shortfalls(&observed.required_faults, &observed.faults, observed.history());
+    let lacking =
+        shortfalls(&observed.required_faults, &observed.stored_faults, observed.history());
     reasons.extend(lacking.iter().map(|(text, _)| text.clone()));
     let served = Availability::measure(observed);
     let (too_few, unavailable) = (too_few(required, &counts), served.and_then(|it| it.shortfall()));
@@ -364,18 +366,29 @@ fn leader_spared_or_hit(required: &Requirements, faults: &[FaultRecord]) -> Vec<
         }
         let kind = family.map_or_else(String::new, |family| format!("{family} "));
         for (is_required, hit, verb) in
-            [(minimum.leader_hit, true, "hit"), (minimum.leader_spared, false, "spared")]
+            [(minimum.leader_hit, true, "hits"), (minimum.leader_spared, false, "spares")]
         {
             if is_required && !own.iter().any(|fault| fault.leader_hit == Some(hit)) {
                 reasons.push(format!(
-                    "No effective {kind}fault {verb} the current leader. Raise --time to inject \
-                     more faults; for a third-party server, also check that `[status.*]` reports \
-                     the leader."
+                    "The run needs a {kind}fault that {verb} the leader and has an effect. {}",
+                    missed(faults, family, hit)
                 ));
             }
         }
     }
     reasons
+}
+
+/// Says why no fault of a family counts as hitting the leader, or as sparing it.
+fn missed(faults: &[FaultRecord], family: Option<&String>, hit: bool) -> String {
+    let is_try =
+        |it: &&FaultRecord| it.leader_hit == Some(hit) && family.is_none_or(|own| it.kind == *own);
+    let tries: Vec<String> =
+        faults.iter().filter(is_try).take(SKIPPED_SHOWN_MAX).map(fault_words).collect();
+    match tries.is_empty() {
+        true => "None was injected while the leader was known. Check that the status reports the leader.".to_owned(),
+        false => format!("No effect was observed for {}. Look at the fault table in the report.", tries.join(", ")),
+    }
 }
 
 /// Describes the requested faults that were skipped, since the run then differs from its plan.
@@ -390,6 +403,7 @@ fn skipped(required: &Requirements, faults: &[StoredFault]) -> Option<Problem> {
         let FaultStatus::Skipped { reason } = &fault.status else { continue };
         match fault.skip_cause() {
             Some(SkipCause::OutOfTime) => continue,
+            _ if fault.repeats.is_some() || fault.was_injected_in(faults) => continue,
             Some(SkipCause::NotRecovered { nodes }) => depends_on.extend(nodes),
             _ => {}
         }
@@ -402,7 +416,10 @@ fn skipped(required: &Requirements, faults: &[StoredFault]) -> Option<Problem> {
     if texts.is_empty() {
         return None;
     }
-    let (count, all) = (texts.iter().map(|(_, count)| count).sum(), grouped(faults.len() as u64));
+    let (count, all) = (
+        texts.iter().map(|(_, count)| count).sum(),
+        grouped(faults.iter().filter(|it| it.repeats.is_none()).count() as u64),
+    );
     let more = if texts.len() > SKIPPED_SHOWN_MAX { ", …" } else { "" };
     let shown = texts.into_iter().take(SKIPPED_SHOWN_MAX).map(|(text, count)| match count {
         1 => text,
@@ -577,7 +594,10 @@ mod tests {
         let pauses = |pause: FaultRecord| kills.iter().cloned().chain([pause]).collect();
         assert_eq!(checked(pauses(fault("pause", true, Some(true)))).state, CheckState::Holds);
         let spared = checked(pauses(fault("pause", true, Some(false))));
-        assert_eq!(reasons(&spared), ["No effective pause fault hit the current leader"]);
+        assert_eq!(
+            reasons(&spared),
+            ["The run needs a pause fault that hits the leader and has an effect"]
+        );
         let nobody_led = checked(pauses(fault("pause", true, None)));
         assert_eq!(nobody_led.state, CheckState::Undecided);
         let none = checked(kills.to_vec());
@@ -588,12 +608,16 @@ mod tests {
     fn a_skipped_fault_makes_the_run_undecided() {
         let mut skipped = fault("kill", false, None);
         skipped.status = FaultStatus::Skipped { reason: "no node led".to_owned() };
+        skipped.id = 3;
         skipped.name = "kill -9 leader".to_owned();
         let faults = [fault("kill", true, Some(true)), fault("kill", true, Some(false)), skipped];
         let check = checked([2, 3, 1], &faults);
         assert_eq!(check.state, CheckState::Undecided);
         let text = "1 of 3 planned faults could not be injected: kill -9 leader (no node led)";
         assert_eq!(reasons(&check), [text]);
+        let mut repeated = observed(required(), Some(history([2, 3, 1])), &faults);
+        repeated.stored_faults[0].repeats = Some(3);
+        assert_eq!(strength(&repeated).state, CheckState::Holds, "a repeat was injected");
         let twice = [&faults[..], &faults[2..]].concat();
         let text =
             "2 of 4 planned faults could not be injected: kill -9 leader (no node led) twice";
@@ -667,7 +691,7 @@ mod tests {
         assert_eq!(checked(&faults).state, CheckState::Holds);
         assert_eq!(
             reasons(&checked(&faults[..1])),
-            ["No effective fault spared the current leader"]
+            ["The run needs a fault that spares the leader and has an effect"]
         );
     }
 

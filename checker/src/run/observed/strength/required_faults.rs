@@ -7,6 +7,7 @@ use whitewater_history::internal::seconds;
 
 use crate::recording::fault::FaultRecord;
 use crate::recording::spans::Span;
+use crate::recording::stored_fault::StoredFault;
 
 /// A fault that must have had an effect at least once. Plans list these in `requirements.faults`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,15 +51,16 @@ struct Planned {
 /// Describes each required fault that the run lacks. If only its failover is missing, also returns when it was active.
 pub(crate) fn shortfalls(
     plan: &RequiredFaults,
-    faults: &[FaultRecord],
+    faults: &[StoredFault],
     history: Option<&History>,
 ) -> Vec<(String, Option<Span>)> {
     let shortfall = |required: &RequiredFault| {
-        let is_it = |record: &&FaultRecord| {
-            let is_planned_so = |it: &Planned| it.id == record.id && it.fault == required.fault;
+        let is_it = |record: &&StoredFault| {
+            let is_planned_so =
+                |it: &Planned| it.id == record.planned_id() && it.fault == required.fault;
             record.effective && plan.faults.iter().any(is_planned_so)
         };
-        let own: Vec<&FaultRecord> = faults.iter().filter(is_it).collect();
+        let own: Vec<&FaultRecord> = faults.iter().filter(is_it).map(|it| &it.record).collect();
         let Some(first) = own.first() else {
             return Some((
                 format!(
@@ -113,10 +115,14 @@ mod tests {
         let mut events = Events::default();
         events.operation((from_s * S, to_s * S + 1), &format!("{f} 1 ok {node}"));
         let pause = FaultRecord { effective: is_effective, ..fault("pause", &[1], 2, Some(4)) };
-        shortfalls(&serde_json::from_str(plan).unwrap(), &[pause], Some(&events.source().history))
-            .into_iter()
-            .map(|it| it.0)
-            .collect()
+        shortfalls(
+            &serde_json::from_str(plan).unwrap(),
+            &[pause.into()],
+            Some(&events.source().history),
+        )
+        .into_iter()
+        .map(|it| it.0)
+        .collect()
     }
 
     #[test]

@@ -1,0 +1,173 @@
+//! Chooses the faults to repeat if the schedule has ended without meeting the pass criteria.
+//!
+//! A fault can miss by chance: a short partition meets no traffic, or the leader changes just before
+//! it. That says nothing about the server, so the run tries again instead of ending undecided. The
+//! repeats follow from the plan and the outcomes alone, and need no random choice.
+
+use std::collections::BTreeSet;
+
+use whitewater_checker::internal::{SkipCause, StoredFault};
+
+use super::Plan;
+use crate::engine::nemesis::{PlannedFault, find};
+
+/// How often a fault is repeated at most.
+pub(crate) const REPEATS_MAX: u32 = 3;
+/// Each repeat lasts twice as long as the previous try, but is not lengthened beyond these limits.
+const DURATION_MS: (u64, u64) = (500, 4_000);
+/// The time in which the cluster can recover before a repeat.
+const GAP_MS: u64 = 1_000;
+
+impl Plan {
+    /// The faults of one `round` of repeats, which count from 1. `outcomes` has all faults so far,
+    /// and `now_ms` is the time into the fault phase.
+    pub(crate) fn repeats(
+        &self,
+        outcomes: &[StoredFault],
+        round: u32,
+        now_ms: u64,
+    ) -> Vec<PlannedFault> {
+        // Another fault could destroy the data of a second node, or repair what the checks must see.
+        let is_unhealed = |it: &StoredFault| {
+            it.started_at_ns.is_some() && it.healed_at_ns.is_none()
+                || matches!(it.skip, Some(SkipCause::NotRecovered { .. }))
+        };
+        if outcomes.iter().any(is_unhealed) {
+            return Vec::new();
+        }
+        let lacking = self.lacking(outcomes);
+        let sequence = |fault: &PlannedFault| fault.stage.as_ref().map(|stage| stage.sequence);
+        let sequences: BTreeSet<u32> =
+            self.faults.iter().filter(|it| lacking.contains(&it.id)).filter_map(sequence).collect();
+        // A stage depends on the earlier ones, so its whole sequence is repeated.
+        let chosen = self.faults.iter().filter(|it| {
+            lacking.contains(&it.id) || sequence(it).is_some_and(|own| sequences.contains(&own))
+        });
+        let last_id = outcomes.iter().map(|it| it.id).max().unwrap_or(0);
+        let mut repeats: Vec<PlannedFault> = Vec::new();
+        for (fault, id) in chosen.zip(last_id + 1..) {
+            let longer_ms = (fault.duration_ms.max(DURATION_MS.0) << round).min(DURATION_MS.1);
+            repeats.push(PlannedFault {
+                id,
+                repeats: Some(fault.id),
+                at_ms: repeats.last().map_or(now_ms, PlannedFault::end_ms) + GAP_MS,
+                duration_ms: fault.duration_ms.max(if lacking.contains(&fault.id) {
+                    longer_ms
+                } else {
+                    0
+                }),
+                optional: false,
+                hits_same_node: false,
+                ..fault.clone()
+            });
+        }
+        repeats
+    }
+
+    /// For each unmet requirement, the id of the first planned fault that could meet it.
+    fn lacking(&self, outcomes: &[StoredFault]) -> BTreeSet<u32> {
+        let required = &self.requirements;
+        let effective = || outcomes.iter().filter(|it| it.effective);
+        let mut lacking = BTreeSet::new();
+        for wanted in &required.faults {
+            let ids: Vec<u32> =
+                self.faults.iter().filter(|it| it.fault == wanted.fault).map(|it| it.id).collect();
+            let mut own = effective().filter(|it| ids.contains(&it.planned_id()));
+            if !own.any(|it| !wanted.failover || it.failed_over != Some(false)) {
+                lacking.extend(ids.first());
+            }
+        }
+        for kind in &required.fault_kinds {
+            let minimum = required.families.get(kind).copied().unwrap_or_default();
+            let roles = [
+                (true, None),
+                (minimum.leader_hit, Some(true)),
+                (minimum.leader_spared, Some(false)),
+            ];
+            for (_, role) in roles.into_iter().filter(|(is_required, _)| *is_required) {
+                let fits = |family: &str, has_leader| {
+                    family == kind && (role.is_none() || role == has_leader)
+                };
+                if !effective().any(|it| fits(&it.kind, it.leader_hit)) {
+                    let could_fit = |it: &&PlannedFault| {
+                        find(&it.fault).is_some_and(|(family, fault)| {
+                            fits(family.name, fault.victims.has_leader)
+                        })
+                    };
+                    lacking.extend(self.faults.iter().find(could_fit).map(|it| it.id));
+                }
+            }
+        }
+        let missed = outcomes.iter().filter(|it| {
+            matches!(it.skip, Some(SkipCause::NoLeader | SkipCause::NoTrigger))
+                && required.fault_kinds.contains(&it.kind)
+                && !it.was_injected_in(outcomes)
+        });
+        lacking.extend(missed.map(StoredFault::planned_id));
+        lacking
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+
+    use super::*;
+
+    /// The repeats, as `(id, planned id, duration)`, after `change` has spoiled a flawless run.
+    fn repeated(round: u32, change: impl Fn(&mut Vec<StoredFault>)) -> Vec<(u32, u32, u64)> {
+        let plan = br#"{"seed": 1, "nodes": 3, "time_ms": 5000, "families": ["pause"],
+            "workload": {"name": "register", "clients": 4, "keys": 2, "rate": 100,
+                "operation_deadline_ms": 1000, "operations_per_key": 300, "unknown_per_key": 20},
+            "faults": [{"id": 1, "fault": "pause-leader", "at_ms": 0, "duration_ms": 300, "pick": 1},
+                {"id": 2, "fault": "pause-follower", "at_ms": 900, "duration_ms": 300, "pick": 1}],
+            "requirements": {"faults": [{"fault": "pause-leader", "failover": true}]}}"#;
+        let plan = Plan::from_json(plan).unwrap().with_family_requirements().unwrap();
+        let outcome = |id| {
+            StoredFault::from(FaultRecord {
+                id,
+                kind: "pause".into(),
+                effective: true,
+                leader_hit: Some(id == 1),
+                ..FaultRecord::default()
+            })
+        };
+        let mut outcomes = vec![outcome(1), outcome(2)];
+        change(&mut outcomes);
+        let repeats = plan.repeats(&outcomes, round, 5_000);
+        repeats.iter().map(|it| (it.id, it.repeats.unwrap(), it.duration_ms)).collect()
+    }
+
+    #[test]
+    fn only_what_a_pass_lacks_is_repeated_and_for_longer_each_time() {
+        assert_eq!(repeated(1, |_| {}), []);
+        assert_eq!(repeated(1, |all| all[1].record.effective = false), [(3, 2, 1_000)]);
+        assert_eq!(repeated(3, |all| all[1].record.leader_hit = None), [(3, 2, 4_000)]);
+        assert_eq!(repeated(1, |all| all[0].failed_over = Some(false)), [(3, 1, 1_000)]);
+    }
+
+    #[test]
+    fn a_repeat_that_worked_makes_up_for_a_skipped_fault() {
+        let skip = |all: &mut Vec<StoredFault>| {
+            all[0].record.status = FaultStatus::Skipped { reason: String::new() };
+            (all[0].record.effective, all[0].skip) = (false, Some(SkipCause::NoLeader));
+        };
+        assert_eq!(repeated(1, skip), [(3, 1, 1_000)]);
+        let made_up = |all: &mut Vec<StoredFault>| {
+            all.push(StoredFault {
+                repeats: Some(1),
+                ..FaultRecord { id: 3, ..all[0].record.clone() }.into()
+            });
+            skip(all);
+        };
+        assert_eq!(repeated(2, made_up), []);
+    }
+
+    #[test]
+    fn nothing_is_repeated_while_a_fault_is_unhealed() {
+        let unhealed = |all: &mut Vec<StoredFault>| {
+            (all[0].record.started_at_ns, all[1].record.effective) = (Some(1), false);
+        };
+        assert_eq!(repeated(1, unhealed), []);
+    }
+}
