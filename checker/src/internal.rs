@@ -15,6 +15,7 @@ pub use crate::run::check::check_run_reduced_with_report;
 pub use crate::run::custom::known::check_model_past_known;
 pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence_check};
 pub use crate::run::observed::scenario::SCENARIO;
+pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::coverage::{DurabilityStep, FaultCoverage, StepCoverage};

@@ -5,6 +5,8 @@
 //! returned [`PhaseStep`]. The driver is [`crate::engine::run`] for a real cluster, or the
 //! simulator's event queue.
 
+mod extension;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -192,9 +194,11 @@ pub(crate) struct Phases<'a> {
     until_ns: u64,
     /// The violation that ends the run early.
     certain: Option<String>,
-    /// The operation counts at the time when all faults were healed.
+    /// When the current phase went on past its time.
+    extended_ns: Option<u64>,
+    /// The operation counts at the start of the fault phase, and later of the recovery.
     since: Tally,
-    /// The highest commit index at that time.
+    /// The highest commit index at the start of the recovery.
     committed: Option<u64>,
     /// The final reads, until they start.
     reads: Vec<Operation>,
@@ -254,6 +258,7 @@ impl<'a> Phases<'a> {
             awaited: Awaited::Beginning,
             until_ns: 0,
             certain: None,
+            extended_ns: None,
             since: Tally::default(),
             committed: None,
             reads: Vec::new(),
@@ -312,7 +317,7 @@ impl<'a> Phases<'a> {
             }
             Awaited::Health => self.warm_up(&input, is_late, shared, history),
             Awaited::Service => self.faults(now_ns, is_late, shared, history),
-            Awaited::Plan(origin_ns) => self.heal_when_done(&input, origin_ns, is_late),
+            Awaited::Plan(origin_ns) => self.heal_when_done(&input, origin_ns, is_late, shared),
             Awaited::Healing => self.recover(input, shared, history),
             Awaited::Recovery { was_healthy } => {
                 self.end_recovery(was_healthy, &input, is_late, shared, history)
@@ -410,14 +415,17 @@ impl<'a> Phases<'a> {
         // Faults start only once the workload is known to work. Otherwise later failures could not
         // be attributed to them.
         if self.has_served(shared, |minimum| minimum.before) {
+            self.note_extension(now_ns);
+            self.since = shared.tally.clone();
             self.log.begin("faults", None, history);
             self.served.1 = now_ns;
             let overrun_ns = self.plan.overrun_ms(self.timing) * MILLISECOND;
             let until_ns = now_ns + self.faults_ns() + overrun_ns;
             return Some(self.order(PhaseCommand::StartFaults, Awaited::Plan(now_ns), until_ns));
         }
-        let within_s = self.timing.starts_within_ms() / 1_000;
-        is_late
+        let within_s =
+            now_ns.saturating_sub(self.log.phases.last()?.1).saturating_add(SECOND / 2) / SECOND;
+        (is_late && !self.extends(&shared.tally, now_ns))
             .then(|| PhaseStep::Over(Ending::Environment(warm_up_error(&shared.tally, within_s))))
     }
 
@@ -426,6 +434,7 @@ impl<'a> Phases<'a> {
         input: &PhaseInput,
         origin_ns: u64,
         is_late: bool,
+        shared: &SharedWorkload,
     ) -> Option<PhaseStep> {
         // More faults cannot test a cluster that is already down. The checks decide whether the
         // outage is a violation, but the run can no longer pass.
@@ -447,10 +456,22 @@ impl<'a> Phases<'a> {
             return None;
         }
         let end_ns = origin_ns + self.faults_ns();
-        // The load goes on for the planned time, even if the faults have finished early.
-        if input.now_ns < end_ns && !self.is_cut_short && !self.plan.is_scripted {
-            return Some(PhaseStep::Wait { until_ns: end_ns });
+        if input.are_faults_over && !self.is_cut_short && !self.plan.is_scripted {
+            // The load goes on for the planned time, even if the faults have finished early.
+            if input.now_ns < end_ns {
+                return Some(PhaseStep::Wait { until_ns: end_ns });
+            }
+            // A cluster that has stopped serving is left to the recovery phase.
+            let is_serving =
+                input.now_ns < self.served.1 + self.timing.settles_within_ms() * MILLISECOND;
+            if is_serving && self.lacks_operations(&shared.tally, input.now_ns) {
+                let until_ns = self.extension_end_ns(input.now_ns);
+                if input.now_ns < until_ns {
+                    return Some(PhaseStep::Wait { until_ns });
+                }
+            }
         }
+        self.note_extension(input.now_ns);
         // Healing has its own timeouts.
         Some(self.order(PhaseCommand::Heal, Awaited::Healing, u64::MAX))
     }
@@ -484,10 +505,16 @@ impl<'a> Phases<'a> {
         let commits = input.view.fresh(now_ns).map(|(_, status)| status.commit);
         self.committed = self.committed.or(commits.max());
         let has_served = self.has_served(shared, |minimum| minimum.after);
-        if !(is_late || is_healthy && has_served) {
+        let is_over = match has_served {
+            // An extension is only for the operations.
+            true => is_healthy || is_late || self.extended_ns.is_some(),
+            false => is_late && !self.extends(&shared.tally, now_ns),
+        };
+        if !is_over {
             self.awaited = Awaited::Recovery { was_healthy: is_healthy };
             return None;
         }
+        self.note_extension(now_ns);
         // These are only notes. The checks decide from the history whether the cluster recovered.
         let notes = &mut self.log.notes;
         if !is_healthy {

@@ -16,6 +16,8 @@ struct Cluster {
     ended: Option<String>,
     /// No operation succeeds from this phase on.
     serves_until: &'static str,
+    /// The time between two successes of each kind.
+    pace_ns: u64,
     /// Clients never become idle in this phase.
     busy_in: &'static str,
     is_calm: bool,
@@ -44,6 +46,7 @@ impl Default for Cluster {
             never_healthy: false,
             ended: None,
             serves_until: "no phase",
+            pace_ns: 1,
             busy_in: "no phase",
             is_calm: true,
             is_lost: false,
@@ -116,7 +119,11 @@ impl Cluster {
             if phase == self.serves_until {
                 self.serves_until = "for good";
             }
-            if self.serves_until != "for good" {
+            let has_clients = !["", "start"].contains(&&*phase);
+            if has_clients
+                && self.serves_until != "for good"
+                && self.now_ns.is_multiple_of(self.pace_ns)
+            {
                 let ok = Outcome::Ok(None);
                 kinds(&plan.workload).iter().for_each(|(kind, _)| shared.tally.count(kind, &ok));
                 if let Work::List(list) = &mut shared.work {
@@ -352,4 +359,15 @@ fn polls_from_before_the_quiesce_phase_do_not_end_it() {
     let mut cluster = Cluster { poll_age_ns: 50 * MILLISECOND, ..Cluster::default() };
     let (_, log) = cluster.execute();
     assert!(cluster.now_ns >= log.phases[5].1 + cluster.poll_age_ns && log.notes.is_empty());
+}
+
+#[test]
+fn a_slow_cluster_gets_more_time_in_each_phase_within_a_limit() {
+    let (ending, log) = Cluster { pace_ns: 2 * SECOND, ..Cluster::default() }.execute();
+    assert_eq!(ending, Ending::Complete);
+    let extended: Vec<_> = log.notes.iter().map(|it| it.split('`').nth(1)).collect();
+    assert_eq!(extended, ["warm-up", "faults", "recovery"].map(Some), "{:?}", log.notes);
+    let mut too_slow = Cluster { pace_ns: 9 * SECOND, ..Cluster::default() };
+    assert!(matches!(too_slow.execute().0, Ending::Environment(_)));
+    assert!((90..100).contains(&(too_slow.now_ns / SECOND)));
 }

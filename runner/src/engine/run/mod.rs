@@ -270,5 +270,7 @@ fn limit(config: &RunConfig) -> Duration {
     // Four waits: for the first leader, the first operations, nodes still down after the faults,
     // and recovery.
     let phases = PHASES + Duration::from_millis(4 * timing.starts_within_ms());
-    own + 2 * config.options.check_budget + phases + nodes
+    // The warm-up, the fault phase and the recovery may each be extended.
+    let extensions = Duration::from_millis(3 * plan.extension_ms());
+    own + extensions + 2 * config.options.check_budget + phases + nodes
 }

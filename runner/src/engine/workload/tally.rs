@@ -43,8 +43,11 @@ impl Tally {
         since: &Tally,
         minimum: u64,
     ) -> bool {
-        let ok = |tally: &Tally, kind| tally.counts.get(kind).map_or(0, |counts| counts.ok);
-        kinds.iter().all(|(kind, _)| ok(self, *kind) >= ok(since, *kind) + minimum)
+        kinds.iter().all(|(kind, _)| self.ok(kind) >= since.ok(kind) + minimum)
+    }
+
+    pub(crate) fn ok(&self, kind: &str) -> u64 {
+        self.counts.get(kind).map_or(0, |counts| counts.ok)
     }
 }
 

@@ -252,17 +252,21 @@ impl Counts {
         self.by_kind.get(kind).copied().unwrap_or_default()
     }
 
-    /// The number of operations required during the faults: the plan's minimum, reduced for a slow
-    /// server.
     fn needed_during(&self, kind: &str, requested: u64) -> u64 {
-        let undisturbed = |times| self.of_kind(kind)[0] as f64 * times;
-        let share = self.faults_per_warm_up.map(|times| undisturbed(times) / UNDISTURBED_SHARE);
-        share.map_or(requested, |share| requested.min(DURING_LEAST.max(share as u64)))
+        needed_during(requested, self.of_kind(kind)[0], self.faults_per_warm_up)
     }
 
     fn total(&self) -> u64 {
         self.by_kind.values().flatten().sum()
     }
+}
+
+/// The number of operations required during the faults: the plan's minimum, reduced for a server
+/// that completed only `before` in the warm-up. `faults_per_warm_up` is the ratio of the phases' lengths.
+#[doc(hidden)]
+pub fn needed_during(requested: u64, before: u64, faults_per_warm_up: Option<f64>) -> u64 {
+    let share = faults_per_warm_up.map(|times| before as f64 * times / UNDISTURBED_SHARE);
+    share.map_or(requested, |share| requested.min(DURING_LEAST.max(share as u64)))
 }
 
 fn too_few(required: &Requirements, counts: &Counts) -> Vec<Problem> {
