@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::harness::{Bench, Outcome, finish, servers, small_cluster, until, until_decided};
+use crate::harness::{Bench, Outcome, finish, servers, small_cluster, until};
 
 const FILE: &str = "[defaults]\nnodes = 3\nrate = 300\n\n[scenarios.kills]\nfaults = [\"kill\"]\n";
 
@@ -40,17 +40,12 @@ fn killed_and_resumed(bench: &Bench, name: &str) -> (Outcome, [Value; 2]) {
 fn a_killed_campaign_resumes_and_reports_its_controls() {
     let (_slots, bench) = (small_cluster(), Bench::new());
     fs::write(bench.path("whitewater.toml"), FILE).unwrap();
-    let mut campaign = String::new();
-    let outcome = until_decided(|attempt| {
-        campaign = format!("n{attempt}");
-        let (outcome, [before, after]) = killed_and_resumed(&bench, &campaign);
-        assert_eq!(before, after, "finished runs must not be repeated");
-        outcome
-    });
+    let (outcome, [before, after]) = killed_and_resumed(&bench, "n1");
+    assert_eq!(before, after, "finished runs must not be repeated");
     let outcome = outcome.expect(0);
     let controls = "canary found, clean pass, mutant found";
     assert!(outcome.stdout.contains(controls), "{}", outcome.stdout);
-    let folder = bench.path(&format!("runs/nights/{campaign}"));
+    let folder = bench.path("runs/nights/n1");
     let runs = runs_of(&folder.join("shard-1-of-1.json"));
     let names: Vec<&str> = runs.iter().filter_map(|run| run["scenario"].as_str()).collect();
     assert_eq!(names, ["canary", "clean", "mutant", "kills"]);

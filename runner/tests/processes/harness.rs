@@ -19,10 +19,7 @@ use serde_json::Value;
 /// The binary under test.
 pub(crate) const WHITEWATER: &str = env!("CARGO_BIN_EXE_whitewater");
 /// Longer than anything in these tests takes on a loaded machine.
-const DEADLINE: Duration = Duration::from_secs(150);
-/// Attempts to get a decided run. Each is longer than the last, because a busy machine completes
-/// fewer operations in the same time.
-pub(crate) const ATTEMPTS: u32 = 3;
+const DEADLINE: Duration = Duration::from_secs(300);
 
 /// A temporary runs directory, removed on drop.
 pub(crate) struct Bench {
@@ -82,10 +79,10 @@ impl Bench {
         finish(self.command(arguments).spawn().unwrap(), arguments)
     }
 
-    /// Repeats `whitewater run` while it is undecided.
+    /// Calls `whitewater run` once the machine has room for its cluster.
     pub(crate) fn run_decided(&self, arguments: &str) -> Outcome {
         let _slots = if arguments.contains("--nodes") { small_cluster() } else { large_cluster() };
-        until_decided(|attempt| self.call(&prolonged(&format!("run --json {arguments}"), attempt)))
+        self.call(&format!("run --json {arguments}"))
     }
 
     /// Returns the latest run folder.
@@ -117,39 +114,8 @@ impl Bench {
     }
 }
 
-/// Repeats a command while it is undecided, which a busy machine can cause. No other result is
-/// repeated, because that would hide a bug. `call` gets the number of the attempt, from 1.
-pub(crate) fn until_decided(mut call: impl FnMut(u32) -> Outcome) -> Outcome {
-    let mut outcomes = Vec::new();
-    for attempt in 1..=ATTEMPTS {
-        let outcome = call(attempt);
-        if outcome.exit != 3 {
-            return outcome;
-        }
-        note_retry(&format!("`{}` was undecided", outcome.line), &outcome.stdout);
-        outcomes.push(outcome);
-    }
-    let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    panic!("{ATTEMPTS} runs were undecided (load average {load}): {outcomes:#?}")
-}
-
-/// Prints that a test is about to try again. `.ci/run` lists and counts these lines.
-pub(crate) fn note_retry(reason: &str, details: &str) {
-    eprintln!("retried: {reason}\n{details}");
-}
-
 pub(crate) fn signal(child: &Child, signal: Signal) {
     kill(Pid::from_raw(child.id().cast_signed()), signal).unwrap();
-}
-
-/// Multiplies the command's `--time` by `times`, if it has one in seconds.
-pub(crate) fn prolonged(line: &str, times: u32) -> String {
-    let Some((head, (seconds, tail))) =
-        line.split_once("--time ").and_then(|(head, tail)| Some((head, tail.split_once('s')?)))
-    else {
-        return line.to_owned();
-    };
-    format!("{head}--time {}s{tail}", seconds.parse::<u32>().unwrap() * times)
 }
 
 /// Reads a run file, which is compressed once the run has been checked.

@@ -10,9 +10,7 @@ use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::thread;
 
-use crate::harness::{
-    ATTEMPTS, Bench, Outcome, finish, note_retry, processes, prolonged, small_cluster, text,
-};
+use crate::harness::{Bench, Outcome, finish, processes, small_cluster, text};
 
 /// The number of cases that run in parallel. They mostly wait.
 const AT_A_TIME: usize = 4;
@@ -324,37 +322,15 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
             scope.spawn(|| {
                 loop {
                     let Some(case) = cases.lock().unwrap().pop() else { return };
-                    if let Err(failure) = run_case(&bench, &case, 1) {
-                        failures.lock().unwrap().push((case, failure));
+                    if let Err(failure) = run_case(&bench, &case) {
+                        failures.lock().unwrap().push(failure);
                     }
                 }
             });
         }
     });
-    // A busy machine can cause those failures, so they are repeated alone and with more time.
-    let remaining = |(case, mut failure): (Case, Failure)| {
-        for attempt in 2..=ATTEMPTS {
-            if !failure.may_be_repeated {
-                break;
-            }
-            note_retry(
-                &format!("the case {} was undecided or had another explanation", case.name),
-                &failure.text,
-            );
-            failure = run_case(&bench, &case, attempt).err()?;
-        }
-        Some(failure.text)
-    };
-    let wrong: Vec<_> = failures.into_inner().unwrap().into_iter().filter_map(remaining).collect();
+    let wrong = failures.into_inner().unwrap();
     assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
-}
-
-/// A case that did not meet its expectations.
-struct Failure {
-    text: String,
-    /// It was undecided, or had the right exit code with another explanation. It must have left no
-    /// process, and recorded no write wrongly as failed.
-    may_be_repeated: bool,
 }
 
 pub(crate) fn has_python() -> bool {
@@ -368,40 +344,37 @@ pub(crate) fn has_python() -> bool {
 }
 
 /// Runs a case in its own folder. Returns the unmet expectations as an error.
-fn run_case(bench: &Bench, case: &Case, attempt: u32) -> Result<(), Failure> {
+fn run_case(bench: &Bench, case: &Case) -> Result<(), String> {
     let way = case.line.split(' ').next().unwrap();
-    let folder = bench.path(&format!("{way}-{}-{attempt}", case.name));
+    let folder = bench.path(&format!("{way}-{}", case.name));
     fs::create_dir(&folder).unwrap();
     for (name, text) in FILES {
         fs::write(folder.join(name), text).unwrap();
     }
     let (head, tail) = ("ports = [\"http\"]", "\n[times]\nelection = \"100ms\"\n");
-    let restart = (case.restart * attempt * attempt).to_string();
+    let restart = case.restart.to_string();
     let text = format!(
         "{head}\ncommand = \"{}\"\nstop_within = \"500ms\"\n{}{tail}restart = \"{restart}s\"\n",
         case.command, case.client
     );
     fs::write(folder.join("t.toml"), text).unwrap();
-    let line = prolonged(&case.line, attempt);
-    let mut command = bench.command(&line);
+    let line = &case.line;
+    let mut command = bench.command(line);
     command
         .current_dir(&folder)
         .env("TMPDIR", &folder)
         .env("WHITEWATER_RUNS_DIR", folder.join("runs"));
-    let outcome = finish(command.spawn().unwrap(), &line);
+    let outcome = finish(command.spawn().unwrap(), line);
     let left = processes(&folder.display().to_string());
     let left = (!left.is_empty()).then(|| format!("processes {left:?} are left"));
     let defects: Vec<String> = left.into_iter().chain(failed_for_nothing(&folder)).collect();
-    let may_be_repeated =
-        defects.is_empty() && (outcome.exit == 3 || outcome.exit == case.exit && case.exit != 4);
     let unmet = [unmet_expectations(case, &restart, &outcome), defects].concat();
     if unmet.is_empty() {
         return Ok(());
     }
     let Outcome { exit, stdout, stderr, .. } = outcome;
     let (folder, unmet) = (folder.display(), unmet.join("; "));
-    let text = format!("\n{folder}: {unmet}\nexit code {exit}\n{stdout}\n{stderr}");
-    Err(Failure { text, may_be_repeated })
+    Err(format!("\n{folder}: {unmet}\nexit code {exit}\n{stdout}\n{stderr}"))
 }
 
 fn unmet_expectations(case: &Case, restart: &str, outcome: &Outcome) -> Vec<String> {

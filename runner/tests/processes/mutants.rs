@@ -1,39 +1,22 @@
 //! Mutants running as real processes must be detected and correctly explained.
 
-use crate::harness::{Bench, note_retry, small_cluster};
-use serde_json::Value;
+use crate::harness::{Bench, small_cluster};
 
-/// Seeds to try before the bug counts as missed. The first usually finds it.
-const SEEDS: u64 = 6;
-/// Clients only see this bug when the leader is isolated, so these runs inject partitions.
-const RUN: &str = "--nodes 3 --time 6s --rate 400 --faults partition --mutant leader-local-read \
+/// Clients only see this bug when the leader is isolated, so the run injects partitions. It ends at
+/// the first stale read, which usually comes within seconds.
+const RUN: &str = "--nodes 3 --time 90s --seed 1 --rate 400 --faults partition --mutant leader-local-read \
                    --workload register --fail-fast=linearizability/stale-read";
 
-/// Returns the run's stale-read finding, if any. The traces alone can also cause a violation.
-fn stale_read(seed: u64) -> Option<Value> {
+#[test]
+fn leader_local_read_is_a_stale_read() {
     let bench = Bench::new();
-    let outcome = bench.run_decided(&format!("{RUN} --seed {seed}"));
-    if outcome.exit == 0 {
-        return None;
-    }
+    let outcome = bench.run_decided(RUN);
     assert_eq!(outcome.expect(1).json()["verdict"], "violation");
     let record = bench.record();
     assert_eq!(record["settings"]["mutant"], "leader-local-read");
     let checks = record["analysis"]["checks"].as_array().unwrap();
     let mut findings = checks.iter().flat_map(|check| check["findings"].as_array().unwrap());
-    findings.find(|finding| finding["anomaly"] == "stale-read").cloned()
-}
-
-#[test]
-fn leader_local_read_is_a_stale_read() {
-    let stale = (1..=SEEDS).find_map(|seed| {
-        let found = stale_read(seed);
-        if found.is_none() {
-            note_retry(&format!("no client saw the stale read of the mutant with seed {seed}"), "");
-        }
-        found
-    });
-    let stale = stale.unwrap_or_else(|| panic!("none in {SEEDS} seeds: whitewater run {RUN}"));
+    let stale = findings.find(|finding| finding["anomaly"] == "stale-read").expect("a stale read");
     let witness = &stale["witness"];
     assert!(witness["operations"].as_array().unwrap().len() >= 3, "{stale}");
     assert!(witness["gap"]["gap_ns"].as_u64().unwrap() > 0, "{stale}");
@@ -51,12 +34,9 @@ fn leader_local_read_is_a_stale_read() {
 fn a_targeted_run_finds_a_stale_vote_and_the_page_links_to_its_report() {
     let bench = Bench::new();
     let _slots = small_cluster();
-    // Each call resumes the series and adds one run.
-    let measured = |runs| {
-        let line = format!("power --aimed --mutants stale-vote-counted --json --runs {runs}");
-        bench.call(&line).expect(0).json()
-    };
-    let row = (1..=SEEDS).map(measured).find(|row| row["real_found"] == 1).expect("a find");
+    let row =
+        bench.call("power --aimed --mutants stale-vote-counted --json --runs 1").expect(0).json();
+    assert_eq!(row["real_found"], 1, "{row}");
     let found = row["real"].as_array().unwrap().last().unwrap();
     assert_eq!(found["check"], "vote-once");
     let report = format!("{}/report.html", found["run"].as_str().unwrap());

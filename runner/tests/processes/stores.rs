@@ -10,7 +10,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Bench, finish, small_cluster, until_decided};
+use crate::harness::{Bench, finish, small_cluster};
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores/store.toml");
 /// The time from one fault to the next, which includes a restart.
@@ -52,14 +52,13 @@ fn has_power_faults() -> bool {
     is_available
 }
 
-fn plan(faults: &[Fault], slowdown: usize) -> Value {
-    let interval = FAULT_INTERVAL_MS * slowdown;
+fn plan(faults: &[Fault]) -> Value {
     let family = faults[0].0.split('-').next().unwrap();
     let scheduled = faults.iter().enumerate().map(|(index, (fault, pick))| {
-        json!({"id": index + 1, "fault": fault, "at_ms": 400 + index * interval, "duration_ms": 300, "pick": pick})
+        json!({"id": index + 1, "fault": fault, "at_ms": 400 + index * FAULT_INTERVAL_MS, "duration_ms": 300, "pick": pick})
     });
     json!({
-        "schema_version": 2, "seed": 1, "nodes": 1, "time_ms": 400 + faults.len() * interval,
+        "schema_version": 2, "seed": 1, "nodes": 1, "time_ms": 400 + faults.len() * FAULT_INTERVAL_MS,
         "workload": {
             "name": "register", "clients": 5, "keys": 50, "rate": 200, "operation_deadline_ms": 1000,
             "operations_per_key": 300, "unknown_per_key": 20, "without": ["cas"],
@@ -73,19 +72,16 @@ fn plan(faults: &[Fault], slowdown: usize) -> Value {
     })
 }
 
-/// Injects the faults in order, checks the exit code, and returns the fault records. An undecided
-/// run is repeated more slowly.
+/// Injects the faults in order, checks the exit code, and returns the fault records.
 fn run(environment: &[(&str, &str)], faults: &[Fault], exit: i32) -> String {
     let (_slots, bench) = (small_cluster(), Bench::new());
-    let outcome = until_decided(|attempt| {
-        let plan = plan(faults, attempt as usize).to_string();
-        std::fs::write(bench.path("plan.json"), plan).unwrap();
-        let mut command = bench.command("run --plan plan.json --target");
-        command.arg(TARGET).current_dir(bench.path("")).env("PATH", search_path());
-        let child = command.envs(environment.iter().copied()).spawn().unwrap();
-        finish(child, &format!("{environment:?} {faults:?}"))
-    });
-    outcome.expect(exit);
+
+    let plan = plan(faults).to_string();
+    std::fs::write(bench.path("plan.json"), plan).unwrap();
+    let mut command = bench.command("run --plan plan.json --target");
+    command.arg(TARGET).current_dir(bench.path("")).env("PATH", search_path());
+    let child = command.envs(environment.iter().copied()).spawn().unwrap();
+    finish(child, &format!("{environment:?} {faults:?}")).expect(exit);
     bench.read("faults.jsonl")
 }
 

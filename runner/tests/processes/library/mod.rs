@@ -14,21 +14,12 @@ mod settings;
 
 use whitewater::{ChaosTest, Outcome, Verdict};
 
-use crate::harness::{ATTEMPTS, Bench, note_retry, small_cluster};
+use crate::harness::{Bench, small_cluster};
 
-/// Repeats a run while it is undecided. A busy machine can make one too weak to pass.
-fn decided(bench: &Bench, test: impl Fn() -> ChaosTest) -> Outcome {
+/// Runs a test, which must end in a pass or a violation.
+fn decided(bench: &Bench, test: impl FnOnce() -> ChaosTest) -> Outcome {
     let _slots = small_cluster();
-    for _ in 0..ATTEMPTS {
-        let outcome = test().runs_dir(bench.path("runs")).run().unwrap();
-        match outcome.verdict() {
-            Verdict::Pass | Verdict::Violation => return outcome,
-            Verdict::Error => panic!("{outcome}"),
-            Verdict::Undecided => {
-                let name = std::thread::current().name().unwrap_or_default().to_owned();
-                note_retry(&format!("the run of {name} was undecided"), &outcome.to_string());
-            }
-        }
-    }
-    panic!("{ATTEMPTS} runs were undecided")
+    let outcome = test().runs_dir(bench.path("runs")).run().unwrap();
+    assert!(matches!(outcome.verdict(), Verdict::Pass | Verdict::Violation), "{outcome}");
+    outcome
 }
