@@ -32,4 +32,5 @@ mod sequences;
 mod sim;
 mod sql;
 mod stores;
+mod stuck;
 mod wrapper;
