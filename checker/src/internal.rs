@@ -1,23 +1,26 @@
 //! Items that only Whitewater's own crates use. They may change in any release.
 
 pub use whitewater_history::internal::file::text_of;
-pub use whitewater_history::internal::{MILLISECOND, grouped, is_record_line};
+pub use whitewater_history::internal::{
+    MILLISECOND, Remedy, Setting, StartedBy, grouped, is_record_line,
+};
 
 pub use crate::recording::legacy::{
-    Exit, Remedy, names_fault, power_loss_in, split_at_gap, unused_known_entries,
+    Exit, names_fault, power_loss_in, split_at_gap, unused_known_entries,
 };
 pub use crate::recording::raft_event::parse::{NodeLookup, assertions_in};
 pub use crate::recording::raft_event::problem::{
     EvidenceLimit, GroupSign, ProbeRequest, SourceProblem,
 };
 pub use crate::recording::stored_fault::{SkipCause, StoredFault};
-pub use crate::run::check::check_run_reduced_with_report;
+pub use crate::run::check::{check_run_for, check_run_reduced_with_report};
 pub use crate::run::custom::known::check_model_past_known;
 pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence_check};
 pub use crate::run::observed::scenario::SCENARIO;
 pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;
 pub use crate::run::ranking::{is_covered, violation_signatures};
+pub use crate::store::run_folder::advice::RunAdvice;
 pub use crate::store::run_folder::coverage::{DurabilityStep, FaultCoverage, StepCoverage};
 pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, TURNS};
 pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};

@@ -59,7 +59,6 @@ pub use text_output::terminal::terminal;
 /// Items that only Whitewater's own crates use. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::explanation::advice::StartedBy;
     pub use crate::story::families_untested;
     pub use crate::text_output::terminal::terminal_for_folder;
 }

@@ -19,7 +19,6 @@ use whitewater_history::analysis::{Analysis, Finding, OperationId, WitnessOperat
 use whitewater_history::custom;
 use whitewater_history::event::{Event, EventType, Process};
 
-use crate::explanation::advice::StartedBy;
 use crate::{ReportError, failed};
 
 #[derive(Debug, Default)]
@@ -53,7 +52,6 @@ impl Run {
         let statistics = Statistics::of_recording(&recording);
         let calls = ClientCalls::read(folder, &mut recording.remarks);
         calls.add_to(&mut recording);
-        StartedBy::of(folder, &record).fit_record(&mut record);
         if record.origin_ns == 0 {
             record.origin_ns = recording.first_ns;
         }

@@ -9,6 +9,7 @@ use whitewater_checker::internal::KeyTimes;
 use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::internal::evidence_check;
 use whitewater_checker::internal::{EXECUTION, ExactRun, OUTAGE};
+use whitewater_checker::internal::{RunAdvice, StartedBy};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::run::{custom, ranking};
 use whitewater_checker::store::run_folder::TEST;
@@ -17,7 +18,6 @@ use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_history::txn::Level;
 
-use crate::explanation::advice::StartedBy;
 use crate::explanation::causes::{Causes, known_in_words};
 use crate::explanation::client_errors::{ErrorDigest, refused_write};
 use crate::explanation::correlation::{self, Correlation};
@@ -145,7 +145,7 @@ impl<'a> Story<'a> {
         if folder.as_os_str().is_empty() {
             return self;
         }
-        self.started_by = StartedBy::of(folder, record);
+        self.started_by = RunAdvice::read(folder).started_by;
         // Watches and leases have clients of their own, which are not in the history.
         if self.finding.and_then(witness_file).is_some() {
             return self;

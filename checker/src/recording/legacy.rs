@@ -101,41 +101,6 @@ pub(crate) fn is_lost_race(error: &str) -> bool {
         .any(|it| error.starts_with(it))
 }
 
-/// The kind of change that would exercise a check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Remedy {
-    /// More fields in the nodes' status.
-    Status,
-    /// More Raft events.
-    Trace,
-    /// A state hash or local reads.
-    State,
-    /// Assertions in the server.
-    Assertions,
-    /// Other faults, another workload or more time.
-    OtherRun,
-    /// Nothing that a third-party server can do.
-    BundledServer,
-}
-
-impl Remedy {
-    /// Classifies the `exercise` of a check.
-    pub fn of(exercise: &str) -> Remedy {
-        let signs = [
-            ("[state.", Remedy::State),
-            ("[status.", Remedy::Status),
-            ("ChaosTest::status", Remedy::Status),
-            ("`status` events", Remedy::Status),
-            ("status polls", Remedy::Status),
-            ("SDK assertions", Remedy::Assertions),
-            ("docs/events.md", Remedy::Trace),
-            ("the bundled server", Remedy::BundledServer),
-            ("--journal", Remedy::BundledServer),
-        ];
-        signs.iter().find(|(sign, _)| exercise.contains(sign)).map_or(Remedy::OtherRun, |it| it.1)
-    }
-}
-
 /// The nodes that the reason of a [`Fact`] or of a skipped fault names.
 pub(crate) fn nodes_in(reason: &str) -> Vec<String> {
     let is_node = |word: &&str| word.strip_prefix('n').is_some_and(|id| id.parse::<u64>().is_ok());

@@ -8,8 +8,8 @@ use whitewater_history::analysis::{Analysis, CheckState, Finding, OperationId};
 use whitewater_history::event::Event;
 use whitewater_history::history::{self, History, OperationKind, Outcome, Source};
 use whitewater_history::internal::{
-    Assessment, Effect, Problem, Reads, TypedLines, assess_transactions, canary, check_guarantee,
-    conclude, in_pool, read_file,
+    Assessment, Effect, Problem, Reads, StartedBy, TypedLines, assess_transactions, canary,
+    check_guarantee, conclude, in_pool, read_file,
 };
 use whitewater_history::{CheckError, HistoryReport, Newer, Options, txn};
 use whitewater_raft::event::Record;
@@ -35,6 +35,7 @@ use crate::run::raft::{
 };
 use crate::run::ranking::{KnownFinding, Operations, apply_known, look_past};
 use crate::store::objectives::Outcomes;
+use crate::store::run_folder::advice::RunAdvice;
 use crate::store::run_folder::{
     ATTEMPTS, CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline,
     STATUS, STORED_FAULTS, Settings, TRACES, event_sources, recorded, trace,
@@ -60,6 +61,34 @@ pub fn check_run_with_report(
     options: &Options,
     replayed: Option<Vec<JournalReplay>>,
 ) -> Result<(Analysis, Option<HistoryReport>), CheckError> {
+    let (checks, report) = assess_run(folder, options, replayed)?;
+    Ok((conclude_for(RunAdvice::read(folder).started_by, checks), report))
+}
+
+/// Like [`check_run`], for a run that has just ended. Also returns the advice to store with it.
+///
+/// # Errors
+/// See [`check_run`].
+pub fn check_run_for(
+    started_by: StartedBy,
+    folder: &Path,
+    options: &Options,
+) -> Result<(Analysis, RunAdvice), CheckError> {
+    let (checks, _) = assess_run(folder, options, None)?;
+    let idle = checks.iter().filter(|check| check.state == CheckState::NotExercised);
+    let remedies = idle.map(|check| (check.name.clone(), check.remedy)).collect();
+    Ok((conclude_for(started_by, checks), RunAdvice { started_by, remedies }))
+}
+
+fn conclude_for(started_by: StartedBy, checks: Vec<Assessment>) -> Analysis {
+    conclude(checks.into_iter().map(|check| check.worded_for(started_by)))
+}
+
+fn assess_run(
+    folder: &Path,
+    options: &Options,
+    replayed: Option<Vec<JournalReplay>>,
+) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
     in_pool(options, || {
         let mut observed = read(folder, options)?;
         observed.journals = match replayed {
@@ -147,6 +176,7 @@ pub fn check_run_reduced_with_report(
             fetch,
             options,
         )
+        .map(|(checks, report)| (conclude(checks), report))
     })
 }
 
@@ -364,7 +394,7 @@ pub fn check_recorded_with(
             fetch,
             options,
         )
-        .map(|(analysis, _)| analysis)
+        .map(|(checks, _)| conclude(checks))
     })
 }
 
@@ -421,7 +451,7 @@ fn check_all(
     files: u32,
     fetch: impl FnOnce(&BTreeSet<LineLocation>) -> Result<BTreeMap<LineLocation, String>, CheckError>,
     options: &Options,
-) -> Result<(Analysis, Option<HistoryReport>), CheckError> {
+) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
     let history = observed.history();
     let starvation = Starvation::from_history(history);
     let promises = observed.bounds.unwrap_or_default();
@@ -464,7 +494,7 @@ fn check_all(
     checks.extend((options.canary || ending.is_canary).then(canary));
     link_consequences(&mut checks, observed.processes.as_deref(), observed.history());
     apply_known(&observed.known, &mut checks);
-    Ok((conclude(checks), report))
+    Ok((checks, report))
 }
 
 /// Checks what the clients saw: linearizability, isolation, and the checks that a test stored.
@@ -569,7 +599,7 @@ pub fn check_names() -> Vec<String> {
         |_| Ok(BTreeMap::new()),
         &options,
     );
-    let checks = checked.map(|(analysis, _)| analysis.checks).unwrap_or_default();
+    let checks = checked.map(|(checks, _)| checks).unwrap_or_default();
     let of_history =
         [whitewater_history::internal::HEADING.name, txn::CHECK_NAME].map(str::to_owned);
     of_history

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::internal::{Assessment, Heading};
+use whitewater_history::internal::{Assessment, Heading, Remedy};
 
 /// The format version of a line. Readers reject higher versions.
 pub const SCHEMA_VERSION: u32 = 1;
@@ -66,7 +66,11 @@ pub(crate) enum Journals {
 
 pub(crate) fn conformance(journals: &Journals) -> Assessment {
     let replays = match journals {
-        Journals::Absent => return HEADING.not_exercised("no journals were recorded", "--journal"),
+        Journals::Absent => {
+            return HEADING
+                .not_exercised("no journals were recorded", "--journal")
+                .needing(Remedy::BundledServer);
+        }
         Journals::Unread => {
             let why = "the journals were not replayed";
             return HEADING.not_exercised(why, "whitewater check RUN");

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::ErrorGroup;
+use whitewater_checker::internal::StartedBy;
 use whitewater_checker::run::ranking::{self, CheckLevel};
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::Finding;
 
-use super::advice::StartedBy;
 use super::correlation::Correlation;
 use crate::format::words::{Clock, counted, listed, shortened, thousands};
 

@@ -1,6 +1,5 @@
 //! The parts of the explanation of a finding that all outputs share.
 
-pub(crate) mod advice;
 pub(crate) mod causes;
 pub(crate) mod client_errors;
 pub(crate) mod correlation;

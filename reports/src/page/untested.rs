@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use whitewater_checker::internal::Remedy;
+use whitewater_checker::internal::{Remedy, RunAdvice, Setting, StartedBy};
 use whitewater_checker::run::ranking::known_findings;
 use whitewater_history::analysis::{CheckResult, CheckState};
 
-use crate::explanation::advice::StartedBy;
 use crate::format::html::{Html, each, prose, some, tag, text};
 use crate::format::words::counted;
 use crate::load::Run;
@@ -46,6 +45,7 @@ fn folded(title: &str, rest: &str, items: impl Iterator<Item = (String, String)>
 
 fn checks(run: &Run, started_by: StartedBy) -> Html {
     let analysis = &run.record.analysis;
+    let remedies = RunAdvice::read(&run.folder).remedies;
     let mut groups = BTreeMap::<Remedy, Vec<&CheckResult>>::new();
     // The findings of `evidence` are among the weaknesses.
     let is_idle = |it: &&CheckResult| {
@@ -54,7 +54,7 @@ fn checks(run: &Run, started_by: StartedBy) -> Html {
             && Some(*it) != known_findings(analysis)
     };
     for check in analysis.checks.iter().filter(is_idle) {
-        let remedy = Remedy::of(check.exercise.as_deref().unwrap_or_default());
+        let remedy = remedies.get(&check.name).copied().unwrap_or_default();
         let is_possible = remedy == Remedy::BundledServer && !run.record.settings.is_foreign();
         groups.entry(if is_possible { Remedy::OtherRun } else { remedy }).or_default().push(check);
     }
@@ -66,7 +66,8 @@ fn checks(run: &Run, started_by: StartedBy) -> Html {
             (_, Some(exercise)) => format!("it needs {exercise}"),
         };
         folded(
-            title(remedy, started_by),
+            // Older runs have no remedies.
+            if remedies.is_empty() { "Not exercised" } else { title(remedy, started_by) },
             &counted(checks.len() as u64, "more check"),
             checks.iter().map(|it| (it.title.clone(), why(it))),
         )
@@ -96,7 +97,9 @@ fn families(run: &Run, started_by: StartedBy) -> Option<Html> {
         let how = match &names.iter().map(String::as_str).filter(is_possible).collect::<Vec<_>>()[..]
         {
             [] => String::new(),
-            possible => started_by.fit(&format!("; use --faults {}", possible.join(","))),
+            possible => {
+                format!("; {}", started_by.advise(&[Setting::Faults.set_to(possible.join(","))]))
+            }
         };
         (names.join(", "), format!("{why}{how}"))
     };

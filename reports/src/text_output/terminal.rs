@@ -8,13 +8,13 @@ use std::path::Path;
 
 use anstyle::{AnsiColor, Style};
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::StartedBy;
 use whitewater_checker::internal::{evidence_check, is_record_line};
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Finding, Witness};
 
 use crate::TerminalStyle;
-use crate::explanation::advice::StartedBy;
 use crate::explanation::causes::known_in_words;
 use crate::explanation::isolation::{self, isolation_lines, recorded_lines};
 use crate::format::palette::verdict_style;
@@ -44,10 +44,8 @@ pub fn terminal_for_folder(
     statistics: &Statistics,
     style: TerminalStyle,
 ) -> String {
-    let mut record = record.clone();
-    StartedBy::of(folder, &record).fit_record(&mut record);
-    let story = Story::from_record(&record, statistics).with_folder(folder, &record, statistics);
-    render(&record, statistics, &story, style)
+    let story = Story::from_record(record, statistics).with_folder(folder, record, statistics);
+    render(record, statistics, &story, style)
 }
 
 fn render(

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
+use whitewater_checker::internal::StartedBy;
 use whitewater_history::custom::{Call, Model, Violation, check_with};
 use whitewater_target::Level;
 
@@ -55,6 +56,7 @@ impl ChaosTest {
     /// A test of `server` with 3 nodes, 30 seconds of faults and a random seed.
     pub fn new(server: Server) -> Self {
         let plan = PlanOptions {
+            started_by: StartedBy::Test,
             nodes: 3,
             time: Duration::from_secs(30),
             workload: None,

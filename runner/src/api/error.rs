@@ -3,7 +3,6 @@
 use std::fmt;
 
 use whitewater_processes::SetupError;
-use whitewater_reports::internal::StartedBy;
 use whitewater_target::Next;
 
 use crate::engine::error::format_error;
@@ -45,13 +44,7 @@ impl fmt::Debug for Error {
 
 impl Error {
     pub(super) fn from_setup(error: SetupError) -> Self {
-        match Self::from_engine(&error.into()) {
-            // An error in a target file quotes its lines, which must stay as they are.
-            Self::Config(message) if !message.contains('\n') => {
-                Self::Config(StartedBy::Test.fit(&message))
-            }
-            other => other,
-        }
+        Self::from_engine(&error.into())
     }
 
     pub(super) fn from_engine(error: &anyhow::Error) -> Self {

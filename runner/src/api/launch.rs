@@ -161,6 +161,7 @@ impl Settings {
             part: None,
         };
         Ok(RunConfig {
+            started_by: self.plan.started_by,
             options,
             plan,
             script: self

@@ -11,7 +11,7 @@ use whitewater_checker::store::run_folder::REPORT;
 use whitewater_history::analysis::{CheckResult, CheckState};
 use whitewater_history::custom::CHECK_PREFIX;
 use whitewater_reports::TerminalStyle;
-use whitewater_reports::internal::{StartedBy, families_untested};
+use whitewater_reports::internal::families_untested;
 
 use crate::engine::run::{FinishedRun, relative_to_cwd};
 
@@ -125,8 +125,7 @@ impl InjectedFault {
 
 impl Outcome {
     pub(super) fn new(run: &FinishedRun) -> Self {
-        let record = &mut run.record.clone();
-        StartedBy::Test.fit_record(record);
+        let record = &run.record;
         let finding = |found @ (check, finding): ranking::Found<'_>| Finding {
             check: check.name.clone(),
             verdict: check.verdict,

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use whitewater_checker::internal::StartedBy;
 use whitewater_checker::internal::{FaultCoverage, text_of};
 use whitewater_checker::store::run_folder::RunLine;
 use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
@@ -93,6 +94,7 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
     target.set_snapshot_entries(plan.snapshot_entries.unwrap_or(snapshot_interval(plan.seed)));
     let deterministic = arguments.deterministic.then(|| recipe(arguments, &plan)).transpose()?;
     Ok(RunConfig {
+        started_by: if arguments.plan.is_some() { StartedBy::Plan } else { StartedBy::Flags },
         options,
         plan,
         target,
@@ -342,19 +344,19 @@ mod tests {
         let cases = [
             (
                 "--faults membership",
-                "--faults membership: `plain` does not support the admin requests that this fault needs",
+                "the fault family `membership`: `plain` does not support the admin requests that this fault needs",
             ),
             (
                 "--faults kill",
-                "--faults kill: `plain` does not persist its data, so a kill loses data by design",
+                "the fault family `kill`: `plain` does not persist its data, so a kill loses data by design",
             ),
             (
                 "--faults transfer",
-                "--faults transfer: `plain` does not support the admin requests that this fault needs",
+                "the fault family `transfer`: `plain` does not support the admin requests that this fault needs",
             ),
             (
                 "--faults none --snapshot-entries 100",
-                "--snapshot-entries: `plain` has no such setting",
+                "`plain` has no setting for the entries between snapshots",
             ),
         ];
         for (flags, expected) in cases {

@@ -92,7 +92,7 @@ fn it_needs_no_script_and_leaves_no_process() {
     assert_eq!(bench.record()["settings"]["workload"], "queue");
     assert_eq!(processes(&bench.path("runs").display().to_string()), [0; 0]);
     let refused = bench.call(&format!("run {run} --workload register")).expect(2).stderr;
-    assert!(refused.contains("or use --workload queue"), "{refused}");
+    assert!(refused.contains("or use the workload `queue`"), "{refused}");
 }
 
 #[test]

@@ -89,4 +89,6 @@ fn a_fault_that_never_works_is_repeated_three_times() {
     let repeats: Vec<_> = faults.iter().map(|it| it["repeats"].as_u64()).collect();
     assert_eq!((exit, &repeats[..]), (3, &[None, Some(1), Some(1), Some(1)][..]));
     assert_eq!(faults[0]["skip"]["cause"], "no-trigger");
+    assert!(bench.read("run.json").contains("Raise the plan's `time_ms`"));
+    assert!(bench.read("report.html").contains("Add or extend a trace"));
 }

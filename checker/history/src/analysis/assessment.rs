@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
+use super::advice::{Advice, Remedy, StartedBy};
 use super::crash::Crash;
 use super::{Analysis, CheckResult, CheckState, Finding, legacy};
 use crate::txn::level::{Levels, Timing};
@@ -55,6 +56,10 @@ pub struct Assessment {
     pub summary: String,
     /// The kind of run that would exercise the check.
     pub exercise: Option<String>,
+    /// The kind of change that `exercise` asks for.
+    pub remedy: Remedy,
+    /// The settings that would give such a run.
+    pub advice: Vec<Advice>,
     /// Worst first. A violation must not displace what is undecided: if the violation turns out to
     /// be known, the rest decides the state.
     pub findings: Vec<Problem>,
@@ -83,6 +88,8 @@ pub struct Problem {
     pub depends_on: Vec<String>,
     /// It is known to have a cause that is not a crash.
     pub has_other_cause: bool,
+    /// Alternative changes that may help. They become the last sentence of the explanation.
+    pub advice: Vec<Advice>,
 }
 
 /// Refers to a finding of the `processes` check.
@@ -100,6 +107,11 @@ impl Problem {
         let is_open = state == CheckState::Broken && !is_violation_class(&finding.anomaly);
         let state = if is_open { CheckState::Undecided } else { state };
         Problem { finding, state, ..Problem::default() }
+    }
+
+    /// See [`Problem::advice`].
+    pub fn advising(self, advice: impl IntoIterator<Item = Advice>) -> Problem {
+        Problem { advice: advice.into_iter().collect(), ..self }
     }
 
     /// Whether it proves a violation.
@@ -174,8 +186,33 @@ impl Assessment {
         self.class_signature(&problem.anomaly) + &detail
     }
 
-    /// Converts to the released type.
+    /// See [`Assessment::advice`].
+    pub fn advising(self, advice: impl IntoIterator<Item = Advice>) -> Assessment {
+        Assessment { advice: advice.into_iter().collect(), ..self }
+    }
+
+    /// See [`Assessment::remedy`].
+    pub fn needing(self, remedy: Remedy) -> Assessment {
+        Assessment { remedy, ..self }
+    }
+
+    /// Moves all advice into the texts.
+    pub fn worded_for(mut self, started_by: StartedBy) -> Assessment {
+        let advice = started_by.advise(&std::mem::take(&mut self.advice));
+        if let Some(exercise) = self.exercise.as_mut().filter(|_| !advice.is_empty()) {
+            *exercise += &format!(" ({advice})");
+        }
+        for problem in self.findings.iter_mut().filter(|it| !it.advice.is_empty()) {
+            let mut advice = started_by.advise(&std::mem::take(&mut problem.advice));
+            advice[..1].make_ascii_uppercase();
+            problem.explanation += &format!(" {advice}.");
+        }
+        self
+    }
+
+    /// Converts to the released type. Advice that is not worded yet names flags.
     pub fn into_result(mut self) -> CheckResult {
+        self = self.worded_for(StartedBy::Flags);
         let mut unlisted: u64 = self.counted.values().sum();
         let (mut findings, mut signatures) = (Vec::new(), BTreeSet::new());
         for problem in std::mem::take(&mut self.findings) {

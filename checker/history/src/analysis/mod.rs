@@ -1,6 +1,7 @@
 //! The results of all checks: verdicts, findings and witnesses. Reports are rendered from these
 //! types.
 
+pub(crate) mod advice;
 pub(crate) mod assessment;
 pub(crate) mod crash;
 pub(crate) mod legacy;

@@ -2,6 +2,7 @@
 
 pub mod written;
 
+pub use crate::analysis::advice::{Advice, Remedy, Setting, StartedBy};
 pub use crate::analysis::assessment::{
     AFTER_KNOWN, Assessment, CRASHES, Cause, Heading, Problem, SHOWN_MAX, UNEXPLAINED,
     class_signature, conclude, is_violation_class,

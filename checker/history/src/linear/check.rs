@@ -279,7 +279,7 @@ fn explain_violations(
     if unexplained > 0 {
         let explanation = format!(
             "There was no time to explain {unexplained} of them, so they may show a different \
-             anomaly. Raise --budget to see them."
+             anomaly. `whitewater check` with a larger --budget shows them."
         );
         let headline = "More keys are not linearizable, but their violations were not analysed.";
         result.findings.push(Finding::new(UNEXPLAINED, headline, explanation));

@@ -21,7 +21,7 @@ pub(super) fn undecided(
         ),
         Some(Halt::Round | Halt::Time) => (
             "The search ran out of time before it found an answer.",
-            "A larger --budget may decide it.",
+            "`whitewater check` with a larger --budget may decide it.",
         ),
         Some(Halt::Memory) => (
             "The search reached its memory limit before it found an answer.",
@@ -34,7 +34,7 @@ pub(super) fn undecided(
         ),
         None => (
             "A suspected violation could not be confirmed.",
-            "A larger --budget may confirm it. If it does not, please report this history as a bug.",
+            "`whitewater check` with a larger --budget may confirm it. If it does not, please report this history as a bug.",
         ),
     };
     let (name, operations) = (setting.history.key(key), setting.operations(key));

@@ -349,9 +349,10 @@ const SEARCH_ORDER: [Level; 12] = [
 
 fn out_of_budget(halt: Halt, level: Level, has_started: bool) -> Finding {
     let (headline, advice) = match halt {
-        Halt::Round | Halt::Time => {
-            ("The check ran out of time before it found an answer.", "A larger --budget")
-        }
+        Halt::Round | Halt::Time => (
+            "The check ran out of time before it found an answer.",
+            "`whitewater check` with a larger --budget",
+        ),
         Halt::Memory => {
             ("The check reached its memory limit before it found an answer.", "A larger --memory")
         }
@@ -387,7 +388,7 @@ fn rejected(history: &History, (index, reason): Rejection) -> Finding {
 fn unexplained(level: Level) -> Finding {
     let explanation = format!(
         "The dependencies between the transactions have a cycle that {level} forbids, but the time \
-         ran out before it was reduced to a witness. A larger --budget may show it."
+         ran out before it was reduced to a witness. `whitewater check` with a larger --budget may show it."
     );
     Finding::new("cycle", "No order of the transactions is valid.", explanation)
 }

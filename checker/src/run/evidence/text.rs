@@ -140,7 +140,7 @@ pub(super) fn advice(record: &ProblemRecord) -> &'static str {
             "fix the line that the server writes; docs/events.md has the formats"
         }
         (P::UnreadableFile { .. }, _) => "make sure that the server leaves the file readable",
-        (P::Overrun, _) => "lower --rate, or make the server write less",
+        (P::Overrun, _) => "lower the rate of operations, or make the server write less",
         (P::SkippedLines, _) => "write every event, and number the lines of a process from 1",
         (P::Truncated, _) => {
             "let only one process open the file, or make every process append to it"

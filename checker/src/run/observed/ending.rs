@@ -7,7 +7,7 @@
 
 use whitewater_history::analysis::{Analysis, CheckState, Finding};
 use whitewater_history::history::History;
-use whitewater_history::internal::{Assessment, Heading, Problem, grouped, seconds};
+use whitewater_history::internal::{Assessment, Heading, Problem, Setting, grouped, seconds};
 
 use super::{began_ns, facts, phases};
 use crate::recording::fact::Fact;
@@ -167,7 +167,9 @@ impl Ending {
         }
         let count = faults.iter().filter(|fault| fault.was_injected()).count() as u64;
         if count == 0 {
-            return HEALING.not_exercised("no fault was injected", "a run with --faults");
+            return HEALING
+                .not_exercised("no fault was injected", "a run with faults")
+                .advising([Setting::Faults.give()]);
         }
         HEALING.result(CheckState::Holds, format!("{} faults", grouped(count)), Vec::new())
     }
@@ -181,8 +183,9 @@ impl Ending {
         }
         for check in checks.iter_mut().filter(|it| it.state == CheckState::Undecided) {
             if check_level(&check.name) > CheckLevel::Clients {
-                let why = "--fail-fast ended the run early";
-                withdraw(check, why, "a run without --fail-fast");
+                let why = "the run stopped at its first violation";
+                withdraw(check, why, "a complete run");
+                check.advice.push(Setting::FailFast.omit());
             }
         }
     }
@@ -267,17 +270,18 @@ fn weak(
 /// live check was wrong and the run is undecided.
 fn ended_early(signature: &str, is_broken: bool) -> Assessment {
     if is_broken {
-        let why =
-            format!("--fail-fast ended the run as soon as a violation was certain ({signature})");
-        return RUN.not_exercised(&why, "a run without --fail-fast");
+        let why = format!("the run stopped as soon as a violation was certain ({signature})");
+        return RUN.not_exercised(&why, "a complete run").advising([Setting::FailFast.omit()]);
     }
     let explanation = format!(
         "During the run, {signature} appeared to be certain, so the rest of the plan was \
-         skipped. The full recording contains no violation. Run again without --fail-fast."
+         skipped. The full recording contains no violation."
     );
     let headline = "The run ended early for a violation that the recording does not confirm.";
     let summary = format!("ended early for {signature}, which was not confirmed");
-    weak(RUN, summary, "ended-early", headline, explanation)
+    let mut check = weak(RUN, summary, "ended-early", headline, explanation);
+    check.findings[0].advice.push(Setting::FailFast.omit());
+    check
 }
 
 /// The black-box checks that fail whenever a server cannot start.

@@ -171,7 +171,7 @@ fn not_read(keys: u64) -> Finding {
     let explanation = format!(
         "No final read succeeded for {} keys, so their acknowledged writes may or may not have \
          survived. Check the server logs for the reason why reads failed after the faults. If the \
-         server recovers slowly, raise `[times] election` or `restart` in the target file.",
+         server recovers slowly, raise the target's `[times] election` or `restart`.",
         grouped(keys)
     );
     let headline = "Some keys with acknowledged writes could not be read at the end.";
@@ -393,7 +393,7 @@ fn unread_nodes(silent: Vec<String>) -> Finding {
     let explanation = format!(
         "Most keys were read through several nodes, but no final read through {} succeeded, so \
          the data there could not be compared. Check the server logs. If a node restarts slowly, \
-         raise `[times] restart` in the target file.",
+         raise the target's `[times] restart`.",
         silent.join(", ")
     );
     let headline = "Not every node served a read at the end.";

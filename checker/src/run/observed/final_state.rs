@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::internal::{Assessment, Heading};
+use whitewater_history::internal::{Assessment, Heading, Remedy};
 
 use crate::recording::observation::StatusPoll;
 use crate::store::run_folder::STATUS;
@@ -23,7 +23,7 @@ const HEADING: Heading = Heading::new("final-state", "all nodes end in the same 
 /// A longer gap between two poll responses suggests that the node was starved of CPU.
 const GAP_NS: u64 = 1_000_000_000;
 const LAGGING_ADVICE: &str = "Check the server logs. If a node needs longer to restart or catch up, \
-                              raise `[times] restart` in the target file.";
+                              raise the target's `[times] restart`.";
 
 /// The time bound for a follower to make progress once the cluster is idle.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,9 @@ pub(crate) fn final_state(
     };
     if polls.is_empty() {
         let exercise = "a target file with [status.*] and [state.*] sections";
-        return HEADING.not_exercised("no node reported its status", exercise);
+        return HEADING
+            .not_exercised("no node reported its status", exercise)
+            .needing(Remedy::State);
     }
     let mut last: BTreeMap<&str, &(u32, StatusPoll)> = BTreeMap::new();
     for poll in polls.iter().filter(|(_, poll)| poll.is_final) {
@@ -87,10 +89,12 @@ pub(crate) fn final_state(
         if check.state == CheckState::Broken {
             return check;
         }
-        return HEADING.not_exercised(
-            "the target reports no state hash",
-            "a [state.*] section or a `read_local` request in the target file",
-        );
+        return HEADING
+            .not_exercised(
+                "the target reports no state hash",
+                "a [state.*] section or a `read_local` request",
+            )
+            .needing(Remedy::State);
     }
     let unread = last.values().filter(|(_, poll)| !is_compared(poll));
     let unread = unread.map(|(_, poll)| poll.node.clone()).collect();

@@ -8,7 +8,7 @@
 
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{History, Operation, Outcome};
-use whitewater_history::internal::{Assessment, Heading, MILLISECOND, Problem};
+use whitewater_history::internal::{Assessment, Heading, MILLISECOND, Problem, Setting};
 
 use super::liveness::OUTAGE_OPERATIONS_MIN;
 use super::phases;
@@ -23,7 +23,9 @@ const HEADING: Heading = Heading::new("recovery", "recovers in time after the la
 pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> Assessment {
     let check = served_again(history, faults);
     if check.state == CheckState::Holds && !faults.iter().any(FaultRecord::was_injected) {
-        return HEADING.not_exercised("no fault was injected", "a run with --faults");
+        return HEADING
+            .not_exercised("no fault was injected", "a run with faults")
+            .advising([Setting::Faults.give()]);
     }
     check
 }
@@ -54,7 +56,10 @@ fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> Assessment
         let healed = faults.iter().map(|fault| fault.healed_at_ns.unwrap_or(began_ns)).max();
         let healed_ns = healed.map_or(began_ns, |at_ns| at_ns.min(began_ns));
         let found = first.and_then(|_| stuck(&history.per_key(u64::MAX), healed_ns));
-        found.map(|(state, finding)| Problem::new(state, finding))
+        found.map(|(state, finding)| {
+            Problem::new(state, finding)
+                .advising((state == CheckState::Undecided).then(|| Setting::Time.raise()))
+        })
     };
     if let Some(after_ns) = first
         && after_ns <= allowed_ns

@@ -57,7 +57,7 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
             seconds(EXPIRES_NS)
         ),
     };
-    let explanation = format!("{} {doubt}. Run again with a longer --time.", finding.explanation);
+    let explanation = format!("{} {doubt}.", finding.explanation);
     let headline = "Some keys could not be written at the end of the run.".to_owned();
     Some((CheckState::Undecided, Finding { headline, explanation, ..finding }))
 }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::internal::{Assessment, Heading, grouped};
+use whitewater_history::internal::{Assessment, Heading, Remedy, Setting, grouped};
 
 use crate::recording::fault::{FaultRecord, Scope};
 use crate::recording::observation::{GroupPoll, StatusPoll};
@@ -25,7 +25,10 @@ pub(crate) fn terms(
     target: Option<&TargetOutline>,
 ) -> Assessment {
     let idle = |why: &str| {
-        HEADING.not_exercised(why, "a [status.*] section with `term` in the target file")
+        HEADING
+            .not_exercised(why, "a status with the term")
+            .needing(Remedy::Status)
+            .advising([Setting::Status.give()])
     };
     // `None` means the bundled server, which reports its term.
     let has_term = target.is_none_or(|target| target.tells_term);
@@ -52,11 +55,13 @@ pub(crate) fn terms(
     }
     if is_logged {
         let why = "the term is read from a log, where it may appear before it is durable";
-        return HEADING.not_exercised(
-            why,
-            "a target file that reads `term` through [status.http], [status.command] or \
+        return HEADING
+            .not_exercised(
+                why,
+                "a target file that reads `term` through [status.http], [status.command] or \
              [status.resp]",
-        );
+            )
+            .needing(Remedy::Status);
     }
     HEADING.result(CheckState::Holds, summary, Vec::new())
 }

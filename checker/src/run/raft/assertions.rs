@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use whitewater_history::internal::{Assessment, Heading, SHOWN_MAX, grouped};
+use whitewater_history::internal::{Assessment, Heading, Remedy, SHOWN_MAX, grouped};
 
 use super::finding::Findings;
 use super::needs::Need;
@@ -61,6 +61,7 @@ impl Check for Assertions {
         };
         CheckSummary::new("assertions", "the server's own assertions hold")
             .exercised_if(counts[0] > 0, idle)
+            .needing(Remedy::Assertions)
             .with_summary(summary, &counts)
     }
 
@@ -112,6 +113,6 @@ impl Check for Assertions {
             names.push(format!("and {} more", grouped((count - SHOWN_MAX) as u64)));
         }
         let why = format!("these assertions never held: {}", names.join(", "));
-        (count > 0).then(|| COVERAGE.not_exercised(&why, "a longer run, or other --faults"))
+        (count > 0).then(|| COVERAGE.not_exercised(&why, "a longer run, or other faults"))
     }
 }

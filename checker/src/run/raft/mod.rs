@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 
 use whitewater_history::CheckError;
 use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::internal::{Assessment, Heading, grouped};
+use whitewater_history::internal::{Advice, Assessment, Heading, Remedy, grouped};
 use whitewater_raft::NodeId;
 
 use crate::recording::bounds::LivenessBounds;
@@ -39,7 +39,7 @@ pub(crate) use finding::{CommandId, Evidence, EvidenceTexts, LineLocation, numbe
 use finding::{Draft, Findings};
 use groups::{GROUPS_MAX, Group, Groups};
 pub use needs::CheckSupport;
-use needs::{BUNDLED_ONLY, Need};
+use needs::Need;
 pub(crate) use node::{Leadership, Line, Nodes};
 use replication::{commit, completeness, durability, log_matching, members};
 pub(crate) use service::answers::ClientResponse;
@@ -88,8 +88,10 @@ pub(crate) struct CheckSummary {
     summary: String,
     /// Set if nothing in the trace could have violated the invariant. It holds the reason and a way
     /// to exercise the check, such as `no snapshot was written or installed` and
-    /// `--snapshot-entries 100`.
+    /// `a run with snapshots`.
     not_exercised: Option<[&'static str; 2]>,
+    remedy: Remedy,
+    advice: Option<Advice>,
 }
 
 impl CheckSummary {
@@ -98,6 +100,8 @@ impl CheckSummary {
             heading: Heading::new(slug, title),
             summary: String::new(),
             not_exercised: None,
+            remedy: Remedy::default(),
+            advice: None,
         }
     }
 
@@ -106,6 +110,15 @@ impl CheckSummary {
         let fill = |text: String, count: &u64| text.replacen("{}", &grouped(*count), 1);
         self.summary = counts.iter().fold(words.to_owned(), fill);
         self
+    }
+
+    /// Adds advice for the reasons given so far, if one of them applies.
+    fn advising(self, advice: Advice) -> CheckSummary {
+        CheckSummary { advice: self.not_exercised.map(|_| advice), ..self }
+    }
+
+    fn needing(self, remedy: Remedy) -> CheckSummary {
+        CheckSummary { remedy, ..self }
     }
 
     /// Marks the check as not exercised unless `seen` is true. The first reason wins.
@@ -439,7 +452,7 @@ impl RaftChecks {
         seen: &EventSources,
         texts: &EvidenceTexts,
     ) -> Assessment {
-        let CheckSummary { heading, summary, not_exercised: idle } =
+        let CheckSummary { heading, summary, not_exercised: idle, remedy, advice } =
             self.groups.summarize(index, check.summary());
         let lacks_pre_vote = self.is_pre_vote_off && check.needs_pre_vote();
         let idle = idle.map(|own| if lacks_pre_vote { NO_PRE_VOTE } else { own });
@@ -449,9 +462,16 @@ impl RaftChecks {
             Some([why, exercise]) => {
                 match missing.as_ref().filter(|_| self.lines == 0 && check.needs_trace()) {
                     Some(missing) => {
-                        return lacks_events(heading, missing, seen.events().next().is_some());
+                        let remedy = needs::remedy(check.needs(), declared, seen);
+                        return lacks_events(
+                            heading,
+                            missing,
+                            remedy,
+                            seen.events().next().is_some(),
+                        )
+                        .needing(remedy);
                     }
-                    None => heading.not_exercised(why, exercise),
+                    None => heading.not_exercised(why, exercise).needing(remedy).advising(advice),
                 }
             }
             None => {
@@ -486,10 +506,10 @@ fn exercised(
     }
 }
 
-fn lacks_events(heading: Heading, missing: &str, has_events: bool) -> Assessment {
+fn lacks_events(heading: Heading, missing: &str, remedy: Remedy, has_events: bool) -> Assessment {
     let why = if has_events { format!("it needs {missing}") } else { "no trace".to_owned() };
-    match missing {
-        BUNDLED_ONLY => heading.not_exercised(&why, "a run of the bundled server"),
+    match remedy {
+        Remedy::BundledServer => heading.not_exercised(&why, "a run of the bundled server"),
         _ => heading.not_exercised(&why, &format!("a target with {missing}; see docs/events.md")),
     }
 }

@@ -1,5 +1,7 @@
 //! The events and guarantees that a check needs, and which of them a target lacks.
 
+use whitewater_history::internal::Remedy;
+
 use crate::recording::raft_event::{EventKind, EventSources, Guarantee, Source};
 
 /// One way to enable a check: these guarantees, and these events with these fields.
@@ -20,7 +22,7 @@ pub struct CheckSupport {
 }
 
 /// What a check without any [`Need`] lacks.
-pub(super) const BUNDLED_ONLY: &str = "the bundled server's trace";
+const BUNDLED_ONLY: &str = "the bundled server's trace";
 
 impl Need {
     pub(super) fn is_met(&self, declared: &EventSources, seen: &EventSources) -> bool {
@@ -52,6 +54,16 @@ pub(super) fn missing(
     match lacking.min_by_key(Vec::len) {
         None => Some(BUNDLED_ONLY.to_owned()),
         Some(lacking) => (!lacking.is_empty()).then(|| lacking.join(" and ")),
+    }
+}
+
+/// The kind of addition that [`missing`] describes.
+pub(super) fn remedy(needs: &[Need], declared: &EventSources, seen: &EventSources) -> Remedy {
+    match needs.iter().min_by_key(|need| need.lacking([declared, seen], declared.primary()).len()) {
+        None => Remedy::BundledServer,
+        Some(Need(_, [(EventKind::Status, _)])) => Remedy::Status,
+        Some(Need(_, [(EventKind::Assertion, _)])) => Remedy::Assertions,
+        Some(_) => Remedy::Trace,
     }
 }
 

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use whitewater_history::CheckError;
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_history::internal::{
-    AFTER_KNOWN, Assessment, Heading, KNOWN, Problem, SHOWN_MAX, UNEXPLAINED, conclude, file, times,
+    AFTER_KNOWN, Assessment, Heading, KNOWN, Problem, SHOWN_MAX, Setting, UNEXPLAINED, conclude,
+    file, times,
 };
 
 use super::{CheckLevel, check_level};
@@ -140,11 +141,12 @@ pub(super) fn has_only_known_violations(check: &Assessment, known: &[KnownFindin
 /// The undecided finding for a check whose known violations kept it from examining everything.
 pub(super) fn may_hide_others(check: &str, reason: &str) -> Problem {
     let explanation = format!(
-        "The violations that this check found are known, but there may be others. {reason}. Run \
-         again with a shorter --time or a larger --budget, or mark all of `{check}` as known."
+        "The violations that this check found are known, but there may be others. {reason}. Mark \
+         all of `{check}` as known, or let the check finish."
     );
     let finding = Finding::new(AFTER_KNOWN, "Known findings may hide others.", explanation);
     Problem::new(CheckState::Undecided, finding)
+        .advising([Setting::Time.lower(), Setting::Budget.raise()])
 }
 
 /// The known violations of a run.

@@ -18,6 +18,7 @@
 //! exist without a run, so they have their own versions. Readers accept older versions and refuse
 //! newer ones ([`crate::CheckError::Newer`]).
 
+pub(crate) mod advice;
 pub mod comparison;
 pub(crate) mod coverage;
 pub(crate) mod exact;

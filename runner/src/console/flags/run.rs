@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, Resettable};
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use whitewater_checker::internal::StartedBy;
 use whitewater_checker::store::objectives::Objective;
 use whitewater_checker::store::run_folder::Part;
 use whitewater_history::txn::Level;
@@ -195,6 +196,7 @@ impl RunArguments {
 
     pub(crate) fn plan_options(&self) -> PlanOptions {
         PlanOptions {
+            started_by: StartedBy::Flags,
             nodes: self.nodes,
             time: self.time,
             workload: Some(self.workload.join(",")).filter(|names| !names.is_empty()),

@@ -1,6 +1,7 @@
 //! The reasons why a plan cannot be read, generated or executed.
 
 use serde_json::Number;
+use whitewater_checker::internal::{Setting, StartedBy};
 use whitewater_history::Newer;
 
 use crate::engine::nemesis::TriggerError;
@@ -59,26 +60,13 @@ pub(crate) enum PlanError {
     UnnamedCustomFault { index: usize, slug: &'static str },
     #[error("faults[{index}] `{slug}` belongs to the family `{family}`; add that to `families`")]
     UnlistedFamily { index: usize, slug: &'static str, family: &'static str },
-    #[error(
-        "the fault family `{family}` needs to know the leader, but the target does not report it; \
-         remove `{family}` from --faults, or add a status section to the target file"
-    )]
+    #[error("{}", self.worded_for(StartedBy::Flags))]
     FamilyNeedsLeader { family: String },
-    #[error(
-        "the fault family `{family}` needs more nodes than {nodes}; remove it from --faults, or \
-         increase --nodes"
-    )]
+    #[error("{}", self.worded_for(StartedBy::Flags))]
     FamilyNeedsNodes { family: String, nodes: u32 },
     /// The fault phase is too short for the required faults. `election_ms` is `None` for the
     /// default timing.
-    #[error(
-        "--time {}s is too short for {} on {nodes} nodes: each family must both hit and spare the \
-         leader, if possible{}; use at least --time {}s",
-        seconds(*time_ms),
-        families.join(", "),
-        election_clause(*election_ms),
-        seconds(least_ms.next_multiple_of(10))
-    )]
+    #[error("{}", self.worded_for(StartedBy::Flags))]
     TimeTooShort {
         time_ms: u64,
         least_ms: u64,
@@ -90,13 +78,7 @@ pub(crate) enum PlanError {
 
 /// The clients cannot be expected to complete the operations that a pass needs in one phase.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the workload is too small: --rate {rate} with {clients} clients on {keys} keys attempts \
-     {attempted} {kind} operations in the {} s {phase}, and about {expected_ok} can be expected to \
-     succeed, but a pass needs {needed}; use {}",
-    seconds(*within_ms),
-    advice(remedies)
-)]
+#[error("{}", self.worded_for(StartedBy::Flags))]
 pub(crate) struct WorkloadTooSmall {
     pub(super) rate: u32,
     pub(super) clients: u32,
@@ -107,8 +89,8 @@ pub(crate) struct WorkloadTooSmall {
     pub(super) attempted: u64,
     pub(super) expected_ok: u64,
     pub(super) needed: u64,
-    /// Each flag that alone would meet all needs, with its least value.
-    pub(super) remedies: Vec<(&'static str, u32)>,
+    /// Each setting that alone would meet all needs, with its least value.
+    pub(super) remedies: Vec<(Setting, u32)>,
 }
 
 fn seconds(ms: u64) -> f64 {
@@ -120,12 +102,52 @@ fn election_clause(election_ms: Option<u64>) -> String {
     election_ms.map(clause).unwrap_or_default()
 }
 
-fn advice(remedies: &[(&str, u32)]) -> String {
-    if remedies.is_empty() {
-        return "higher values for all three, or a longer --time".to_owned();
+impl PlanError {
+    /// The message, with the names under which its reader knows the settings.
+    pub(super) fn worded_for(&self, by: StartedBy) -> String {
+        let time = |ms| by.assignment(Setting::Time, format!("{}s", seconds(ms)));
+        match self {
+            Self::FamilyNeedsLeader { family } => format!(
+                "the fault family `{family}` needs to know the leader, but the target does not \
+                 report it; {}",
+                by.advise(&[Setting::Faults.remove(family), Setting::Status.give()])
+            ),
+            Self::FamilyNeedsNodes { family, nodes } => format!(
+                "the fault family `{family}` needs more nodes than {nodes}; {}",
+                by.advise(&[Setting::Faults.remove("it"), Setting::Nodes.raise()])
+            ),
+            Self::TimeTooShort { time_ms, least_ms, nodes, families, election_ms } => format!(
+                "{} is too short for {} on {nodes} nodes: each family must both hit and spare the \
+                 leader, if possible{}; use at least {}",
+                time(*time_ms),
+                families.join(", "),
+                election_clause(*election_ms),
+                time(least_ms.next_multiple_of(10))
+            ),
+            Self::WorkloadTooSmall(error) => error.worded_for(by),
+            other => other.to_string(),
+        }
     }
-    let flags = remedies.iter().map(|(flag, least)| format!("at least {flag} {least}"));
-    flags.collect::<Vec<_>>().join(", or ")
+}
+
+impl WorkloadTooSmall {
+    fn worded_for(&self, by: StartedBy) -> String {
+        let Self { clients, keys, kind, phase, attempted, expected_ok, needed, .. } = self;
+        let least = |(setting, value): &(Setting, u32)| {
+            format!("at least {}", by.assignment(*setting, value))
+        };
+        let advice = match &self.remedies[..] {
+            [] => format!("higher values for all three, or a longer {}", by.name(Setting::Time)),
+            remedies => remedies.iter().map(least).collect::<Vec<_>>().join(", or "),
+        };
+        format!(
+            "the workload is too small: {} with {clients} clients on {keys} keys attempts \
+             {attempted} {kind} operations in the {} s {phase}, and about {expected_ok} can be \
+             expected to succeed, but a pass needs {needed}; use {advice}",
+            by.assignment(Setting::Rate, self.rate),
+            seconds(self.within_ms)
+        )
+    }
 }
 
 /// Rewords serde's type errors in JSON terms.

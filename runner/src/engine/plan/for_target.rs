@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-use whitewater_checker::internal::FaultCoverage;
+use whitewater_checker::internal::{FaultCoverage, StartedBy};
 use whitewater_checker::recording::bounds::LivenessBounds;
 use whitewater_checker::recording::target::TargetOutline;
 use whitewater_checker::run::ranking::KnownFinding;
@@ -46,6 +46,8 @@ pub(crate) struct PlanOptions {
     pub(crate) known: Vec<String>,
     /// What earlier runs of the target have covered.
     pub(crate) covered: FaultCoverage,
+    /// Decides how errors name these options.
+    pub(crate) started_by: StartedBy,
 }
 
 /// Completes a generated or stored plan: adapts it to the target, and adds the objectives and the
@@ -157,7 +159,7 @@ fn generate_with_workload(
         && !families.is_empty()
     {
         return Err(SetupError::Usage(format!(
-            "--faults {NO_FAULTS} cannot be combined with other fault families"
+            "`{NO_FAULTS}` cannot be combined with other fault families"
         )));
     }
     let workload = WorkloadPlan {
@@ -198,7 +200,8 @@ fn generate_with_workload(
             covered: options.covered.clone(),
         },
     });
-    let plan = Plan { server_settings, ..plan.map_err(usage_error)? };
+    let plan = plan.map_err(|error| SetupError::Usage(error.worded_for(options.started_by)))?;
+    let plan = Plan { server_settings, ..plan };
     let bounds = bounds(target, options).map(|usual| plan.adjust_bounds(usual));
     Ok(plan.with_bounds(bounds))
 }
@@ -270,8 +273,8 @@ pub(crate) fn restrict_workload(mut plan: Plan, target: &dyn Target) -> Result<P
     plan.workload.consistency = target.consistency().filter(|_| plan.workload.is_transactional());
     if plan.workload.is_transactional() && plan.workload.consistency.is_none() {
         return Err(SetupError::Usage(format!(
-            "--workload txn needs a target with transactions, but `{}` has none; define them in \
-             its target file (see \"Transactions\" in docs/targets.md), or use --workload register",
+            "the workload `txn` needs a target with transactions, but `{}` has none; define them in \
+             its target file (see \"Transactions\" in docs/targets.md), or use the workload `register`",
             target.name()
         )));
     }
@@ -288,7 +291,7 @@ pub(crate) fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result
         .iter()
         .find_map(|it| Some((it, nemesis::unsupported_reason(it, target, tier)?)));
     if let Some((family, why)) = cannot {
-        return Err(SetupError::Usage(format!("--faults {family}: `{name}` {why}")));
+        return Err(SetupError::Usage(format!("the fault family `{family}`: `{name}` {why}")));
     }
     let defined = target.custom_faults();
     let mut named = plan.faults.iter().filter_map(|fault| fault.name.as_ref());
@@ -302,7 +305,7 @@ pub(crate) fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result
         target.snapshot_arguments(entries).is_some() || target.set_snapshot_entries(entries)
     };
     if plan.snapshot_entries.is_some_and(|entries| !is_settable(entries)) {
-        let text = format!("--snapshot-entries: `{name}` has no such setting");
+        let text = format!("`{name}` has no setting for the entries between snapshots");
         return Err(SetupError::Usage(text));
     }
     Ok(())
@@ -345,6 +348,7 @@ mod tests {
 
     fn options(faults: &[&str]) -> PlanOptions {
         PlanOptions {
+            started_by: StartedBy::Flags,
             nodes: 3,
             time: Duration::from_secs(120),
             workload: None,

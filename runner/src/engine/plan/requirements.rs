@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
+use whitewater_checker::internal::Setting;
 use whitewater_checker::run::strength::{FamilyMinimum, PhaseMinimum, RequiredFault, Requirements};
 
 use super::error::{PlanError, WorkloadTooSmall};
@@ -241,7 +242,7 @@ impl Need {
         let mut clients = limit(CLIENTS_MAX).skip_while(|clients| *clients <= load.clients);
         let clients = clients.find(|clients| are_met(LoadSettings { clients: *clients, ..load }));
         let keys = limit(KEYS_MAX).find(|keys| are_met(LoadSettings { keys: *keys, ..load }));
-        let flags = [("--rate", rate), ("--clients", clients), ("--keys", keys)];
+        let flags = [(Setting::Rate, rate), (Setting::Clients, clients), (Setting::Keys, keys)];
         WorkloadTooSmall {
             rate: load.rate,
             clients: load.clients,

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_checker::internal::secrets::redact_fields;
+use whitewater_checker::internal::{RunAdvice, StartedBy, check_run_for};
 use whitewater_checker::recording::fault::Scope;
-use whitewater_checker::store::run_folder::{DATA, Environment, REPORT, RunRecord};
+use whitewater_checker::store::run_folder::{DATA, Environment, REPORT, RunRecord, write_json};
 use whitewater_checker::store::statistics::Statistics;
-use whitewater_checker::{Options, Verdict, check_run};
+use whitewater_checker::{Options, Verdict};
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_processes::monotonic_ns;
 use whitewater_reports::TerminalStyle;
@@ -116,7 +117,9 @@ pub(super) async fn conclude(
     let config = &config;
     let options = options(config, &ending);
     let analysis = match unrecorded {
-        None => check_folder(extra_check, &folder, &ending, options.clone()).await?,
+        None => {
+            check_folder(extra_check, config.started_by, &folder, &ending, options.clone()).await?
+        }
         // The history is incomplete, so it cannot be checked. Report only the reason.
         Some(error) => {
             let reason = match &ending {
@@ -207,6 +210,7 @@ fn options(config: &RunConfig, ending: &Ending) -> Options {
 
 async fn check_folder(
     extra_check: Option<ExtraCheck>,
+    started_by: StartedBy,
     folder: &RunFolder,
     ending: &Ending,
     options: Options,
@@ -214,7 +218,10 @@ async fn check_folder(
     let path = folder.path.clone();
     let check = move || {
         extra_check.map_or(Ok(()), |check| check(&path, &options))?;
-        anyhow::Ok(check_run(&path, &options)?)
+        let (analysis, advice) = check_run_for(started_by, &path, &options)?;
+        // A full disk must not cost the verdict. Reports can do without this file.
+        let _ = write_json(&path.join(RunAdvice::FILE), &advice);
+        anyhow::Ok(analysis)
     };
     Ok(match tokio::task::spawn_blocking(check).await.context("check the run")? {
         Ok(analysis) => analysis,

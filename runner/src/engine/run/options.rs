@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use whitewater_checker::Options;
+use whitewater_checker::internal::StartedBy;
 use whitewater_checker::store::run_folder::Part;
 use whitewater_processes::Block;
 use whitewater_target::{ServerBuild, Target};
@@ -22,6 +23,7 @@ pub(crate) struct RunConfig {
     pub(crate) target: Arc<dyn Target>,
     /// The build of the target, and extra settings for its nodes.
     pub(crate) build: ServerBuild,
+    pub(crate) started_by: StartedBy,
     /// The command line that repeats the run.
     pub(crate) command: String,
     /// The flags of that command that select and configure the server.

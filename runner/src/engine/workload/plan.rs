@@ -16,23 +16,25 @@ pub(crate) enum WorkloadError {
     #[error("workload.name `{name}` is unknown; expected one of {}", catalogue::names().join(", "))]
     Unknown { name: String },
     #[error(
-        "--workload {0} needs a target that offers it; define [{0}] in the target file (see docs/watches-and-leases.md)"
+        "the workload `{0}` needs a target that offers it; define [{0}] in the target file (see docs/watches-and-leases.md)"
     )]
     NotOffered(&'static str),
-    #[error("--workload {name}: list each workload only once")]
+    #[error("the workload `{name}`: list each workload only once")]
     Repeated { name: String },
-    #[error("--workload {name}: `txn` cannot be combined with other workloads; run it separately")]
+    #[error(
+        "the workload `{name}`: `txn` cannot be combined with other workloads; run it separately"
+    )]
     CombinedWithTransactions { name: String },
     #[error(
-        "--workload {name}: `{without_reads}` cannot be combined with other workloads, because it \
+        "the workload `{name}`: `{without_reads}` cannot be combined with other workloads, because it \
          has no reads and half of the clients only read; run it separately"
     )]
     CombinedWithoutReads { name: String, without_reads: &'static str },
-    #[error("--workload {name}: each workload needs a key; use at least --keys {workloads}")]
+    #[error("the workload `{name}`: each workload needs a key; use at least {workloads} keys")]
     TooFewKeys { name: String, workloads: usize },
     #[error(
-        "--workload {name} needs a target whose clients can {}{}; add that request to the target \
-         file, or use --workload {instead}",
+        "the workload `{name}` needs a target whose clients can {}{}; add that request to the target \
+         file, or use the workload `{instead}`",
         operation.name(),
         if *can_use_cas { ", or cas" } else { "" }
     )]

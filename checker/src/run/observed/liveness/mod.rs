@@ -24,7 +24,9 @@ pub(crate) use stretches::Stretches;
 
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{History, Operation, Outcome};
-use whitewater_history::internal::{Assessment, Heading, MILLISECOND, SHOWN_MAX, seconds, times};
+use whitewater_history::internal::{
+    Assessment, Heading, MILLISECOND, SHOWN_MAX, Setting, seconds, times,
+};
 
 use super::stuck::is_write;
 use super::{Observed, began_ns};
@@ -139,7 +141,9 @@ fn as_far_as_examined(summary: String, history: &History, stretches: &Stretches)
     match free_ns {
         _ if free_ns == healthy_ns => HEADING.holds(summary),
         _ if 2 * free_ns >= healthy_ns => HEADING.holds(format!("{summary}; {left_out}")),
-        _ => HEADING.not_exercised(&left_out, "a run on a less busy machine, or a lower --rate"),
+        _ => HEADING
+            .not_exercised(&left_out, "a less busy machine, or less load")
+            .advising([Setting::Rate.lower()]),
     }
 }
 

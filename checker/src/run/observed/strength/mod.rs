@@ -17,7 +17,7 @@ use contention::{CONTENDED_MIN, contended};
 pub use required_faults::RequiredFault;
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{History, OperationKind, Outcome};
-use whitewater_history::internal::{Assessment, Heading, Problem, grouped, times};
+use whitewater_history::internal::{Assessment, Heading, Problem, Remedy, Setting, grouped, times};
 
 use super::{Observed, began_ns, facts, phases};
 use crate::recording::fact::Fact;
@@ -118,10 +118,10 @@ pub(crate) fn strength(observed: &Observed) -> Assessment {
     let counts = Counts::of(observed.history());
     let mut reasons = Vec::from_iter(too_little_contention(required, &counts));
     reasons.extend(without_effect(required, observed));
-    reasons.extend(leader_spared_or_hit(required, &observed.faults));
+    reasons.extend(leader_spared_or_hit(required, &observed.faults).into_iter().map(weakness));
     let lacking =
         shortfalls(&observed.required_faults, &observed.stored_faults, observed.history());
-    reasons.extend(lacking.iter().map(|(text, _)| text.clone()));
+    reasons.extend(lacking.iter().map(|(text, _)| weakness(text.clone())));
     let served = Availability::measure(observed);
     let (too_few, unavailable) = (too_few(required, &counts), served.and_then(|it| it.shortfall()));
     let is_short = unavailable.is_some() || too_few.iter().any(|it| !it.has_other_cause);
@@ -131,7 +131,7 @@ pub(crate) fn strength(observed: &Observed) -> Assessment {
         .holds(summary(required, &counts, &observed.faults, served))
         .with(outage.map(|it| Problem::new(CheckState::Undecided, it)))
         .with(too_few)
-        .with(reasons.into_iter().map(weakness))
+        .with(reasons)
         .with(skipped(required, &observed.stored_faults))
         .with(unavailable.map(weakness))
 }
@@ -143,36 +143,41 @@ pub(crate) fn failover(observed: &Observed) -> Assessment {
     let is_hit = |fault: &&FaultRecord| fault.effective && fault.leader_hit != Some(false);
     let hits: Vec<&FaultRecord> = observed.faults.iter().filter(is_hit).collect();
     let Some(since_ns) = hits.iter().filter_map(|fault| fault.started_at_ns).min() else {
-        return FAILOVER.not_exercised(
-            "no fault hit a leader",
-            "a run with --faults kill,pause,partition, or a longer --time",
-        );
+        return FAILOVER
+            .not_exercised("no fault hit a leader", "a fault on the leader")
+            .advising([Setting::Faults.set_to("kill,pause,partition"), Setting::Time.raise()]);
     };
-    let longer = "faults that outlast an election (raise `[times] election` in the target file), or more \
-         faults (raise --time)";
+    let longer = [Setting::Election.raise(), Setting::Time.raise()];
     let Some(count) = replaced(&observed.reliable_polls().unwrap_or_default(), since_ns) else {
-        let status = "a [status.*] section in the target file";
-        return FAILOVER.not_exercised("the target does not report its leader", status);
+        return FAILOVER
+            .not_exercised("the target does not report its leader", "a status")
+            .needing(Remedy::Status)
+            .advising([Setting::Status.give()]);
     };
     let mut findings = Vec::new();
     if count == 0 {
         if !matches!(&observed.requirements, RunRequirements::For(required) if required.leader_replaced)
         {
-            return FAILOVER.not_exercised("no leader was ever replaced", longer);
+            return FAILOVER
+                .not_exercised(
+                    "no leader was ever replaced",
+                    "faults that outlast an election, or more faults",
+                )
+                .advising(longer);
         }
         let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.started_at_ns?);
         let longest = hits.iter().filter_map(lasted).max();
         let longest = longest.map(|ns| format!(", for at most {:.1} s", ns as f64 / 1e9));
         let explanation = format!(
-            "Faults hit the leader {}{}, but it kept leading or came back in the same term. Run \
-             again with {longer}.",
+            "Faults hit the leader {}{}, but it kept leading or came back in the same term.",
             times(hits.len() as u64),
             longest.unwrap_or_default(),
         );
         let headline = "No leader was ever replaced, so failover was not tested.".to_owned();
-        findings.push(Finding { headline, ..finding(explanation) });
+        let finding = Finding { headline, ..finding(explanation) };
+        findings.push(Problem::new(CheckState::Undecided, finding).advising(longer));
     }
-    FAILOVER.result(CheckState::Undecided, times(count), findings)
+    FAILOVER.holds(times(count)).with(findings)
 }
 
 /// The number of leader changes since `since_ns`. A change is a leader in a higher term. If the
@@ -284,9 +289,9 @@ fn too_few(required: &Requirements, counts: &Counts) -> Vec<Problem> {
                 let (count, least) = (grouped(count), grouped(least));
                 let problem = weakness(format!(
                     "Too few {kind} operations succeeded {when}: {count} of the required {least}. \
-                     Look at the client errors in the report; if the server is just slow, raise \
-                     --time or --clients."
-                ));
+                     The report lists the clients' errors."
+                ))
+                .advising([Setting::Time.raise(), Setting::Clients.raise()]);
                 // A later crash does not explain a shortfall before the faults.
                 reasons.push(Problem { has_other_cause: part == 0, ..problem });
             }
@@ -296,19 +301,17 @@ fn too_few(required: &Requirements, counts: &Counts) -> Vec<Problem> {
 }
 
 /// A plan that asks for very few transactions does not have to contend more than those.
-fn too_little_contention(required: &Requirements, counts: &Counts) -> Option<String> {
+fn too_little_contention(required: &Requirements, counts: &Counts) -> Option<Problem> {
     let requested =
         required.operations_ok_min.get("txn").map(|it| it.before + it.during + it.after);
     let least = requested.map_or(CONTENDED_MIN, |requested| requested.clamp(1, CONTENDED_MIN));
     let count = counts.contended.filter(|count| *count < least)?;
-    Some(format!(
+    Some(weakness(format!(
         "Too few committed transactions overlapped in time with another one and conflicted with \
-         it on a key: {count} of the required {least}. Only those can show an isolation anomaly. \
-         Raise --rate or --clients, or lower --keys."
-    ))
+         it on a key: {count} of the required {least}. Only those can show an isolation anomaly.")).advising([Setting::Rate.raise(), Setting::Clients.raise(), Setting::Keys.lower()]))
 }
 
-fn without_effect(required: &Requirements, observed: &Observed) -> Vec<String> {
+fn without_effect(required: &Requirements, observed: &Observed) -> Vec<Problem> {
     let mut reasons = Vec::new();
     let dials = observed.history().and_then(dials);
     for kind in &required.fault_kinds {
@@ -316,21 +319,22 @@ fn without_effect(required: &Requirements, observed: &Observed) -> Vec<String> {
         if !of_kind.iter().any(|fault| fault.effective) {
             let count = of_kind.len();
             reasons.push(match count {
-                0 => format!(
-                    "No {kind} fault was injected, although the plan requires one. Raise --time \
-                     so that the schedule reaches it."
-                ),
+                0 => weakness(format!(
+                    "No {kind} fault was injected, although the plan requires one."
+                ))
+                .advising([Setting::Time.raise()]),
                 _ if dials.as_ref().is_some_and(|dials| are_never_dialled(&of_kind, dials)) => {
-                    format!(
+                    weakness(format!(
                         "None of the {count} {kind} faults had an observed effect, because no \
                      connection between the partitioned nodes was ever seen. Check that `ports` \
-                     in the target file lists every port that the nodes use to reach each other."
-                    )
+                     lists every port that the nodes use to reach each other."
+                    ))
                 }
-                _ => format!(
+                _ => weakness(format!(
                     "None of the {count} {kind} faults had an observed effect. Look at the fault \
-                     table in the report, then raise --time or remove {kind} from --faults."
-                ),
+                     table in the report."
+                ))
+                .advising([Setting::Time.raise(), Setting::Faults.remove(kind)]),
             });
         }
     }
@@ -432,7 +436,7 @@ fn skipped(required: &Requirements, faults: &[StoredFault]) -> Option<Problem> {
     let shown = shown.collect::<Vec<_>>().join(", ");
     let problem = weakness(format!(
         "{} of {all} planned faults could not be injected: {shown}{more}. Fix the cause given in \
-         parentheses, or remove that family from --faults.",
+         parentheses, or leave that family out.",
         grouped(count)
     ));
     Some(Problem { depends_on, ..problem })
@@ -537,9 +541,8 @@ mod tests {
         );
         let none = checked([2, 3, 1], &[]);
         assert_eq!(
-            none.findings[0].explanation,
-            "No kill fault was injected, although the plan requires one. Raise --time so that \
-             the schedule reaches it."
+            none.into_result().findings[0].explanation,
+            "No kill fault was injected, although the plan requires one. Raise --time."
         );
     }
 
@@ -577,11 +580,13 @@ mod tests {
     }
 
     /// The first sentence of each finding. Panics if no advice follows it.
-    fn reasons(check: &Assessment) -> Vec<&str> {
+    fn reasons(check: &Assessment) -> Vec<String> {
         check
+            .clone()
+            .into_result()
             .findings
             .iter()
-            .map(|finding| finding.explanation.split_once(". ").unwrap().0)
+            .map(|finding| finding.explanation.split_once(". ").unwrap().0.to_owned())
             .collect()
     }
 

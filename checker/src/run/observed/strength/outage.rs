@@ -35,7 +35,8 @@ pub(super) fn outage(history: &History, during: Option<Span>) -> Option<Finding>
     }
     let headline = format!("The cluster acknowledged no write for {}.", seconds(gap.1 - gap.0));
     let explanation = format!(
-        "{} writes failed or timed out in that time{}. The outage kept the run from testing enough for a pass. If the server is expected to need that long, raise `[times] election` in the target file.",
+        "{} writes failed or timed out in that time{}. The outage kept the run from testing \
+         enough for a pass. Look at the nodes' logs for that time.",
         grouped(tried as u64),
         if gap.1 == load.1 { ", which lasted until the load stopped" } else { "" },
     );

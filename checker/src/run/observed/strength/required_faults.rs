@@ -77,8 +77,7 @@ pub(crate) fn shortfalls(
         (required.failover && !own.iter().any(is_met)).then(|| {
             let text = format!(
                 "No other leader acknowledged a write during the fault `{}`, which lasted up to \
-                 {}. If the server needs longer to fail over, raise `[times] election` in the \
-                 target file; otherwise look at the client errors in the report.",
+                 {}. Look at the client errors in the report.",
                 first.name,
                 seconds(own.iter().filter_map(lasted).max().unwrap_or(0)),
             );

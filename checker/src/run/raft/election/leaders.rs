@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use whitewater_history::internal::Remedy;
 
 use hashbrown::HashSet;
 use whitewater_raft::{Membership, NodeId, Term};
@@ -97,6 +98,7 @@ impl Check for Elections {
         let seen = [self.leaders.len() as u64, self.lines, self.nodes, self.polls];
         CheckSummary::new("leader-per-term", "one leader per term")
             .exercised_if(!self.leaders.is_empty(), idle)
+            .needing(Remedy::Status)
             .with_summary(
                 "{} terms with a leader, {} trace lines of {} nodes, {} status polls",
                 &seen,

@@ -154,7 +154,7 @@ impl Check for LeaderCompleteness {
     fn summary(&self) -> CheckSummary {
         let idle = [
             "no leader was elected after an entry of an earlier term was committed",
-            "faults that hit the leader: --faults kill",
+            "a run that kills the leader",
         ];
         let seen = [self.leaders.len() as u64, self.compared];
         CheckSummary::new(

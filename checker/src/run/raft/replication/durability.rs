@@ -2,6 +2,7 @@
 //! keeps them across a crash, and a snapshot covers every entry that it purges.
 
 use std::collections::BTreeMap;
+use whitewater_history::internal::Setting;
 
 use whitewater_raft::{HardState, NodeId, Position, Term};
 
@@ -148,7 +149,7 @@ impl Check for BootEqualsDisk {
         CheckSummary::new("boot-equals-disk", "a restarted node has everything that was durable")
             .exercised_if(
                 self.restarts > 0,
-                ["no node with a known state on disk was restarted", "--faults kill"],
+                ["no node with a known state on disk was restarted", "a run that kills nodes"],
             )
             .with_summary("{} restarts", &[self.restarts])
     }
@@ -292,9 +293,10 @@ impl Check for Snapshots {
     }
 
     fn summary(&self) -> CheckSummary {
-        let idle = ["no snapshot was written or installed", "--snapshot-entries 100"];
+        let idle = ["no snapshot was written or installed", "a run with snapshots"];
         CheckSummary::new("snapshot", "snapshots only move forward, and cover all purged entries")
             .exercised_if(self.written + self.installed > 0, idle)
+            .advising(Setting::SnapshotEntries.set_to(100))
             .exercised_if(
                 self.compared > 0,
                 [

@@ -252,7 +252,7 @@ impl Family {
             return Some(format!("the target file opts out: {reason}"));
         }
         (self.is_opt_in() && !policy.claims(self.name))
-            .then(|| format!("the target does not claim to survive it; use --faults {}", self.name))
+            .then(|| format!("the target does not claim to survive it; list `{}` among the faults to test it anyway", self.name))
     }
 
     /// Why a target cannot have these faults, as a phrase that follows the target's name. Returns
