@@ -5,8 +5,9 @@ pub use whitewater_history::internal::{
     MILLISECOND, Remedy, Setting, StartedBy, grouped, is_record_line,
 };
 
+pub use crate::recording::exit::{Exit, StoredProcessEvent};
 pub use crate::recording::legacy::{
-    Exit, names_fault, power_loss_in, split_at_gap, unused_known_entries,
+    names_fault, power_loss_in, split_at_gap, unused_known_entries,
 };
 pub use crate::recording::raft_event::parse::{NodeLookup, assertions_in};
 pub use crate::recording::raft_event::problem::{

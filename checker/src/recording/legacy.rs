@@ -6,6 +6,7 @@
 use whitewater_history::analysis::{Analysis, CheckResult, Finding};
 pub(crate) use whitewater_history::internal::{BUSY, crash, crash_line, is_cause, is_stored};
 
+use super::exit::Exit;
 use super::fact::Fact;
 use super::fault::{FaultRecord, OUT_OF_TIME};
 use super::stored_fault::SkipCause;
@@ -53,16 +54,6 @@ pub fn split_at_gap(explanation: &str) -> Option<[&str; 3]> {
 }
 
 // The runner stores exits, the effects of faults and the reasons for its facts as text.
-
-/// How a process ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Exit {
-    /// It exited with this code.
-    Code(u8),
-    /// This signal ended it.
-    Signal(u8),
-}
 
 impl Exit {
     /// Reads the `how` of an exit in `processes.jsonl`. Text after a comma describes child

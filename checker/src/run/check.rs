@@ -38,7 +38,7 @@ use crate::store::objectives::Outcomes;
 use crate::store::run_folder::advice::RunAdvice;
 use crate::store::run_folder::{
     ATTEMPTS, CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline,
-    STATUS, STORED_FAULTS, Settings, TRACES, event_sources, recorded, trace,
+    STATUS, STORED_FAULTS, STORED_PROCESSES, Settings, TRACES, event_sources, recorded, trace,
 };
 use crate::store::statistics::Statistics;
 
@@ -248,7 +248,9 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         history,
         name: path.display().to_string(),
         status: STATUS.read(folder)?,
-        processes: PROCESSES.read(folder)?,
+        processes: STORED_PROCESSES
+            .read(folder)?
+            .map(|all| all.into_iter().map(|(line, it)| (line, it.into())).collect()),
         faults,
         stored_faults: stored_faults.into_iter().map(|(_, fault)| fault).collect(),
         requirements: if is_planned { planned } else { RunRequirements::Unknown },

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::internal::{Assessment, Heading, grouped};
 
-use crate::recording::legacy::Exit;
+use crate::recording::exit::Exit;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::store::run_folder::PROCESSES;
 

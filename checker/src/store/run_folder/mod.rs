@@ -37,6 +37,7 @@ use whitewater_history::internal::file;
 use whitewater_history::{CheckError, Newer};
 use whitewater_raft::event::Record;
 
+use crate::recording::exit::StoredProcessEvent;
 use crate::recording::fault::FaultRecord;
 use crate::recording::observation::{ProcessEvent, StatusPoll};
 use crate::recording::raft_event::{EventRecord, EventSources, Source};
@@ -75,6 +76,9 @@ pub const STORED_FAULTS: Stream<StoredFault> = Stream::named("faults.jsonl");
 pub const STATUS: Stream<StatusPoll> = Stream::large(Cow::Borrowed("status.jsonl"));
 /// Starts and exits of the servers.
 pub const PROCESSES: Stream<ProcessEvent> = Stream::named("processes.jsonl");
+/// The same file with all its fields.
+#[doc(hidden)]
+pub const STORED_PROCESSES: Stream<StoredProcessEvent> = Stream::named("processes.jsonl");
 /// The Raft events and assertions of a third-party server, in the order in which they were read.
 pub const EVENTS: Stream<EventRecord> = Stream::large(Cow::Borrowed("events.jsonl"));
 /// The calls of the watch and lease workloads.

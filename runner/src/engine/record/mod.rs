@@ -22,16 +22,16 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::{broadcast, watch};
-use whitewater_checker::internal::StoredFault;
 use whitewater_checker::internal::coordination::Record;
+use whitewater_checker::internal::{StoredFault, StoredProcessEvent};
 use whitewater_checker::recording::attempt::Attempt;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::recording::raft_event::{EventRecord, EventSources, Source};
 use whitewater_checker::store::run_folder::{
-    ATTEMPTS, COORDINATION, EVENT_SOURCES, EVENTS, HISTORY, Lines, PROCESSES, STATUS,
-    STORED_FAULTS, write_json,
+    ATTEMPTS, COORDINATION, EVENT_SOURCES, EVENTS, HISTORY, Lines, STATUS, STORED_FAULTS,
+    STORED_PROCESSES, write_json,
 };
 use whitewater_history::event::{Event, EventType, Process};
 use whitewater_processes::monotonic_ns;
@@ -103,7 +103,7 @@ struct Files {
     history: Mutex<Lines<Event>>,
     attempts: Mutex<Lines<Attempt>>,
     status: Mutex<Lines<StatusPoll>>,
-    processes: Mutex<Lines<ProcessEvent>>,
+    processes: Mutex<Lines<StoredProcessEvent>>,
     faults: Mutex<Lines<StoredFault>>,
     /// The faults that have begun and have no line yet, by id.
     open_faults: Mutex<BTreeMap<u32, FaultRecord>>,
@@ -125,7 +125,7 @@ impl Recorder {
             history: Mutex::new(HISTORY.create(folder)?),
             attempts: Mutex::new(ATTEMPTS.create(folder)?),
             status: Mutex::new(STATUS.create(folder)?),
-            processes: Mutex::new(PROCESSES.create(folder)?),
+            processes: Mutex::new(STORED_PROCESSES.create(folder)?),
             faults: Mutex::new(STORED_FAULTS.create(folder)?),
             open_faults: Mutex::default(),
             raft_events: OnceLock::new(),
@@ -222,7 +222,7 @@ impl Recorder {
     pub(crate) fn process(&self, node: &str, pid: u32, change: ProcessChange) {
         let time_ns = monotonic_ns();
         let event = ProcessEvent { node: node.to_owned(), time_ns, pid, change };
-        self.append(&self.files.processes, &event);
+        self.append(&self.files.processes, &event.into());
     }
 
     pub(crate) fn fault(&self, record: &StoredFault) {

@@ -13,7 +13,7 @@ use whitewater_history::history::History;
 use whitewater_history::internal::{Assessment, CRASHES, Heading, MILLISECOND, Problem, grouped};
 
 use super::outside::is_sent;
-use crate::recording::legacy::Exit;
+use crate::recording::exit::Exit;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::store::run_folder::PROCESSES;
 pub(crate) use consequences::link_consequences;

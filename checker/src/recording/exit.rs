@@ -1,0 +1,68 @@
+//! How a process ended, as a field of `processes.jsonl`.
+
+use serde::{Deserialize, Serialize};
+
+use super::observation::{ProcessChange, ProcessEvent};
+
+/// How a process ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Exit {
+    /// It exited with this code.
+    Code(u8),
+    /// This signal ended it.
+    Signal(u8),
+}
+
+/// A line of `processes.jsonl`. The released [`ProcessEvent`] has an exit only as text.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StoredProcessEvent {
+    #[serde(flatten)]
+    event: ProcessEvent,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    exit: Option<Exit>,
+}
+
+impl From<ProcessEvent> for StoredProcessEvent {
+    fn from(event: ProcessEvent) -> Self {
+        let exit = match &event.change {
+            ProcessChange::Exited { how, .. } => Exit::parse(how),
+            _ => None,
+        };
+        Self { event, exit }
+    }
+}
+
+/// The field decides, so a verdict does not depend on how the run's build worded an exit.
+impl From<StoredProcessEvent> for ProcessEvent {
+    fn from(StoredProcessEvent { mut event, exit }: StoredProcessEvent) -> Self {
+        if let ProcessChange::Exited { how, .. } = &mut event.change {
+            match exit.filter(|exit| Exit::parse(how) != Some(*exit)) {
+                Some(Exit::Code(code)) => *how = format!("exit code {code}"),
+                Some(Exit::Signal(number)) => *how = format!("signal {number}"),
+                None => {}
+            }
+        }
+        event
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reworded_exit_keeps_its_meaning() {
+        for how in ["signal 9", "exit code 3"] {
+            let change =
+                ProcessChange::Exited { how: how.into(), expected: false, last_words: Vec::new() };
+            let event = ProcessEvent { node: "n1".into(), time_ns: 1, pid: 2, change };
+            let line = serde_json::to_string(&StoredProcessEvent::from(event.clone())).unwrap();
+            assert_eq!(serde_json::from_str::<ProcessEvent>(&line).unwrap(), event);
+            let reworded: StoredProcessEvent =
+                serde_json::from_str(&line.replace(how, "it died")).unwrap();
+            assert_eq!(ProcessEvent::from(reworded), event);
+        }
+    }
+}
