@@ -13,7 +13,8 @@ pub use crate::recording::raft_event::parse::{NodeLookup, assertions_in};
 pub use crate::recording::raft_event::problem::{
     EvidenceLimit, GroupSign, ProbeRequest, SourceProblem,
 };
-pub use crate::recording::stored_fault::{SkipCause, StoredFault};
+pub use crate::recording::skip::SkipCause;
+pub use crate::recording::stored_fault::StoredFault;
 pub use crate::run::check::{check_run_for, check_run_reduced_with_report};
 pub use crate::run::custom::known::check_model_past_known;
 pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence_check};

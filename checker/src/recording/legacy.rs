@@ -9,7 +9,7 @@ pub(crate) use whitewater_history::internal::{BUSY, crash, crash_line, is_cause,
 use super::exit::Exit;
 use super::fact::Fact;
 use super::fault::{FaultRecord, OUT_OF_TIME};
-use super::stored_fault::SkipCause;
+use super::skip::SkipCause;
 
 /// The reason in the summary of a version 1 check that was not exercised, and was stored as a pass.
 pub(crate) fn not_checked(summary: &str) -> Option<&str> {

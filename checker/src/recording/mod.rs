@@ -12,6 +12,7 @@ pub mod fault;
 pub(crate) mod legacy;
 pub mod observation;
 pub mod raft_event;
+pub(crate) mod skip;
 pub(crate) mod spans;
 pub mod starvation;
 pub(crate) mod stored_fault;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fault::{FaultRecord, FaultStatus};
 use super::legacy;
+use super::skip::SkipCause;
 
 /// Everything that a run records about one fault.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -23,26 +24,6 @@ pub struct StoredFault {
     /// The id of the planned fault that this one repeats.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<u32>,
-}
-
-/// Why a fault was skipped. The record's `reason` says the same for people.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "cause", rename_all = "kebab-case")]
-pub enum SkipCause {
-    /// The fault was optional, and the schedule ran late. This does not prevent a pass.
-    OutOfTime,
-    /// The fault's trigger did not fire.
-    NoTrigger,
-    /// The fault selects its nodes by role, and there was no leader.
-    NoLeader,
-    /// The cluster had not recovered from earlier faults.
-    NotRecovered {
-        /// The nodes that had not, if they are known.
-        nodes: Vec<String>,
-    },
-    /// The cluster cannot have this fault, or this build does not know the cause.
-    #[serde(other)]
-    Other,
 }
 
 impl StoredFault {

@@ -24,7 +24,8 @@ use crate::recording::fact::Fact;
 use crate::recording::fault::{FaultRecord, FaultStatus, Scope};
 use crate::recording::legacy::fault_words;
 use crate::recording::observation::StatusPoll;
-use crate::recording::stored_fault::{SkipCause, StoredFault};
+use crate::recording::skip::SkipCause;
+use crate::recording::stored_fault::StoredFault;
 use crate::store::run_folder::PLAN;
 use required_faults::shortfalls;
 
