@@ -126,7 +126,9 @@ impl FaultPhase {
             plan.bounds = Some(limits.liveness_bounds(self.target.liveness_limit()));
             plan.allow_for_stalls();
         }
-        let summary = describe(&injector.samples, timing, now_ms, plan.time_ms);
+        // More time would not help a cluster that was stuck.
+        let needed_ms = if injector.has_exceeded_bound() { 0 } else { now_ms };
+        let summary = describe(&injector.samples, timing, needed_ms, plan.time_ms);
         Measured { plan, limits, summary }
     }
 }

@@ -279,7 +279,7 @@ fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
     let next = next.filter(|(_, began_ns)| began_ns - at_ns <= NEXT_NS);
     let injected = next.map(|(fault, began_ns)| {
         format!(
-            "{} was injected {} after the outage began",
+            "{} was injected {} after the last success",
             fault_words(fault),
             seconds(began_ns - at_ns)
         )
@@ -289,6 +289,9 @@ fn in_force(faults: &[FaultRecord], at_ns: u64) -> String {
         .filter(|(fault, _)| fault.healed_at_ns.is_none_or(|healed_ns| healed_ns > at_ns))
         .map(|(fault, _)| fault_words(fault))
         .collect();
+    if let Some(injected) = injected.as_ref().filter(|_| in_force.is_empty()) {
+        return format!("{}{}.", injected[..1].to_uppercase(), &injected[1..]);
+    }
     let now = match in_force.is_empty() {
         true => "No fault was active at its start".to_owned(),
         false => format!("Active at its start: {}", in_force.join(", ")),

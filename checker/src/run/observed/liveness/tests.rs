@@ -84,8 +84,7 @@ fn a_healthy_majority_that_does_not_serve_is_a_violation() {
     assert!(found.findings[0].explanation.contains(words), "{found:?}");
     // The explanation starts with the last success, which completed at 9.9 s.
     let text = "The outage began with the last successful operation; the next success came 8.2 s later. \
-         No fault was active at its start; fault 1 (partition: n1) was injected 0.1 s after the \
-         outage began.";
+         Fault 1 (partition: n1) was injected 0.1 s after the last success.";
     assert!(found.findings[0].explanation.starts_with(text), "{found:?}");
     let leaders =
         "During the outage, n1 led term 1 for the first 1.1 s, n2 led term 1 from 1.1 s on.";
