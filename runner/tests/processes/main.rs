@@ -24,6 +24,7 @@ mod mutants;
 mod playground;
 mod power;
 mod real_and_simulated;
+mod redirects;
 mod requirements;
 mod run;
 mod secrets;

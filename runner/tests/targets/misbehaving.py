@@ -80,6 +80,10 @@ class Handler(minimal.Handler):
         text = json.dumps(content).encode()
         if self.habit == "half" and is_read:
             return self.answer(200, text[: len(text) // 2])
+        if self.habit == "done-redirected" and content.get("swapped"):
+            self.store.writes += 1
+            if self.store.writes % 2 == 1:
+                return self.answer(307, b"{}")
         if not is_read and self.habit == "done-unsaid":
             self.store.writes += 1
             if self.store.writes % 8 == 0:
