@@ -14,6 +14,9 @@ pub const LEASE: &str = "lease";
 
 /// A kind of request that never succeeded counts as broken after this many failures.
 pub const FAILURES_UNTIL_BROKEN: usize = 5;
+/// These clients send far fewer requests than the ordinary ones, so the plan's minimum for the fault
+/// phase applies only up to this.
+pub const DURING_FAULTS_MAX: u64 = 10;
 
 /// One line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,11 +8,8 @@ use whitewater_history::internal::Heading;
 use super::anomalies::{CATCH_UP, COMPLETE, EVENTS, EXCLUSION, Results};
 use super::calls::{Call, Calls};
 use super::leases::leases;
-use crate::recording::coordination::{Entry, FAILURES_UNTIL_BROKEN};
+use crate::recording::coordination::{DURING_FAULTS_MAX, Entry, FAILURES_UNTIL_BROKEN};
 use crate::recording::spans::Span;
-
-/// These clients send far fewer requests than the ordinary ones, so the plan's minimum applies only up to this.
-const DURING_FAULTS_MAX: u64 = 10;
 
 /// Requires that each kind of request has succeeded, unless it was hardly tried.
 ///
@@ -131,7 +128,7 @@ pub(super) fn require_in_each_phase(
     let mut require = |check: Heading, what: &str, count: u64, least: u64| {
         if count < least {
             let text = format!(
-                "Too few {what}: {count} of the required {least}. Look at the client errors in the report; if the server is just slow, raise --time."
+                "Too few {what}: {count} of the required {least}. Look at the client errors in the report."
             );
             results.undecided.push((check, text));
         }

@@ -180,8 +180,7 @@ fn examine<'a>(
 }
 
 fn out_of_time() -> Finding {
-    let explanation =
-        "The time limit was reached before all calls were checked. Use a larger --budget.";
+    let explanation = "The time limit was reached before all calls were checked. Use `whitewater check` with a larger --budget.";
     Finding::new(
         "budget",
         "The check of watches or leases ran out of time.",

@@ -5,7 +5,7 @@
 use whitewater_checker::internal::{MILLISECOND, needed_during};
 
 use super::{Phases, SECOND};
-use crate::engine::workload::{Tally, kinds};
+use crate::engine::workload::{SharedWorkload, Tally, kinds};
 
 /// The fault phase ends only after healing, and a slow server's minimum grows with its length.
 const HEALING_NS: u64 = 2 * SECOND;
@@ -36,8 +36,13 @@ impl Phases<'_> {
         }
     }
 
-    /// Whether the fault phase has fewer successes than the `strength` check will ask for.
-    pub(super) fn lacks_operations(&self, tally: &Tally, now_ns: u64) -> bool {
+    /// Whether the fault phase has fewer successes than the checks will ask for.
+    pub(super) fn lacks_operations(&self, shared: &SharedWorkload, now_ns: u64) -> bool {
+        let planned = self.plan.requirements.operations_ok_min.values().map(|it| it.during).min();
+        if !self.plan.faults.is_empty() && shared.coordination.lacks_successes(planned.unwrap_or(0))
+        {
+            return true;
+        }
         let [.., (_, warm_up_ns), (_, faults_ns)] = self.log.phases[..] else { return false };
         let ratio = (faults_ns > warm_up_ns)
             .then(|| (now_ns + HEALING_NS - faults_ns) as f64 / (faults_ns - warm_up_ns) as f64);
@@ -45,7 +50,7 @@ impl Phases<'_> {
             let requested =
                 self.plan.requirements.operations_ok_min.get(kind).map_or(0, |it| it.during);
             let before = self.since.ok(kind);
-            tally.ok(kind) - before < needed_during(requested, before, ratio)
+            shared.tally.ok(kind) - before < needed_during(requested, before, ratio)
         })
     }
 }

@@ -409,7 +409,7 @@ impl<'a> Phases<'a> {
         &mut self,
         now_ns: u64,
         is_late: bool,
-        shared: &SharedWorkload,
+        shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<PhaseStep> {
         // Faults start only once the workload is known to work. Otherwise later failures could not
@@ -417,6 +417,7 @@ impl<'a> Phases<'a> {
         if self.has_served(shared, |minimum| minimum.before) {
             self.note_extension(now_ns);
             self.since = shared.tally.clone();
+            shared.coordination.begin_faults();
             self.log.begin("faults", None, history);
             self.served.1 = now_ns;
             let overrun_ns = self.plan.overrun_ms(self.timing) * MILLISECOND;
@@ -464,7 +465,7 @@ impl<'a> Phases<'a> {
             // A cluster that has stopped serving is left to the recovery phase.
             let is_serving =
                 input.now_ns < self.served.1 + self.timing.settles_within_ms() * MILLISECOND;
-            if is_serving && self.lacks_operations(&shared.tally, input.now_ns) {
+            if is_serving && self.lacks_operations(shared, input.now_ns) {
                 let until_ns = self.extension_end_ns(input.now_ns);
                 if input.now_ns < until_ns {
                     return Some(PhaseStep::Wait { until_ns });

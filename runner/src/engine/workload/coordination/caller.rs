@@ -73,6 +73,7 @@ impl Turn<'_> {
 
     /// Records a response to the current call.
     pub(super) fn record(&mut self, entry: Entry) {
+        self.shared.successes.count(self.caller.request, &entry);
         self.history.coordination(Record::new(self.caller.call, entry));
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::coordination::{
-    Entry, FAILURES_UNTIL_BROKEN, Record, TTL_FACTOR_MAX,
+    DURING_FAULTS_MAX, Entry, FAILURES_UNTIL_BROKEN, Record, TTL_FACTOR_MAX,
 };
 use whitewater_target::coordination::Support;
 
@@ -45,6 +45,8 @@ pub(crate) struct Coordination {
     pub(super) longest_ttl_ns: u64,
     /// How each kind of request has fared, by its name.
     pub(super) requests: BTreeMap<&'static str, RequestTally>,
+    /// Counted from the start of the fault phase.
+    pub(super) successes: Successes,
     /// The clients whose long polls have not finished, and the change that each waits for.
     pub(super) sleepers: BTreeMap<u32, Option<Wakeup>>,
 }
@@ -59,6 +61,25 @@ pub(super) struct RequestTally {
 impl RequestTally {
     pub(super) fn is_broken(&self) -> bool {
         self.successes == 0 && self.errors >= FAILURES_UNTIL_BROKEN
+    }
+}
+
+/// The successes of which a pass needs a minimum.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Successes {
+    writes: u64,
+    deliveries: u64,
+    grants: u64,
+}
+
+impl Successes {
+    pub(super) fn count(&mut self, request: &str, response: &Entry) {
+        match (request, response) {
+            ("put" | "delete", Entry::Ok { .. }) => self.writes += 1,
+            ("acquire" | "renew", Entry::Ok { .. }) => self.grants += 1,
+            (_, Entry::Event(_) | Entry::State { .. }) => self.deliveries += 1,
+            _ => {}
+        }
     }
 }
 
@@ -91,6 +112,20 @@ impl Coordination {
             + u64::from(self.support.lock_delay_ms.unwrap_or(0)) * MILLISECOND
     }
 
+    pub(crate) fn begin_faults(&mut self) {
+        self.successes = Successes::default();
+    }
+
+    /// Whether a longer fault phase would help. `planned` is the minimum of the ordinary workload.
+    pub(crate) fn lacks_successes(&self, planned: u64) -> bool {
+        let Successes { writes, deliveries, grants } = self.successes;
+        let least = planned.min(DURING_FAULTS_MAX);
+        let sends = |request| self.requests.contains_key(request);
+        let is_short =
+            sends("put") && writes.min(deliveries) < least || sends("acquire") && grants < least;
+        is_short && !self.requests.values().any(RequestTally::is_broken)
+    }
+
     pub(crate) fn is_active(&self) -> bool {
         !self.active.is_empty()
     }
@@ -106,5 +141,27 @@ impl Coordination {
         let within_ns = within_ms * MILLISECOND;
         self.finish = Some(Finish { since_ns: now_ns, within_ns });
         now_ns + 2 * (within_ns + 2 * MARGIN_NS) + self.lock_life_ns()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fault_phase_waits_for_deliveries_unless_watching_is_broken() {
+        let mut shared = Coordination::default();
+        assert!(!shared.lacks_successes(1), "the run has no watches");
+        shared.requests.insert("put", RequestTally { successes: 1, errors: 0 });
+        shared.successes.writes = 1;
+        assert!(shared.lacks_successes(1));
+        shared.successes.count("watch", &Entry::State { revision: 1, keys: Vec::new() });
+        assert!(!shared.lacks_successes(1));
+        shared.begin_faults();
+        assert!(shared.lacks_successes(1));
+        shared
+            .requests
+            .insert("watch", RequestTally { successes: 0, errors: FAILURES_UNTIL_BROKEN });
+        assert!(!shared.lacks_successes(1));
     }
 }
