@@ -76,6 +76,7 @@ impl Workload {
             deletes: true,
             compaction: C::HAS_COMPACTION,
             streamed: false,
+            batches: false,
         });
         workload
     }

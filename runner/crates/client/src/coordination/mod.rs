@@ -34,6 +34,9 @@ pub struct WatchSupport {
     /// All notifications of a watch are known to come through one stream, and so from one process.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub streamed: bool,
+    /// The client may collect events until the end of a poll's wait, so no poll has to be woken.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub batches: bool,
 }
 
 impl Support {
@@ -48,6 +51,7 @@ impl WatchSupport {
         deletes: true,
         compaction: true,
         streamed: false,
+        batches: false,
     };
 }
 

@@ -127,6 +127,7 @@ impl Reader<'_> {
             deletes: has("delete"),
             compaction: has("compact"),
             streamed: matches!(client, Some(ClientSection::Etcd(_))),
+            batches: matches!(client, Some(ClientSection::Shim { .. })),
         });
         let support = Support {
             watches,
@@ -198,6 +199,7 @@ impl Reader<'_> {
             deletes,
             compaction,
             streamed: section.response.is_streamed,
+            batches: false,
         });
         Ok(())
     }

@@ -74,7 +74,7 @@ pub(super) fn participants(plan: &Plan) -> impl Iterator<Item = Box<dyn Actor>> 
             HOLDERS.into_iter().flat_map(|(rivalry, count)| std::iter::repeat_n(rivalry, count));
         roles.extend(holders.map(|rivalry| Box::new(Holder::new(rivalry, ttl_ms)) as _));
     }
-    if let Some(watches) = support.watches {
+    if let Some(watches) = support.watches.filter(|it| !it.batches) {
         // Successive clients start on successive nodes.
         roles.extend(
             (0..plan.nodes.max(2)).map(|it| Box::new(Sleeper::new(watches, it % 2 == 1)) as _),
