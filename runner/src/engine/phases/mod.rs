@@ -415,11 +415,27 @@ impl<'a> Phases<'a> {
         // Faults start only once the workload is known to work. Otherwise later failures could not
         // be attributed to them.
         if self.has_served(shared, |minimum| minimum.before) {
+            // A watch or a lock may need a moment longer than the first writes.
+            let failing =
+                shared.coordination.failing_request().filter(|_| !self.plan.faults.is_empty());
+            if failing.is_some()
+                && now_ns
+                    < self.log.phases.last()?.1 + self.timing.settles_within_ms() * MILLISECOND
+                && !is_late
+            {
+                return None;
+            }
             self.note_extension(now_ns);
             self.since = shared.tally.clone();
             shared.coordination.begin_faults();
             self.log.begin("faults", None, history);
             self.served.1 = now_ns;
+            if let Some((request, true)) = failing {
+                self.log.incomplete.push(format!(
+                    "no `{request}` request succeeded in the warm-up, so the faults were skipped"
+                ));
+                return Some(self.order(PhaseCommand::Heal, Awaited::Healing, u64::MAX));
+            }
             let overrun_ns = self.plan.overrun_ms(self.timing) * MILLISECOND;
             let until_ns = now_ns + self.faults_ns() + overrun_ns;
             return Some(self.order(PhaseCommand::StartFaults, Awaited::Plan(now_ns), until_ns));

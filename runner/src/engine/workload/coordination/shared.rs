@@ -112,6 +112,15 @@ impl Coordination {
             + u64::from(self.support.lock_delay_ms.unwrap_or(0)) * MILLISECOND
     }
 
+    /// A request that the workload depends on, and that has only had errors. Also says whether they
+    /// are enough to prevent a pass.
+    pub(crate) fn failing_request(&self) -> Option<(&'static str, bool)> {
+        ["put", "watch", "watch_prefix", "acquire"].into_iter().find_map(|name| {
+            let tally = self.requests.get(name).filter(|it| it.successes == 0 && it.errors > 0)?;
+            Some((name, tally.is_broken()))
+        })
+    }
+
     pub(crate) fn begin_faults(&mut self) {
         self.successes = Successes::default();
     }
@@ -162,6 +171,7 @@ mod tests {
         shared
             .requests
             .insert("watch", RequestTally { successes: 0, errors: FAILURES_UNTIL_BROKEN });
+        assert_eq!(shared.failing_request(), Some(("watch", true)));
         assert!(!shared.lacks_successes(1));
     }
 }
