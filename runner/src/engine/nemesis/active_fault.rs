@@ -404,6 +404,8 @@ pub(crate) enum FaultUpdate {
     Burst(Burst),
     /// A sequence asks the clients for another load.
     Load(Load),
+    /// The schedule has been waiting for an outage since this time, or has stopped waiting.
+    Outage(Option<u64>),
     /// Tells the user why the schedule departs from the plan.
     Info(String),
 }
@@ -418,7 +420,10 @@ impl FaultUpdate {
                 recorder.open_fault(record)
             }
             FaultUpdate::Over(fault) => recorder.fault(fault),
-            FaultUpdate::Burst(_) | FaultUpdate::Load(_) | FaultUpdate::Info(_) => {}
+            FaultUpdate::Burst(_)
+            | FaultUpdate::Load(_)
+            | FaultUpdate::Outage(_)
+            | FaultUpdate::Info(_) => {}
         }
     }
 
@@ -432,6 +437,7 @@ impl FaultUpdate {
             FaultUpdate::Over(_)
             | FaultUpdate::Injected(_)
             | FaultUpdate::Burst(_)
+            | FaultUpdate::Outage(_)
             | FaultUpdate::Info(_) => return None,
         };
         let value = json!({

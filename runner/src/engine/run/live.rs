@@ -258,6 +258,9 @@ impl Run<'_> {
             self.progress.fault(&note);
             match note {
                 FaultUpdate::Burst(burst) => self.clients.with_shared(|it| it.burst = Some(burst)),
+                FaultUpdate::Outage(since_ns) => {
+                    self.clients.with_shared(|it| it.patience.outage_since_ns = since_ns)
+                }
                 FaultUpdate::Load(load) => self.clients.with_shared(|it| it.load = load),
                 FaultUpdate::Begins(_)
                 | FaultUpdate::Injected(_)

@@ -141,7 +141,10 @@ impl Progress {
             FaultUpdate::Over(record) if record.is_out_of_time() => {}
             FaultUpdate::Over(record) => self.report(RunEvent::FaultHealed(record)),
             FaultUpdate::Info(text) => self.info(text),
-            FaultUpdate::Begins(_) | FaultUpdate::Burst(_) | FaultUpdate::Load(_) => {}
+            FaultUpdate::Begins(_)
+            | FaultUpdate::Burst(_)
+            | FaultUpdate::Load(_)
+            | FaultUpdate::Outage(_) => {}
         }
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! A client that abandons a request sends another one, so short timeouts bury a slow server in work that nobody
 //! waits for. Clients that wait for their responses cannot exceed its capacity, whatever the rate is.
+//!
+//! They are also lengthened during an outage, so that a server that a fault has only slowed down is not taken for stuck.
 
 use whitewater_checker::internal::MILLISECOND;
 
@@ -10,11 +12,18 @@ const WINDOW_NS: u64 = 1_500 * MILLISECOND;
 const TIMEOUTS_ONE_IN: u64 = 5;
 /// The successive minimum timeouts, as multiples of the operation deadline.
 const FACTORS: [u64; 3] = [0, 1, 3];
+/// During an outage, a write is awaited for 1/n of the time that the schedule has waited. A client that
+/// hangs on a paused node then prolongs the outage only by that share.
+const OUTAGE_SHARE: u64 = 4;
+/// The limit for that, as a multiple of the operation deadline.
+const OUTAGE_FACTOR_MAX: u64 = 5;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Patience {
     /// Set during the warm-up of a real run.
     pub(crate) is_measuring: bool,
+    /// Since when the schedule has been waiting for a healthy majority to serve.
+    pub(crate) outage_since_ns: Option<u64>,
     level: usize,
     /// The start of the current window. The first one begins with the first success.
     since_ns: Option<u64>,
@@ -44,6 +53,18 @@ impl Patience {
         FACTORS[self.level] * deadline
     }
 
+    /// The time for which a request that starts now is awaited.
+    pub(super) fn for_request(&self, now_ns: u64, deadline_ns: u64, is_write: bool) -> u64 {
+        let outage_ns = match self.outage_since_ns {
+            None => 0,
+            // Reads keep their short timeouts, which shows the checker that the clients were not stalled.
+            Some(_) if !is_write => 0,
+            Some(since_ns) => (now_ns.saturating_sub(since_ns) / OUTAGE_SHARE)
+                .clamp(deadline_ns, OUTAGE_FACTOR_MAX * deadline_ns),
+        };
+        self.least(deadline_ns).max(outage_ns)
+    }
+
     /// A sentence for the user, if the timeouts were lengthened.
     pub(crate) fn summary(&self, deadline_ms: u64) -> Option<String> {
         self.is_slow().then(|| format!("many requests timed out before any fault, so clients waited {} s for each response, and no heavy load was added", self.least(deadline_ms) as f64 / 1e3))
@@ -66,5 +87,13 @@ mod tests {
         assert_eq!([least(true, 2, 20), least(true, 2, 100)], [1, 3]);
         // A cluster that has never responded may still be electing a leader.
         assert_eq!([least(false, 2, 100), least(true, 10, 100), least(true, 1, 100)], [0; 3]);
+    }
+
+    #[test]
+    fn writes_are_awaited_for_longer_as_an_outage_goes_on() {
+        let patience = Patience { outage_since_ns: Some(100), ..Patience::default() };
+        assert_eq!([100, 200, 900].map(|now| patience.for_request(now, 10, true)), [10, 25, 50]);
+        assert_eq!(patience.for_request(900, 10, false), 0);
+        assert_eq!(Patience::default().for_request(900, 10, true), 0);
     }
 }

@@ -127,6 +127,8 @@ impl World<'_> {
                 FaultUpdate::Over(record) => self.recording.faults.push(record),
                 FaultUpdate::Burst(burst) => self.shared.burst = Some(burst),
                 FaultUpdate::Load(load) => self.shared.load = load,
+                // The simulated server is never too slow for the usual timeouts.
+                FaultUpdate::Outage(_) => {}
                 FaultUpdate::Begins(_) | FaultUpdate::Injected(_) | FaultUpdate::Info(_) => {}
             }
         }

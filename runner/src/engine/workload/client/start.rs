@@ -106,7 +106,8 @@ impl Client {
         let prefers_leader =
             operation.action == Action::Read && self.rng.one_in(LEADER_ONLY_ONCE_IN);
         let progress = OperationProgress::new(&operation.action, operation.method);
-        let patience_ns = context.shared.patience.least(self.setup.deadline_ns);
+        let patience_ns =
+            context.shared.patience.for_request(context.now_ns, self.setup.deadline_ns, is_write);
         let mut invocation = Invocation {
             origin,
             change: progress.change(&operation.action).unwrap_or_default(),
