@@ -349,7 +349,7 @@ pub(crate) fn faults(arguments: &FaultsArguments) -> anyhow::Result<Exit> {
 
 /// Describes which runs inject a family.
 fn when(family: &Family, target: &dyn Target) -> String {
-    match family.omitted_reason(target) {
+    match family.omitted_reason(target, Default::default()) {
         _ if family.needs == Requirement::OtherBuild => {
             "only with --faults and --other-server".into()
         }

@@ -230,7 +230,8 @@ pub(crate) fn adapt_to_target(
     // A plan must not bring in a fault that the target never claimed to survive.
     let is_lacking = |name: &str| {
         nemesis::unsupported_reason(name, target, options.tier).is_some()
-            || family(name).is_some_and(|it| it.omitted_reason(target).is_some())
+            || family(name)
+                .is_some_and(|it| it.omitted_reason(target, options.started_by).is_some())
     };
     let is_for_this_target = plan.target.as_ref().map_or(is_implied, |it| it.name == name);
     let level = options.consistency.or(plan.workload.consistency.filter(|_| is_for_this_target));

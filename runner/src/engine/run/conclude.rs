@@ -187,7 +187,7 @@ fn unavailable_reason(config: &RunConfig, context: &RunContext, family: &Family)
             .dropped
             .get(family.name)
             .cloned()
-            .or_else(|| family.omitted_reason(&*context.target)),
+            .or_else(|| family.omitted_reason(&*context.target, config.started_by)),
     }
 }
 

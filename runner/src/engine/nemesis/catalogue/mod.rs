@@ -16,6 +16,7 @@ mod storage;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use whitewater_checker::internal::{Setting, StartedBy};
 use whitewater_checker::recording::fault::Scope;
 use whitewater_target::{AdminRequest, Rejoin, Target};
 
@@ -198,7 +199,7 @@ pub(crate) fn families_by_default(target: &dyn Target, tier: Tier) -> Vec<String
     let is_injected = |family: &&&Family| {
         family.unsupported_reason(target, tier).is_none()
             && family.needs != Requirement::OtherBuild
-            && family.omitted_reason(target).is_none()
+            && family.omitted_reason(target, StartedBy::Flags).is_none()
     };
     FAMILIES.iter().filter(is_injected).map(|family| family.name.to_owned()).collect()
 }
@@ -246,13 +247,17 @@ impl Family {
     }
 
     /// Why a run without `--faults` leaves this family out, although the target could have it.
-    pub(crate) fn omitted_reason(&self, target: &dyn Target) -> Option<String> {
+    pub(crate) fn omitted_reason(&self, target: &dyn Target, by: StartedBy) -> Option<String> {
         let policy = target.fault_policy();
         if let Some((_, reason)) = policy.opt_outs().find(|(name, _)| *name == self.name) {
             return Some(format!("the target file opts out: {reason}"));
         }
-        (self.is_opt_in() && !policy.claims(self.name))
-            .then(|| format!("the target does not claim to survive it; list `{}` among the faults to test it anyway", self.name))
+        (self.is_opt_in() && !policy.claims(self.name)).then(|| {
+            format!(
+                "the target does not claim to survive it; {}",
+                by.advise(&[Setting::Faults.set_to(self.name)])
+            )
+        })
     }
 
     /// Why a target cannot have these faults, as a phrase that follows the target's name. Returns

@@ -53,7 +53,12 @@ fn only_supported_families_are_available() {
     // This file has no admin requests and claims nothing.
     let nats = target("nats");
     assert!(!by_default(&*nats).contains("membership") && !by_default(&*nats).contains("power"));
-    assert!(POWER.omitted_reason(&*nats).unwrap().contains("does not claim to survive it"));
+    assert!(
+        POWER
+            .omitted_reason(&*nats, Default::default())
+            .unwrap()
+            .contains("does not claim to survive it")
+    );
     assert!(unsupported_reason("loss", &*etcd, Tier::Namespaces).is_none());
 }
 
