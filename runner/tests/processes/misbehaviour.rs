@@ -316,6 +316,9 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
     let mut cases: Vec<Case> =
         [answers(), talkers(), shims(), starts(), workloads()].into_iter().flatten().collect();
     cases.sort_by_key(|case| (case.line.starts_with("run"), case.name == "refuses"));
+    // `try` gives a shim one second, including Python's start, so these cases get the core to themselves.
+    let is_timed = |case: &mut Case| case.line == TRY && case.client.contains("shim");
+    let timed: Vec<Case> = cases.extract_if(.., is_timed).collect();
     let (cases, failures) = (Mutex::new(cases), Mutex::new(Vec::new()));
     thread::scope(|scope| {
         for _ in 0..AT_A_TIME {
@@ -329,7 +332,8 @@ fn every_misbehaviour_is_reported_and_leaves_no_process() {
             });
         }
     });
-    let wrong = failures.into_inner().unwrap();
+    let mut wrong = failures.into_inner().unwrap();
+    wrong.extend(timed.iter().filter_map(|case| run_case(&bench, case).err()));
     assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
 }
 

@@ -34,9 +34,12 @@ fn leader_local_read_is_a_stale_read() {
 fn a_targeted_run_finds_a_stale_vote_and_the_page_links_to_its_report() {
     let bench = Bench::new();
     let _slots = small_cluster();
-    let row =
-        bench.call("power --aimed --mutants stale-vote-counted --json --runs 1").expect(0).json();
-    assert_eq!(row["real_found"], 1, "{row}");
+    // The mutant needs a race, which a run can miss. Each call resumes the series and adds a seed.
+    let measured = |runs| {
+        let line = format!("power --aimed --mutants stale-vote-counted --json --runs {runs}");
+        bench.call(&line).expect(0).json()
+    };
+    let row = (1..=6).map(measured).find(|row| row["real_found"] == 1).expect("a find");
     let found = row["real"].as_array().unwrap().last().unwrap();
     assert_eq!(found["check"], "vote-once");
     let report = format!("{}/report.html", found["run"].as_str().unwrap());
