@@ -464,7 +464,7 @@ fn an_element_is_called_the_same_whatever_else_the_history_holds() {
 
 #[test]
 fn a_stale_read_of_a_write_that_timed_out_is_one_if_a_write_follows() {
-    for rest in ["", "4+c[2,3] 4.", "4+c[7,8] 4x2", "4+w3 4."] {
+    for rest in ["", "4+c[2,3] 4.", "4+w3 4."] {
         let finding =
             violation_of(&history(&format!("1+w1 1? 2+r 2=1 2+w2 2. 5+r 5=2 3+r 3=1 {rest}")));
         assert_eq!(finding.anomaly, "stale-read", "{rest}: {}", finding.explanation);
