@@ -1,4 +1,4 @@
-//! Tells a process that starts its Raft node again from one that starts a second Raft group.
+//! Distinguishes a process that starts its Raft node again from one that starts a second Raft group.
 //!
 //! Both log a second `boot`. Vault, for example, elects its first node to initialize the storage,
 //! stops it, and starts it again when it is unsealed. A restarted node continues from its term,

@@ -406,7 +406,7 @@ pub(crate) enum FaultUpdate {
     Load(Load),
     /// The schedule has been waiting for an outage since this time, or has stopped waiting.
     Outage(Option<u64>),
-    /// Tells the user why the schedule departs from the plan.
+    /// A progress message that explains why the schedule departs from the plan.
     Info(String),
 }
 

@@ -1,4 +1,4 @@
-//! Tells from the status polls what a healthy majority did during an outage.
+//! Determines from the status polls what a healthy majority did during an outage.
 
 use std::collections::BTreeSet;
 

@@ -96,7 +96,7 @@ impl Series {
         }
     }
 
-    /// What this series tells about the next one, which is in `term`.
+    /// What this series implies about the next one, which is in `term`.
     fn votes_in(&self, term: Term) -> TermVotes {
         let state = self.state.value;
         if term == state.term {
