@@ -34,6 +34,20 @@ pub struct Secret {
 }
 
 impl Secret {
+    /// Where the value occurs. Libraries differ in which characters they escape, so each may or may not be.
+    fn occurrences<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = Range<usize>> {
+        let exact = memmem::find_iter(text, &self.value).map(|at| at..at + self.value.len());
+        let plain = self.value.bytes().take_while(u8::is_ascii_alphanumeric).count();
+        let starts: Vec<usize> = match self.value.as_bytes() {
+            all if plain == all.len() => Vec::new(),
+            [first, ..] if plain == 0 => memchr::memchr3_iter(*first, b'%', b'\\', text).collect(),
+            all => memmem::find_iter(text, &all[..plain]).collect(),
+        };
+        let next = |at: usize, character| Some(at + spelled_length(character, &text[at..])?);
+        let escaped = move |at| Some(at..self.value.chars().try_fold(at, next)?);
+        exact.chain(starts.into_iter().filter_map(escaped))
+    }
+
     fn is_meant(&self, text: &[u8], found: &Range<usize>) -> bool {
         let (before, next) = (&text[..found.start], text.get(found.end));
         if self.value.len() < UNLABELLED_BYTES_MIN {
@@ -43,6 +57,26 @@ impl Secret {
         // A number can be part of a timestamp.
         let is_number = self.value.bytes().all(|it| it.is_ascii_digit());
         !is_number || !before.last().into_iter().chain(next).any(u8::is_ascii_digit)
+    }
+}
+
+/// The length of `character` at the start of `text`, as itself or escaped for a URL or a quoted string.
+fn spelled_length(character: char, text: &[u8]) -> Option<usize> {
+    let (mut bytes, mut units) = ([0; 4], [0; 2]);
+    let plain = character.encode_utf8(&mut bytes).as_bytes();
+    let escaped: String = match text {
+        [b'%', ..] => plain.iter().map(|it| format!("%{it:02x}")).collect(),
+        [b'\\', b'x', ..] => plain.iter().map(|it| format!("\\x{it:02x}")).collect(),
+        [b'\\', b'u', ..] => {
+            character.encode_utf16(&mut units).iter().map(|it| format!("\\u{it:04x}")).collect()
+        }
+        [b'\\', ..] if character.is_ascii_punctuation() => format!("\\{character}"),
+        [b'+', ..] if character == ' ' => return Some(1),
+        _ => return text.starts_with(plain).then_some(plain.len()),
+    };
+    match text.get(..escaped.len()) {
+        Some(start) if start.eq_ignore_ascii_case(escaped.as_bytes()) => Some(escaped.len()),
+        _ => text.starts_with(plain).then_some(plain.len()),
     }
 }
 
@@ -61,8 +95,7 @@ pub fn registered() -> RwLockReadGuard<'static, BTreeSet<Secret>> {
 pub fn find(text: &[u8]) -> Vec<(Range<usize>, String)> {
     let mut found = Vec::new();
     for secret in registered().iter() {
-        let all = memmem::find_iter(text, &secret.value).map(|at| at..at + secret.value.len());
-        let meant = all.filter(|range| secret.is_meant(text, range));
+        let meant = secret.occurrences(text).filter(|range| secret.is_meant(text, range));
         found.extend(meant.map(|range| (range, secret.placeholder.clone())));
     }
     found.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
@@ -154,5 +187,20 @@ mod tests {
         let record = |error, note| json!({"error": error, "f": "swordfish", "new": [note], "swordfish": 1, "value": ["a swordfish"]});
         let redacted = redact_fields(&record("swordfish", "a quo\"ted\\one")).unwrap();
         assert_eq!(redacted, record("{env.X}", "a {env.X}"));
+    }
+
+    #[test]
+    fn any_character_may_be_escaped() {
+        hide(&["pé/s w+rd%", "/😀-secret"]);
+        for spelling in [
+            r"p\u00e9\/s w+rd%",
+            "p%C3%A9/s%20w%2Brd%25",
+            "p%c3%a9%2fs+w%2brd%25",
+            r"p\xc3\xa9/s w+rd%",
+            r"\/\ud83d\ude00-secret",
+        ] {
+            assert_eq!(redact(&format!("a {spelling} z")), "a {env.X} z");
+        }
+        assert_eq!(redact("p%C3%A8/s w+rd% p%C"), "p%C3%A8/s w+rd% p%C");
     }
 }

@@ -8,8 +8,6 @@ use base64::engine::general_purpose::STANDARD;
 use regex::Regex;
 use whitewater_checker::internal::secrets::{Secret, register};
 
-use super::Escape;
-
 /// Each placeholder's name with a text that precedes it, in all target files of this process.
 static LABELS: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
 
@@ -40,15 +38,25 @@ pub(crate) fn hide(name: &str, value: &str) {
     let labels: BTreeSet<String> =
         labels.iter().filter(|it| it.0 == name).map(|it| it.1.clone()).collect();
     let (base64, json) = (STANDARD.encode(value), serde_json::Value::from(value).to_string());
-    let escaped = [Escape::Url.apply(value.to_owned()), Escape::Url.apply(base64.clone())];
-    let forms = [value, &base64, &json[1..json.len() - 1], &escaped[0], &escaped[1]];
+    let embedded = [0, 1, 2].map(|offset| within_base64(value, offset));
+    let forms = [value, &base64, &json[1..json.len() - 1]]
+        .into_iter()
+        .chain(embedded.iter().flatten().map(String::as_str));
     // Logs are quoted line by line.
-    let forms = forms.into_iter().chain(value.lines().map(str::trim));
+    let forms = forms.chain(value.lines().map(str::trim));
     register(forms.map(|form| Secret {
         placeholder: format!("{{{name}}}"),
         value: form.to_owned(),
         labels: labels.clone(),
     }));
+}
+
+/// The characters that depend only on `value`, in the Base64 of a text that has it at `offset`. An example is the
+/// `user:password` of HTTP Basic authentication. `None` if they are so few that they can occur by chance.
+fn within_base64(value: &str, offset: usize) -> Option<String> {
+    let encoded = STANDARD.encode(" ".repeat(offset) + value);
+    let own = (8 * offset).div_ceil(6)..8 * (offset + value.len()) / 6;
+    (own.len() >= 10).then(|| encoded[own].to_owned())
 }
 
 #[cfg(test)]
@@ -70,5 +78,13 @@ mod tests {
         hide("env.PIN", "q7");
         assert_eq!(redact("GET /q7/q7?t=q7"), "GET /{env.PIN}/q7?t={env.PIN}");
         assert_eq!(redact("ctl --pin q7 q7"), "ctl --pin {env.PIN} q7");
+    }
+
+    #[test]
+    fn a_password_is_hidden_in_basic_authentication() {
+        hide("env.P", "correct-horse");
+        let headers =
+            ["a", "ab", "abc"].map(|user| STANDARD.encode(format!("{user}:correct-horse")));
+        assert_eq!(redact(&headers.join(" ")), "YTp{env.P} YWI6{env.P} YWJjOm{env.P}U=");
     }
 }
