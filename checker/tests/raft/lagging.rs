@@ -96,3 +96,18 @@ fn a_settled_vote_survives_a_restart() {
     }
     assert_eq!([(2, 3), (3, 0), (0, 0)].map(|state| after(&voted, state)), [""; 3]);
 }
+
+#[test]
+fn a_vote_that_has_not_changed_with_the_term_must_last_longer() {
+    let after = |polls: &str| {
+        found(&[applying(1, 3), applying(2, 3).replace("*4", polls), applying(2, 2)].join(";"))
+    };
+    assert_eq!(["*6", "*12"].map(after), ["", "vote-once/double-vote"]);
+}
+
+#[test]
+fn a_second_leader_may_be_the_only_sign_of_a_later_term() {
+    let [first, second] =
+        [3, 2].map(|id| format!("{id} status term=2 role=leader; {}", applying(2, id)));
+    assert_eq!(found(&format!("{first}; {second}")), "");
+}

@@ -4,7 +4,7 @@
 //! with the new vote or none. That can last for many polls, and the node may apply entries
 //! meanwhile. So repeating a combination does not prove it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_raft::{HardState, Index, NodeId, Term};
 
@@ -46,6 +46,8 @@ struct TermVotes {
     previous: Option<HardState>,
     /// A vote that is not left over from an earlier term.
     cast: Option<Logged<NodeId>>,
+    /// Whether the vote has not changed since an earlier term, from which it may be left over.
+    is_carried_over: bool,
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +55,8 @@ pub(crate) struct PolledVotes {
     series: BTreeMap<NodeId, Series>,
     /// The highest term in which any node has shown itself as leader.
     leader_term: Term,
+    /// The nodes that have done so in that term. Of several, one may be showing an outdated term or role.
+    leaders: BTreeSet<NodeId>,
     /// The highest commit index in each node's latest poll.
     commits: BTreeMap<NodeId, Index>,
 }
@@ -64,14 +68,17 @@ impl PolledVotes {
         // A node may report term 0 while it is still reading its disk.
         let term = event.term.filter(|term| *term > 0)?;
         self.commits.extend(event.committed().map(|index| (node, index)));
-        if line.is_of_leader() {
-            self.leader_term = self.leader_term.max(term);
+        if line.is_of_leader() && term >= self.leader_term {
+            self.leaders.retain(|_| term == self.leader_term);
+            self.leaders.insert(node);
+            self.leader_term = term;
         }
+        let leader_term = self.leader_term.saturating_add(Term::from(self.leaders.len() > 1));
         let state = HardState { term, vote: Some(event.vote?).filter(|vote| *vote > 0) };
         match self.series.get_mut(&node).filter(|it| it.state.by.is_same_boot(&line.by)) {
-            Some(series) if series.state.value == state => series.extend(line, self.leader_term),
+            Some(series) if series.state.value == state => series.extend(line, leader_term),
             before => {
-                let of_term = before.map(|it| it.votes_in(term)).unwrap_or_default();
+                let of_term = before.map(|it| it.votes_in(state)).unwrap_or_default();
                 let old_index = self.commits.values().max().copied().max(event.last_index);
                 self.series.insert(node, Series::new(line, state, old_index.unwrap_or(0), of_term));
                 None
@@ -96,15 +103,19 @@ impl Series {
         }
     }
 
-    /// What this series implies about the next one, which is in `term`.
-    fn votes_in(&self, term: Term) -> TermVotes {
+    /// What this series implies about the next one, which has this state.
+    fn votes_in(&self, HardState { term, vote }: HardState) -> TermVotes {
         let state = self.state.value;
         if term == state.term {
-            return self.of_term;
+            return TermVotes { is_carried_over: false, ..self.of_term };
         }
         let has_voted = self.of_term.cast.is_some_and(|it| Some(it.value) == state.vote);
         let is_final = term - 1 == state.term && (has_voted || self.has_entry_of_term);
-        TermVotes { previous: is_final.then_some(state), cast: None }
+        TermVotes {
+            previous: is_final.then_some(state),
+            cast: None,
+            is_carried_over: vote.is_some() && vote == state.vote,
+        }
     }
 
     fn extend(&mut self, line: &Line<'_>, leader_term: Term) -> Option<Settled> {
@@ -120,7 +131,8 @@ impl Series {
         // Nor can it have voted in a later term for a node that is still in this one.
         let is_in_term = |id| id != line.record.node && line.nodes.get(id).term.value == term;
         let is_lasting = self.streak.outlasts_lag() && vote.is_some_and(is_in_term);
-        if leader_term > term || !(is_stored || is_lasting) {
+        let may_trail = self.of_term.is_carried_over && !self.streak.outlasts_lag();
+        if leader_term > term || may_trail || !(is_stored || is_lasting) {
             return None;
         }
         let replaced = self.of_term.cast.filter(|it| Some(it.value) != vote);
