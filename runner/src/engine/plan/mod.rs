@@ -59,6 +59,8 @@ const SWAP_DOWN_MS: u64 = 300;
 const SWAPS_APART_MS: u64 = 1_500;
 /// The fault phase has time for this many of the longest waits for an outage.
 const OUTAGES_AWAITED: u64 = 2;
+/// The default operation deadline, for which liveness bounds are stated.
+const USUAL_DEADLINE_MS: u64 = 1_000;
 
 /// The complete specification of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -420,8 +422,28 @@ impl Plan {
     }
 
     /// Sets the timing guarantees to check.
-    pub(crate) fn with_bounds(self, bounds: Option<LivenessBounds>) -> Self {
-        Self { bounds, ..self }
+    pub(crate) fn with_bounds(mut self, bounds: Option<LivenessBounds>) -> Self {
+        self.bounds = bounds;
+        self.allow_for_deadline();
+        self
+    }
+
+    /// Raises the limit for service to what clients with a long operation deadline can observe.
+    ///
+    /// A client may wait that long for a request that the fault has lost, and then for each node of a minority.
+    /// Meanwhile a majority that has recovered gets no request from it.
+    fn allow_for_deadline(&mut self) {
+        let deadline_ms = self.workload.operation_deadline_ms;
+        let Some(bounds) = self.bounds.as_mut().filter(|_| deadline_ms > USUAL_DEADLINE_MS) else {
+            return;
+        };
+        let search_ms = deadline_ms.saturating_mul(u64::from(self.nodes / 2 + 2));
+        if let Some(limit_ms) = bounds.service_within_ms.filter(|it| *it < search_ms) {
+            // An outage beyond the server's own limit must still not pass.
+            bounds.service_expected_ms.get_or_insert(limit_ms);
+            bounds.service_within_ms = Some(search_ms);
+        }
+        bounds.in_office_within_ms = bounds.in_office_within_ms.map(|it| it.max(search_ms));
     }
 
     /// Extends the liveness bounds by the time for which the tracer can stall a node within them.

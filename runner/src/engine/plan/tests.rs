@@ -693,3 +693,18 @@ fn a_plan_that_measures_speed_has_a_steady_load() {
     let usual = plan(1, 5, 60_000);
     assert!(changes_load(&usual) && !changes_load(&usual.with_quiet_start(5_000)));
 }
+
+#[test]
+fn a_long_deadline_raises_the_bound_but_not_the_limit_for_a_pass() {
+    let bounds = |deadline_ms| {
+        let mut plan = plan(1, 3, 18_000);
+        plan.workload.operation_deadline_ms = deadline_ms;
+        let stated = Timing::default().liveness_bounds(Some(std::time::Duration::from_secs(6)));
+        let bounds = plan.with_bounds(Some(stated)).bounds.unwrap();
+        (bounds.service_expected_ms, bounds.service_within_ms.unwrap())
+    };
+    assert_eq!(
+        [1_000, 2_000, 10_000].map(bounds),
+        [(None, 6_000), (None, 6_000), (Some(6_000), 30_000)]
+    );
+}

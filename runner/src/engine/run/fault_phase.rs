@@ -123,7 +123,7 @@ impl FaultPhase {
         let mut plan = self.plan.clone().completed(&injector.executed, now_ms, timing);
         // An outage that was kept until its bound had passed must be checked against that bound.
         if plan.target.is_some() && !injector.has_exceeded_bound() {
-            plan.bounds = Some(limits.liveness_bounds(self.target.liveness_limit()));
+            plan = plan.with_bounds(Some(limits.liveness_bounds(self.target.liveness_limit())));
             plan.allow_for_stalls();
         }
         // More time would not help a cluster that was stuck.

@@ -198,12 +198,16 @@ impl Outage<'_> {
         Some(self.finding("too-little-service", headline, explanation))
     }
 
-    /// A sentence with a leading space, if the limit is only the default for an unknown server.
+    /// A sentence with a leading space, if the limit is not the one that the server promises.
     fn how_to_set_the_limit(&self) -> &'static str {
-        let is_default = self.observed.bounds.is_some_and(|it| it.service_expected_ms.is_some());
-        match is_default && self.observed.target.is_some() {
-            true => " If the server promises another limit, set `[times] liveness`.",
-            false => "",
+        match self.observed.bounds.filter(|_| self.observed.target.is_some()) {
+            Some(it) if it.service_within_ms > it.leader_within_ms => {
+                " A shorter operation deadline lowers the limit."
+            }
+            Some(it) if it.service_expected_ms.is_some() => {
+                " If the server promises another limit, set `[times] liveness`."
+            }
+            _ => "",
         }
     }
 
