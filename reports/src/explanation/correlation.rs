@@ -27,6 +27,8 @@ const CAUSE_DELAY_NS: u64 = 1_000_000_000;
 
 /// The most leaders and faults that a sentence lists.
 const LEADERS_MAX: usize = 3;
+/// Findings about a period. The leader at its start is usually the one that a fault has just hit.
+const OUTAGES: [&str; 4] = [OUTAGE, "no-service", "no-change", "too-little-service"];
 const FAULTS_MAX: usize = 4;
 /// The fault families whose name already says that a node was restarted.
 const RESTARTING: [&str; 2] = ["kill", "power"];
@@ -68,7 +70,8 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
         let restart = || restarted(&statistics.nodes, clock, finding).filter(|_| !is_restart);
         sentences.extend(came_back(&statistics.nodes, clock, at_ns).or_else(restart));
         sentences.extend(answered_by(&statistics.nodes, clock, operation, span));
-    } else if let Some(until_ns) = finding.until_ns.filter(|_| finding.anomaly == OUTAGE) {
+    } else if let Some(until_ns) = finding.until_ns.filter(|_| OUTAGES.contains(&&*finding.anomaly))
+    {
         let leaders =
             leaders_during(&statistics.nodes, (at_ns, until_ns)).into_iter().take(LEADERS_MAX);
         let leaders: Vec<String> = leaders

@@ -48,6 +48,13 @@ pub fn terminal_for_folder(
     render(record, statistics, &story, style)
 }
 
+/// Users assume that a cluster that passes has failed over, so a run that does not show it says so.
+fn liveness_untested(record: &RunRecord) -> Option<String> {
+    let check = record.analysis.checks.iter().find(|it| it.name == "liveness")?;
+    let needed = check.exercise.as_ref().filter(|_| record.settings.nodes > 1)?;
+    Some(format!("warning: liveness was not tested: {}. It needs {needed}.", check.summary))
+}
+
 fn render(
     record: &RunRecord,
     statistics: &Statistics,
@@ -60,6 +67,7 @@ fn render(
     if record.verdict == Verdict::Pass && !record.analysis.checks.is_empty() {
         notes.push(checks_in_words(&record.analysis));
         notes.extend(isolation::satisfied(&record.analysis));
+        notes.extend(liveness_untested(record));
         notes.extend(families_untested_briefly(record, statistics));
         let evidence = evidence_check(&record.analysis).filter(|it| !it.summary.is_empty());
         notes.extend(evidence.map(|check| format!("note: {}", check.summary)));

@@ -32,7 +32,8 @@ pub(super) enum Conduct {
 impl Conduct {
     /// Looks only at the second half of `span`, because an outage can begin with an ordinary election.
     pub(super) fn of(observed: &Observed, nodes: &[String], (from_ns, to_ns): Span) -> Conduct {
-        let late = from_ns.midpoint(to_ns)..to_ns;
+        // The last polls may already show the recovery that ended it.
+        let late = from_ns.midpoint(to_ns)..to_ns - (to_ns - from_ns) / 25;
         let polls = observed.status.iter().flatten().map(|(_, poll)| poll);
         let polls: Vec<&StatusPoll> =
             polls.filter(|it| late.contains(&it.time_ns) && nodes.contains(&it.node)).collect();
@@ -109,7 +110,7 @@ impl Conduct {
                 )
             }
         };
-        format!(" In the second half of that time, {what}.")
+        format!(" Late in that time, {what}.")
     }
 }
 

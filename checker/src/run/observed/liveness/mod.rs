@@ -73,7 +73,7 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
     let all = Outages::of(
         observed,
         history,
-        &history.operations,
+        (&history.operations, "operation"),
         &stretches,
         &load_spans(history, &[STOPPED]),
     );
@@ -106,7 +106,7 @@ fn healed_too_soon(observed: &Observed, history: &History, bound_ms: u64) -> Opt
     let mut given_up = observed.stored_faults.iter().filter(|it| it.failed_over == Some(false));
     given_up.find_map(|fault| {
         let (from_ns, to_ns) = (fault.effective_at_ns?, fault.healed_at_ns?);
-        // An isoearlyd primary may go on serving by itself, which is no outage.
+        // An isolated primary may go on serving by itself, which is no outage.
         let early = history.invoked_during((from_ns, from_ns.midpoint(to_ns)));
         if early.iter().any(|it| is_write(it) && it.outcome == Outcome::Ok) {
             return None;
@@ -163,7 +163,7 @@ impl Outages {
     fn of(
         observed: &Observed,
         history: &History,
-        counted: &[Operation],
+        (counted, noun): (&[Operation], &str),
         stretches: &Stretches,
         pauses: &[Span],
     ) -> Outages {
@@ -185,6 +185,7 @@ impl Outages {
                 stretch,
                 stalled_ns: stalled_ns(history, span),
                 counted,
+                noun,
                 observed,
             };
             match outage.check() {
@@ -217,7 +218,7 @@ impl Outages {
         let own = Outages::of(
             observed,
             history,
-            &writes,
+            (&writes, "write"),
             stretches,
             &load_spans(history, &[STOPPED, "read-only"]),
         );
@@ -228,18 +229,14 @@ impl Outages {
             let shared_ns: u64 = shared.sum();
             shared_ns == 0 || own.1 - own.0 > shared_ns + margin_ns
         };
-        let only_writes = |finding: Finding| Finding {
-            explanation: format!("Counting only writes: {}", finding.explanation),
-            ..finding
-        };
         let broken = own.broken.into_iter().filter(|it| is_new(it, &[&all.broken]));
         let broken = broken.map(|finding| Finding {
             anomaly: "no-change".to_owned(),
             headline: NO_CHANGE.to_owned(),
-            ..only_writes(finding)
+            ..finding
         });
         let late = own.late.into_iter().filter(|it| is_new(it, &[&all.broken, &all.late]));
-        Outages { broken: broken.collect(), late: late.map(only_writes).collect(), ..own }
+        Outages { broken: broken.collect(), late: late.collect(), ..own }
     }
 }
 

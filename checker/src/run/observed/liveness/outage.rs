@@ -34,6 +34,8 @@ pub(super) struct Outage<'a> {
     pub(super) stalled_ns: u64,
     /// The operations that count: all, or only the writes.
     pub(super) counted: &'a [Operation],
+    /// The word for one of them.
+    pub(super) noun: &'a str,
     pub(super) observed: &'a Observed,
 }
 
@@ -96,8 +98,9 @@ impl Outage<'_> {
         let broken = self.broken(within_ms, reign, "no-service", IDLE_LEADER, || {
             let lasted = seconds(reign.1 - reign.0);
             format!(
-                "no operation succeeded, although n{node} was the leader of term {term} for \
-                 {lasted} of that time"
+                "no {} succeeded, although n{node} was the leader of term {term} for \
+                 {lasted} of that time",
+                self.noun
             )
         });
         broken.filter(|_| has_requests(self.counted, reign))
@@ -110,10 +113,10 @@ impl Outage<'_> {
             .next()
         {
             Some(_) => {
-                format!("no operation succeeded ({} elections were started)", self.elections())
+                format!("no {} succeeded ({} elections were started)", self.noun, self.elections())
             }
             // Only a trace shows every election.
-            None => "no operation succeeded".to_owned(),
+            None => format!("no {} succeeded", self.noun),
         })?;
         Some(Finding { headline: self.conduct().headline().to_owned(), ..broken })
     }
@@ -185,11 +188,12 @@ impl Outage<'_> {
             ),
         };
         let explanation = format!(
-            "{} {} were running, connected and free of faults for {}, but no operation \
+            "{} {} were running, connected and free of faults for {}, but no {} \
              succeeded.{} At most {} is expected.{} {advice}",
             self.ending(),
             self.names().join(", "),
             seconds(self.stretch.length_ns()),
+            self.noun,
             self.conduct().sentence(),
             seconds(expected_ns),
             self.leaders(),
@@ -229,13 +233,14 @@ impl Outage<'_> {
     fn ending(&self) -> String {
         let (from_ns, to_ns) = self.gap;
         let began = match self.is_ended {
-            true => "The outage began with the last successful operation",
+            true => &format!("The outage began with the last successful {}", self.noun),
             false => "The outage began when the clients started",
         };
         let back = match self.is_over {
             true => format!("the next success came {} later", seconds(to_ns - from_ns)),
             false => format!(
-                "nothing succeeded in the {} until the clients stopped",
+                "no {} succeeded in the {} until the clients stopped",
+                self.noun,
                 seconds(to_ns - from_ns)
             ),
         };
