@@ -266,7 +266,7 @@ impl Injector {
         let is_waiting = self.outage.is_waiting();
         self.live.iter_mut().for_each(|fault| fault.is_prolonged = is_waiting);
         if is_waiting != was_waiting {
-            self.notes.push(FaultUpdate::Outage(is_waiting.then(|| backend.now_ns())));
+            self.notes.push(FaultUpdate::Outage(self.outage.span(backend)));
         }
         if let Some(bound_ms) = self.outage.demand.bound_ms.filter(|_| is_waiting && !was_waiting) {
             self.notes.push(FaultUpdate::Info(format!(

@@ -71,6 +71,12 @@ impl OutageWait {
         self.since_ns.is_some()
     }
 
+    /// When the current wait began, and when its outage reaches the bound.
+    pub(super) fn span(&self, backend: &dyn FaultBackend) -> Option<(u64, u64)> {
+        let began_ns = backend.now_ns() - self.outage_ns(backend);
+        Some((self.since_ns?, began_ns + self.demand.bound_ms? * MILLISECOND))
+    }
+
     /// Begins or ends a wait.
     pub(super) fn step(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
         let (since_ns, now_ns) = (self.since_ns.take(), backend.now_ns());

@@ -258,8 +258,8 @@ impl Run<'_> {
             self.progress.fault(&note);
             match note {
                 FaultUpdate::Burst(burst) => self.clients.with_shared(|it| it.burst = Some(burst)),
-                FaultUpdate::Outage(since_ns) => {
-                    self.clients.with_shared(|it| it.patience.outage_since_ns = since_ns)
+                FaultUpdate::Outage(span) => {
+                    self.clients.with_shared(|it| it.patience.outage_ns = span)
                 }
                 FaultUpdate::Load(load) => self.clients.with_shared(|it| it.load = load),
                 FaultUpdate::Begins(_)

@@ -22,8 +22,8 @@ const OUTAGE_FACTOR_MAX: u64 = 5;
 pub(crate) struct Patience {
     /// Set during the warm-up of a real run.
     pub(crate) is_measuring: bool,
-    /// Since when the schedule has been waiting for a healthy majority to serve.
-    pub(crate) outage_since_ns: Option<u64>,
+    /// While the schedule waits for a healthy majority to serve: since when, and when the bound will have passed.
+    pub(crate) outage_ns: Option<(u64, u64)>,
     level: usize,
     /// The start of the current window. The first one begins with the first success.
     since_ns: Option<u64>,
@@ -55,12 +55,15 @@ impl Patience {
 
     /// The time for which a request that starts now is awaited.
     pub(super) fn for_request(&self, now_ns: u64, deadline_ns: u64, is_write: bool) -> u64 {
-        let outage_ns = match self.outage_since_ns {
+        let outage_ns = match self.outage_ns {
             None => 0,
             // Reads keep their short timeouts, which shows the checker that the clients were not stalled.
             Some(_) if !is_write => 0,
-            Some(since_ns) => (now_ns.saturating_sub(since_ns) / OUTAGE_SHARE)
-                .clamp(deadline_ns, OUTAGE_FACTOR_MAX * deadline_ns),
+            // Waits get short again near the bound, so that a recovery just before it is seen in time.
+            Some((from_ns, to_ns)) => {
+                (now_ns.saturating_sub(from_ns).min(to_ns.saturating_sub(now_ns)) / OUTAGE_SHARE)
+                    .clamp(deadline_ns, OUTAGE_FACTOR_MAX * deadline_ns)
+            }
         };
         self.least(deadline_ns).max(outage_ns)
     }
@@ -90,9 +93,12 @@ mod tests {
     }
 
     #[test]
-    fn writes_are_awaited_for_longer_as_an_outage_goes_on() {
-        let patience = Patience { outage_since_ns: Some(100), ..Patience::default() };
-        assert_eq!([100, 200, 900].map(|now| patience.for_request(now, 10, true)), [10, 25, 50]);
+    fn writes_are_awaited_longest_in_the_middle_of_the_bound() {
+        let patience = Patience { outage_ns: Some((100, 2_000)), ..Patience::default() };
+        assert_eq!(
+            [100, 200, 900, 1_990].map(|now| patience.for_request(now, 10, true)),
+            [10, 25, 50, 10]
+        );
         assert_eq!(patience.for_request(900, 10, false), 0);
         assert_eq!(Patience::default().for_request(900, 10, true), 0);
     }

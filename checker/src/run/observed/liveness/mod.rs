@@ -43,6 +43,8 @@ pub(crate) const OUTAGE_OPERATIONS_MIN: usize = 5;
 /// Clients time out after one second, so a longer time without any client event means that the host
 /// stalled.
 const STILL_NS: u64 = 1_500_000_000;
+/// The most that a long outage adds to that timeout.
+const PATIENCE_MAX_NS: u64 = 4_000_000_000;
 
 pub(crate) fn liveness(observed: &Observed) -> Assessment {
     if observed.bounds.is_none() && observed.target.is_some() {
@@ -290,9 +292,10 @@ fn stalled_ns(history: &History, (from_ns, to_ns): (u64, u64)) -> u64 {
     }
     let ends = history.operations.iter().map(|operation| operation.completed_at_ns);
     let begins = history.operations.iter().map(|operation| operation.invoked_at_ns);
-    let holes =
-        between(begins.chain(ends), (from_ns, to_ns)).into_iter().map(|hole| hole.1 - hole.0);
-    holes.filter(|hole_ns| *hole_ns > STILL_NS).sum()
+    let holes = between(begins.chain(ends), (from_ns, to_ns)).into_iter();
+    // The runner lets clients wait longer as an outage goes on. If none of them reads, all can be waiting.
+    let waited_ns = |at_ns: u64| STILL_NS + ((at_ns - from_ns) / 4).min(PATIENCE_MAX_NS);
+    holes.filter(|it| it.1 - it.0 > waited_ns(it.0)).map(|it| it.1 - it.0).sum()
 }
 
 #[cfg(test)]

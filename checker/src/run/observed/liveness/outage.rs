@@ -175,15 +175,21 @@ impl Outage<'_> {
 
     /// The undecided finding for an outage that is within the bound but longer than expected.
     pub(super) fn later(&self, starvation: &Starvation) -> Option<Finding> {
-        let expected_ns = self.observed.bounds?.service_expected_ms? * MILLISECOND;
+        // An outage that is only excused by waiting clients is no proof that the bound holds.
+        let bounds = self.observed.bounds?;
+        let expected_ns = bounds.service_expected_ms.or(bounds.service_within_ms)? * MILLISECOND;
         if self.stretch.length_ns() <= expected_ns {
             return None;
         }
         let advice = match starvation.excuse(self.stretch.span, expected_ns) {
             Some(stalls) => format!("{stalls}. Run again on a less busy machine."),
+            None if self.stalled_ns > 0 => format!(
+                "No client began an operation for {} of that time, so the cluster may have recovered unnoticed.",
+                seconds(self.stalled_ns)
+            ),
             None => format!(
                 "A violation needs more than {}. Look at the nodes' logs for that time.{}",
-                seconds(self.observed.bounds?.service_within_ms? * MILLISECOND + self.stalled_ns),
+                seconds(bounds.service_within_ms? * MILLISECOND),
                 self.how_to_set_the_limit()
             ),
         };

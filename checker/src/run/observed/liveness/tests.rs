@@ -351,7 +351,8 @@ fn time_in_which_the_clients_stalled_is_not_counted() {
     };
     assert_eq!(state((0, 0)).state, CheckState::Broken, "7.2 s");
     assert_eq!(state((11, 12)).state, CheckState::Broken, "one second is not a stall");
-    assert_eq!(state((11, 14)).state, CheckState::Holds, "4.2 s without the stall");
+    assert_eq!(state((11, 14)).state, CheckState::Undecided, "4.2 s without the stall");
+    assert_eq!(state((14, 16)).state, CheckState::Broken, "clients wait longer by then");
 }
 
 #[test]
