@@ -7,7 +7,7 @@ pub use whitewater_history::internal::{
 
 pub use crate::recording::exit::{Exit, StoredProcessEvent};
 pub use crate::recording::legacy::{
-    names_fault, power_loss_in, split_at_gap, unused_known_entries,
+    lost_race, names_fault, power_loss_in, split_at_gap, unused_known_entries,
 };
 pub use crate::recording::raft_event::parse::{NodeLookup, assertions_in};
 pub use crate::recording::raft_event::problem::{

@@ -85,9 +85,20 @@ pub fn power_loss_in(effect: &str) -> Option<(&str, &str)> {
     (loss.contains('(') && !loss.starts_with("lost none")).then_some((node, loss))
 }
 
-/// Whether a client's error only says that a key or a lock was not in the expected state.
+/// The errors that only say that another client was first. The released client error and history
+/// event have no field for that, so these texts are part of the format. No verdict depends on them.
+pub mod lost_race {
+    /// A compare-and-set found another value.
+    pub const OTHER_VALUE: &str = "the key holds another value";
+    /// A conditional write found another version.
+    pub const OTHER_VERSION: &str = "the key has another version";
+    /// A lock was not granted.
+    pub const LOCK_HELD: &str = "the lock is held by another client";
+}
+
+/// Whether a client's error is one of [`lost_race`].
 pub(crate) fn is_lost_race(error: &str) -> bool {
-    ["the key holds another value", "the key has another version", "the lock is held"]
+    [lost_race::OTHER_VALUE, lost_race::OTHER_VERSION, lost_race::LOCK_HELD]
         .iter()
         .any(|it| error.starts_with(it))
 }

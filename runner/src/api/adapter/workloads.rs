@@ -9,6 +9,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use whitewater_checker::Options;
 use whitewater_checker::internal::check_model_past_known;
+use whitewater_checker::internal::lost_race;
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_history::analysis::CheckResult;
 use whitewater_history::custom::{Call, EventValue, Model};
@@ -175,8 +176,7 @@ impl<C: KeyValue> EngineClient for KeyValueClient<C> {
             }
         };
         Box::pin(async move {
-            let mismatch =
-                || UserError::definite(Next::Reread, "the key holds another value".into()).0;
+            let mismatch = || UserError::definite(Next::Reread, lost_race::OTHER_VALUE.into()).0;
             let result = self.0.request(node, within, send).await?.ok_or_else(mismatch)?;
             Ok(Answer { result, node, term: None })
         })
