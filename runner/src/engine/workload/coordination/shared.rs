@@ -86,6 +86,8 @@ impl Successes {
 /// A write that is to end a long poll.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wakeup {
+    /// The end of the key, after the sleeper's prefix.
+    pub(super) suffix: char,
     pub(super) is_delete: bool,
     pub(super) due_ns: u64,
     /// When it was acknowledged, and with which revision.

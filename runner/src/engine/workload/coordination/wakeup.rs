@@ -2,7 +2,7 @@
 //!
 //! The other watchers wait only briefly, so the end of each wait would hide a server that wakes nobody. After the last
 //! fault, each sleeper therefore polls a key of its own for longer than `watch-catch-up` allows. The waker puts that key,
-//! and then deletes it.
+//! and then deletes it. A prefix gets two keys, because a server may only notice that it becomes empty or non-empty.
 
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::coordination::Entry;
@@ -18,12 +18,16 @@ use crate::engine::workload::Step;
 /// The time for a poll to reach its node. A write that comes first has nobody to wake.
 const HEAD_START_NS: u64 = 300 * MILLISECOND;
 
+/// The writes that must each wake a poll: the end of the key, and whether it is a delete.
+const KEY_WRITES: &[(char, bool)] = &[('a', false), ('a', true)];
+const PREFIX_WRITES: &[(char, bool)] = &[('a', false), ('b', false), ('a', true), ('b', true)];
+
 fn prefix(sleeper: u32) -> String {
     format!("wake-{sleeper}-")
 }
 
-fn key(sleeper: u32) -> String {
-    prefix(sleeper) + "a"
+fn key(sleeper: u32, suffix: char) -> String {
+    format!("{}{suffix}", prefix(sleeper))
 }
 
 /// How the requests of this kind have fared so far.
@@ -35,7 +39,8 @@ fn tally(turn: &Turn<'_>, request: &Entry) -> RequestTally {
 pub(super) struct Sleeper {
     watcher: Watcher,
     is_prefix: bool,
-    has_asked_for_delete: bool,
+    /// The number of writes that it has asked for.
+    asked: usize,
     errors: u32,
 }
 
@@ -44,14 +49,18 @@ impl Sleeper {
         Self {
             watcher: Watcher::new(support, None),
             is_prefix: is_prefix && support.prefixes,
-            has_asked_for_delete: false,
+            asked: 0,
             errors: 0,
         }
     }
 
-    fn ask_for(&mut self, turn: &mut Turn<'_>, is_delete: bool) -> Step {
-        self.has_asked_for_delete = is_delete;
-        let wakeup = Wakeup { is_delete, due_ns: turn.now_ns + HEAD_START_NS, done: None };
+    fn ask_for_next(&mut self, turn: &mut Turn<'_>) -> Step {
+        let has_deletes = tally(turn, &Entry::Delete { key: String::new() }).successes > 0;
+        let writes = if self.is_prefix { PREFIX_WRITES } else { KEY_WRITES };
+        let next = writes.get(self.asked).filter(|(_, is_delete)| has_deletes || !is_delete);
+        let Some(&(suffix, is_delete)) = next else { return self.end(turn) };
+        self.asked += 1;
+        let wakeup = Wakeup { suffix, is_delete, due_ns: turn.now_ns + HEAD_START_NS, done: None };
         turn.shared.sleepers.insert(turn.caller.number, Some(wakeup));
         turn.wait(0)
     }
@@ -68,23 +77,23 @@ impl Role for Sleeper {
         let number = turn.caller.number;
         let wakeup = *turn.shared.sleepers.entry(number).or_default();
         let Some(finish) = turn.shared.finish else { return turn.wait(WAIT_NS) };
-        let Some(Wakeup { is_delete, due_ns, done }) = wakeup else {
+        let Some(Wakeup { suffix, is_delete, due_ns, done }) = wakeup else {
             // Nothing could end the poll.
-            if tally(turn, &Entry::Put { key: key(number), value: String::new() }).is_broken() {
+            if tally(turn, &Entry::Put { key: String::new(), value: String::new() }).is_broken() {
                 return self.end(turn);
             }
             self.watcher.follow(
                 turn,
-                if self.is_prefix { prefix(number) } else { key(number) },
+                if self.is_prefix { prefix(number) } else { key(number, 'a') },
                 self.is_prefix,
             );
-            return self.ask_for(turn, false);
+            return self.ask_for_next(turn);
         };
         let end_ns = done.map_or(due_ns, |it| it.0) + finish.within_ns + MARGIN_NS;
         if turn.now_ns >= end_ns || self.watcher.has_failed || turn.is_hopeless() {
             return self.end(turn);
         }
-        let is_shown = self.watcher.shows_value != is_delete;
+        let is_shown = self.watcher.present.contains(&key(number, suffix)) != is_delete;
         match done {
             // The event has overtaken the response to the write. Another poll would not be woken.
             None if is_shown => turn.wait(RETRY_PAUSE_NS),
@@ -92,12 +101,7 @@ impl Role for Sleeper {
                 if is_delete && is_shown
                     || revision.is_some_and(|it| self.watcher.has_reached(it)) =>
             {
-                let has_deletes = tally(turn, &Entry::Delete { key: key(number) }).successes > 0;
-                if has_deletes && !self.has_asked_for_delete {
-                    self.ask_for(turn, true)
-                } else {
-                    self.end(turn)
-                }
+                self.ask_for_next(turn)
             }
             // The server may not accept such a long wait.
             _ if self.errors > turn.caller.nodes => self.watcher.poll(turn, WAIT_NS),
@@ -135,7 +139,7 @@ impl Role for Waker {
             return turn.wait(RETRY_PAUSE_NS);
         };
         self.sleeper = sleeper;
-        turn.write(key(sleeper), wakeup.is_delete)
+        turn.write(key(sleeper, wakeup.suffix), wakeup.is_delete)
     }
 
     fn learn(&mut self, turn: &mut Turn<'_>, response: Result<Response, ClientError>) -> u64 {

@@ -3,6 +3,7 @@
 //! One watcher stays on each node with long watches, which live through partitions and snapshots. The others change
 //! their node and their start revision often.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use whitewater_checker::internal::MILLISECOND;
@@ -43,8 +44,8 @@ pub(super) struct Watcher {
     pub(super) has_failed: bool,
     /// Whether its latest watch ended with an error, such as the timeout of a poll.
     was_interrupted: bool,
-    /// Whether its latest event was a put, or its latest state had a key.
-    pub(super) shows_value: bool,
+    /// The keys that exist according to its notifications.
+    pub(super) present: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
@@ -72,7 +73,7 @@ impl Watcher {
             open: None,
             has_failed: false,
             was_interrupted: false,
-            shows_value: false,
+            present: BTreeSet::new(),
         }
     }
 
@@ -175,6 +176,18 @@ impl Watcher {
             || turn.is_hopeless()
     }
 
+    fn note_keys(&mut self, entry: &Entry) {
+        if matches!(entry, Entry::State { .. }) {
+            self.present.clear();
+        }
+        for change in entry.changes() {
+            match change.value {
+                Some(_) => self.present.insert(change.key.clone()),
+                None => self.present.remove(&change.key),
+            };
+        }
+    }
+
     /// Records a notification, unless it only repeats what is known. Returns whether it was an event or a new state.
     fn receive(&mut self, turn: &mut Turn<'_>, notification: Notification) -> bool {
         let Some(open) = &mut self.open else { return false };
@@ -228,7 +241,7 @@ impl Watcher {
         open.position = next - 1;
         if is_news {
             open.delivered_ns = turn.now_ns;
-            self.shows_value = entry.changes().iter().any(|it| it.value.is_some());
+            self.note_keys(&entry);
         }
         turn.record(entry);
         is_news
