@@ -103,11 +103,16 @@ impl Holder {
     fn hold(&self, turn: &mut Turn<'_>, renewals_left: u64) -> (State, u64) {
         let usual_ns = turn.between(self.ttl_ns / 10, self.ttl_ns / 2);
         let stall_ns = turn.between(self.ttl_ns * 3 / 4, self.ttl_ns * TTL_FACTOR_MAX + usual_ns);
-        match (renewals_left, turn.between(1, 5)) {
+        match (renewals_left, turn.between(1, 6)) {
             (1.., _) => (State::Holding { renewals_left: renewals_left - 1 }, usual_ns),
             (0, 1) => (State::Releasing, usual_ns),
             (0, 2) => (State::Contending, usual_ns),
             (0, 3) => (State::ReleasingLate, stall_ns + self.ttl_ns / 2),
+            // This renewal races with the expiry, which a server may have decided but not yet committed.
+            (0, 4) => (
+                State::Holding { renewals_left: 1 },
+                turn.between(self.ttl_ns, self.ttl_ns + self.ttl_ns / 20),
+            ),
             (0, _) => (State::Holding { renewals_left: 0 }, stall_ns),
         }
     }
