@@ -404,7 +404,7 @@ pub(crate) enum FaultUpdate {
     Burst(Burst),
     /// A sequence asks the clients for another load.
     Load(Load),
-    /// The schedule has been waiting for an outage since this time, or has stopped waiting.
+    /// The schedule waits for an outage from the first time until its bound at the second, or has stopped waiting.
     Outage(Option<(u64, u64)>),
     /// A progress message that explains why the schedule departs from the plan.
     Info(String),

@@ -15,6 +15,9 @@ use crate::engine::workload::Routing;
 /// An impatient client waits at least this many times its usual latency for a write.
 const IMPATIENT_LATENCY_FACTOR: u64 = 20;
 
+/// After this many failed writes, a client stops relying on what the nodes have told it.
+const FAILURES_BEFORE_SEARCH: u32 = 3;
+
 /// Whether an operation is tried again after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Retry {
@@ -129,6 +132,7 @@ impl Client {
         reply: Reply,
     ) -> Step {
         if invocation.command.is_some() {
+            self.failed_writes = 0;
             let took_ns = context.now_ns - self.sent_ns;
             self.latency_ns = Some((7 * self.latency_ns.unwrap_or(took_ns) + took_ns) / 8);
         }
@@ -166,6 +170,7 @@ impl Client {
         }
         match retry {
             Retry::No => {
+                self.count_failure(&invocation, &error);
                 // A node that has known no leader for a whole operation may be cut off. Writers that
                 // stayed there would make a healthy majority look idle.
                 let is_stuck = !has_time && matches!(error.next, Next::Later);
@@ -196,6 +201,29 @@ impl Client {
             }
         }
         Step::Wait { until_ns: retry_ns }
+    }
+
+    fn count_failure(&mut self, invocation: &Invocation, error: &ClientError) {
+        if error.next == Next::Reread {
+            self.failed_writes = 0;
+        } else if !invocation.operation.action.is_read_only() {
+            self.failed_writes += 1;
+        }
+    }
+
+    /// The node that gets an operation's first request.
+    ///
+    /// A minority can keep a client for ever: its old leader times out, and the next node redirects to that
+    /// leader. The majority would then look idle, so writes that keep failing start at each node in turn.
+    pub(super) fn first_node(&self, is_write: bool) -> u32 {
+        if is_write
+            && self.routing == Routing::Roaming
+            && self.failed_writes >= FAILURES_BEFORE_SEARCH
+        {
+            (self.failed_writes + self.setup.number) % self.setup.nodes + 1
+        } else {
+            self.node
+        }
     }
 
     /// The node to try after an error.

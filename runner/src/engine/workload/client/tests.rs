@@ -547,3 +547,32 @@ fn the_load_decides_which_clients_write() {
     assert_eq!(loads.map(|load| writes(0, load)), [false, true, true]);
     assert_eq!(loads.map(|load| writes(4, load)), [false, false, true]);
 }
+
+#[test]
+fn a_writer_leaves_a_minority_that_redirects_to_its_old_leader() {
+    for (old, follower) in (1..=5).flat_map(|old| (1..=5).map(move |follower| (old, follower))) {
+        let mut script = Script { client: client(0, 5), ..Script::new() };
+        (script.client.node, script.client.is_sessionless) = (old, true);
+        script.shared.work = Work::Load;
+        script.step(Input::Woken);
+        loop {
+            assert!(script.now_ns < 20_000 * MILLISECOND, "it stays with n{old} and n{follower}");
+            let input = match script.step {
+                Step::Send { node, .. } if node != old && node != follower => break,
+                Step::Send { node, deadline_ns, .. } if node == old => {
+                    script.now_ns = deadline_ns;
+                    Input::Response(Err(ClientError::silence(true, Duration::ZERO)))
+                }
+                Step::Send { .. } => {
+                    definite_error(Next::Leader { node: old, address: String::new() }, "redirect")
+                }
+                Step::Wait { until_ns } => {
+                    script.now_ns = script.now_ns.max(until_ns);
+                    Input::Woken
+                }
+                Step::Idle => unreachable!("the load has no end"),
+            };
+            script.step(input);
+        }
+    }
+}
