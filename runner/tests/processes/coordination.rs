@@ -171,11 +171,12 @@ fn a_poll_that_is_never_woken_is_found() {
         return;
     }
     let (_slots, bench) = (small_cluster(), Bench::new());
-    let file =
-        target(&bench, &(polled("never-wakes") + "[times]\nelection = '1s'\nrestart = '10s'"));
-    // A stalled machine makes the finding undecided.
-    let run = bench.call(&format!("run --target {file} {CALM} --workload watch"));
-    assert!(bench.read("run.json").contains("the change must wake it"), "{run:?}");
+    for defect in ["never-wakes", "wakes-when-empty"] {
+        let file = target(&bench, &(polled(defect) + "[times]\nelection = '1s'\nrestart = '10s'"));
+        // A stalled machine makes the finding undecided.
+        let run = bench.call(&format!("run --target {file} {CALM} --workload watch"));
+        assert!(bench.read("run.json").contains("the change must wake it"), "{run:?}");
+    }
 }
 
 #[test]
@@ -194,4 +195,15 @@ fn a_report_has_the_calls_and_their_errors() {
     let errors = run.stdout.split_once("Client errors").unwrap_or_default().1;
     assert!(errors.contains("op=delete"), "{run:?}");
     assert!(bench.read("report.html").contains(" delete (0 ok)"));
+}
+
+#[test]
+fn a_watch_that_never_works_ends_the_run_before_its_faults() {
+    let Some(bench) = has_python().then(Bench::new) else { return };
+    let _slots = small_cluster();
+    let file = target(&bench, &polled("correct").replace("from={from}", "from=x{from}"));
+    let flags = CALM.replace("none", "pause").replace("3s", "1h");
+    let run = bench.call(&format!("run --target {file} {flags} --workload watch")).expect(3);
+    assert!(run.stdout.contains("op=watch"), "{run:?}");
+    assert!(!bench.read("faults.jsonl").contains("injected"));
 }

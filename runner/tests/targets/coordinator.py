@@ -33,7 +33,13 @@ def watch(request):
             if matches(it["key"]) and (it["value"] or defect != "no-deletes")
         ]
 
-    found = changed.wait_for(due, int(request["wait_ms"]) / 1000)
+    def is_woken():
+        has_keys = any(matches(key) and it["value"] for key, it in values.items())
+        ignores_deletes = defect == "wakes-when-empty" and has_keys
+        return any(it["value"] or not ignores_deletes for it in due())
+
+    changed.wait_for(is_woken, int(request["wait_ms"]) / 1000)
+    found = due()
     if "latest" in request:
         found = [it for key, it in values.items() if matches(key) and it["value"]]
     return {"events": found, "progress": len(events)}
