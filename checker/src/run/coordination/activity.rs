@@ -22,6 +22,9 @@ pub(super) fn require_each_request(calls: &Calls<'_>, results: &mut Results<'_>)
         .filter(has_succeeded)
         .filter_map(|it| it.request.entry.request_name())
         .collect();
+    if working.contains("renew") {
+        require_late_renewal(calls, results);
+    }
     let is_suspect =
         |it: &&Call<'_>| it.request.entry.request_name().is_some_and(|it| !working.contains(it));
     if !calls.all.iter().any(|it| is_suspect(&it)) {
@@ -68,6 +71,26 @@ pub(super) fn require_each_request(calls: &Calls<'_>, results: &mut Results<'_>)
             check,
             format!("No `{name}` request succeeded. {how}. `whitewater try` tests each request."),
         ));
+    }
+}
+
+/// Requires that leases from after the faults can be renewed. Earlier successes do not show that.
+fn require_late_renewal(calls: &Calls<'_>, results: &mut Results<'_>) {
+    let Some(healed) = calls.healed else { return };
+    let late = leases(calls).into_iter().filter(|it| it.acquire.line > healed.line);
+    let valid_until: HashMap<_, _> =
+        late.map(|it| (it.acquire.request.call, it.expected_until_ns())).collect();
+    let is_in_time = |call: &&Call<'_>| match call.request.entry {
+        Entry::Renew { lease } => valid_until.get(&lease).is_some_and(|it| call.sent_ns() < *it),
+        _ => false,
+    };
+    let renewals = Vec::from_iter(calls.all.iter().filter(is_in_time));
+    if renewals.len() >= FAILURES_UNTIL_BROKEN && !renewals.iter().any(|it| it.is_ok()) {
+        let text = format!(
+            "None of {} renewals of new leases succeeded after the faults.",
+            renewals.len()
+        );
+        results.undecided.push((EXCLUSION, text));
     }
 }
 

@@ -173,3 +173,15 @@ fn a_run_needs_successes_during_and_after_its_faults() {
     };
     assert_eq!([0, 10].map(shortfalls), [[0, 1], [3, 1]]);
 }
+
+#[test]
+fn renewals_must_still_work_after_the_faults() {
+    for (outcome, is_broken) in [("refused", true), ("unknown", true), ("ok", false)] {
+        let late = [3, 5, 7, 9, 11].map(|it| format!("sleep; acquire; ok; renew {it}; {outcome}"));
+        let script = format!("acquire; ok; renew 1; ok; healed; {}", late.join(";"));
+        assert_eq!(
+            doubts(&script, &Circumstances::default()).contains("None of 5 renewals"),
+            is_broken
+        );
+    }
+}

@@ -84,11 +84,10 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
     if writes.longest_ns > all.longest_ns {
         summary += &format!(", and {} for writes", seconds(writes.longest_ns));
     }
-    summary += &format!(
-        "; the limit is {}, or {} without a leader",
-        seconds(service_ms * MILLISECOND),
-        seconds(leader_ms * MILLISECOND),
-    );
+    summary += &format!("; the limit is {}", seconds(service_ms * MILLISECOND));
+    if leader_ms != service_ms {
+        summary += &format!(", or {} without a leader", seconds(leader_ms * MILLISECOND));
+    }
     let broken = [all.broken, writes.broken].concat();
     let late = [all.late, writes.late].concat();
     match (broken.len() as u64, late.len() as u64) {

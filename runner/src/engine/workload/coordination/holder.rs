@@ -46,6 +46,8 @@ enum State {
     ReleasingLate,
     /// It asks for the same lock again. If the late release has freed another client's lease, that makes two holders.
     Retaking,
+    /// It renews a lease from after the last fault once, to show that renewals still work.
+    Confirming,
     Expired {
         probes_left: u32,
     },
@@ -130,6 +132,9 @@ impl Holder {
 
     /// Chooses the next request after the last fault. Returns false if there is none.
     fn wind_down(&mut self, turn: &Turn<'_>, finish: Finish) -> bool {
+        if matches!(self.state, State::Confirming) {
+            return true;
+        }
         if self.is_ending {
             return matches!(self.state, State::Expired { .. });
         }
@@ -174,7 +179,7 @@ impl Role for Holder {
                 };
                 turn.call(entry, Request::Acquire(self.lease.clone()))
             }
-            State::Holding { .. } | State::Expired { .. } => {
+            State::Holding { .. } | State::Confirming | State::Expired { .. } => {
                 turn.call(Entry::Renew { lease }, Request::Renew(self.lease.clone()))
             }
             State::Releasing | State::ReleasingLate => {
@@ -199,6 +204,7 @@ impl Role for Holder {
                 self.lease.id = grant.id;
                 if self.is_final {
                     turn.shared.unfreed.remove(&self.lock);
+                    self.state = State::Confirming;
                     return 0;
                 }
                 self.state = State::Holding { renewals_left: 0 };
@@ -222,6 +228,7 @@ impl Role for Holder {
                 (State::Expired { probes_left: left - 1 }, RETRY_PAUSE_NS)
             }
             (State::Expired { .. }, _) if turn.one_in(2) => (State::ReleasingLate, RETRY_PAUSE_NS),
+            (State::Confirming, _) => (State::Contending, 0),
             (State::ReleasingLate, _) => (State::Retaking, 0),
             (state @ (State::Holding { .. } | State::Contending), None) => (state, RETRY_PAUSE_NS),
             _ => (
