@@ -117,8 +117,8 @@ pub(crate) struct Client {
     sent_ns: u64,
     /// A moving average of the latency of successful writes.
     latency_ns: Option<u64>,
-    /// The number of writes in a row that have ended with an error.
-    failed_writes: u32,
+    /// The first node that has redirected this client since it last left a node or completed a write.
+    redirected_by: Option<u32>,
     /// The error of the latest operation that failed.
     last_error: String,
     /// The status of the last response, if it is a redirect that is assumed to have had no effect.
@@ -169,7 +169,7 @@ impl Client {
             acknowledged_by: None,
             sent_ns: 0,
             latency_ns: None,
-            failed_writes: 0,
+            redirected_by: None,
             last_error: String::new(),
             assumed_redirect: None,
             state: ClientState::New,

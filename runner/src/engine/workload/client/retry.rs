@@ -15,9 +15,6 @@ use crate::engine::workload::Routing;
 /// An impatient client waits at least this many times its usual latency for a write.
 const IMPATIENT_LATENCY_FACTOR: u64 = 20;
 
-/// After this many failed writes, a client stops relying on what the nodes have told it.
-const FAILURES_BEFORE_SEARCH: u32 = 3;
-
 /// Whether an operation is tried again after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Retry {
@@ -132,7 +129,7 @@ impl Client {
         reply: Reply,
     ) -> Step {
         if invocation.command.is_some() {
-            self.failed_writes = 0;
+            self.redirected_by = None;
             let took_ns = context.now_ns - self.sent_ns;
             self.latency_ns = Some((7 * self.latency_ns.unwrap_or(took_ns) + took_ns) / 8);
         }
@@ -170,14 +167,13 @@ impl Client {
         }
         match retry {
             Retry::No => {
-                self.count_failure(&invocation, &error);
-                // A node that has known no leader for a whole operation may be cut off. Writers that
-                // stayed there would make a healthy majority look idle.
-                let is_stuck = !has_time && matches!(error.next, Next::Later);
-                self.move_to(
-                    &invocation,
-                    if is_stuck { self.node_after(invocation.node) } else { next_node },
-                );
+                // A node that has known no working leader for a whole operation may be cut off. Writers
+                // that stayed there would make a healthy majority look idle.
+                let would_stay = next_node == invocation.node && error.next == Next::Later;
+                let is_stuck =
+                    !has_time && (would_stay || matches!(error.next, Next::Leader { .. }));
+                let node = if is_stuck { self.leave(invocation.node) } else { next_node };
+                self.move_to(&invocation, node);
                 if invocation.is_trusted_failure() {
                     // Without a leader, the next write would be refused just as quickly.
                     self.due_ns = self.due_ns.max(context.now_ns + RETRY_PAUSE_NS);
@@ -203,35 +199,27 @@ impl Client {
         Step::Wait { until_ns: retry_ns }
     }
 
-    fn count_failure(&mut self, invocation: &Invocation, error: &ClientError) {
-        if error.next == Next::Reread {
-            self.failed_writes = 0;
-        } else if !invocation.operation.action.is_read_only() {
-            self.failed_writes += 1;
-        }
-    }
-
-    /// The node that gets an operation's first request.
+    /// The node to try instead of one that cannot serve.
     ///
-    /// A minority can keep a client for ever: its old leader times out, and the next node redirects to that
-    /// leader. The majority would then look idle, so writes that keep failing start at each node in turn.
-    pub(super) fn first_node(&self, is_write: bool) -> u32 {
-        if is_write
-            && self.routing == Routing::Roaming
-            && self.failed_writes >= FAILURES_BEFORE_SEARCH
-        {
-            (self.failed_writes + self.setup.number) % self.setup.nodes + 1
-        } else {
-            self.node
+    /// The search goes on after the node that sent the client here. Otherwise a cut-off leader and the follower
+    /// after it would keep every writer, and the majority would look stuck.
+    fn leave(&mut self, node: u32) -> u32 {
+        let origin = self.redirected_by.take().unwrap_or(node);
+        match self.node_after(origin) {
+            next if next == node => self.node_after(node),
+            next => next,
         }
     }
 
     /// The node to try after an error.
-    fn next_node(&self, invocation: &Invocation, next: &Next) -> u32 {
+    fn next_node(&mut self, invocation: &Invocation, next: &Next) -> u32 {
         let node = invocation.node;
         match (next, invocation.origin, self.routing) {
             // Every client follows a redirect, unless it leads out of the cluster.
-            (Next::Leader { node: leader, .. }, ..) if self.is_known_node(*leader) => *leader,
+            (Next::Leader { node: leader, .. }, ..) if self.is_known_node(*leader) => {
+                self.redirected_by.get_or_insert(node);
+                *leader
+            }
 
             // Final operations test the cluster, not this client's pinned node, so they look for
             // the leader.
@@ -245,9 +233,9 @@ impl Client {
             (.., Routing::Pinned(pinned)) => pinned,
 
             // A roaming client leaves a node that cannot serve it.
-            (Next::Elsewhere | Next::NotLeading, _, Routing::Roaming) => self.node_after(node),
+            (Next::Elsewhere | Next::NotLeading, _, Routing::Roaming) => self.leave(node),
             (Next::Later, _, Routing::Roaming) if self.setup.probing.leaves_leaderless => {
-                self.node_after(node)
+                self.leave(node)
             }
 
             // Nothing suggests that another node would do better.

@@ -118,7 +118,7 @@ impl Client {
             trusts_errors: self.is_trusting && is_write && origin == Origin::Load,
             deadline_ns: context.now_ns + self.setup.deadline_ns.max(patience_ns),
             patience_ns,
-            node: operation.node.unwrap_or(self.first_node(is_write)),
+            node: operation.node.unwrap_or(self.node),
             invoked_at_ns: 0,
             attempts: 0,
             may_have_taken_effect: false,

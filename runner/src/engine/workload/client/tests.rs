@@ -556,7 +556,7 @@ fn a_writer_leaves_a_minority_that_redirects_to_its_old_leader() {
         script.shared.work = Work::Load;
         script.step(Input::Woken);
         loop {
-            assert!(script.now_ns < 20_000 * MILLISECOND, "it stays with n{old} and n{follower}");
+            assert!(script.now_ns < 2_500 * MILLISECOND, "it stays with n{old} and n{follower}");
             let input = match script.step {
                 Step::Send { node, .. } if node != old && node != follower => break,
                 Step::Send { node, deadline_ns, .. } if node == old => {
