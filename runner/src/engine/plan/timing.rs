@@ -76,6 +76,16 @@ impl Timing {
         self.measured(&Samples { elections_ms: vec![0], restarts_ms: vec![0] })
     }
 
+    /// The samples that are not outages. A bug that delays failover must not raise its own liveness bound.
+    pub(crate) fn ordinary_elections(self, samples: &Samples) -> Vec<u64> {
+        samples
+            .elections_ms
+            .iter()
+            .copied()
+            .filter(|it| *it <= self.fails_over_within_ms())
+            .collect()
+    }
+
     /// Replaces the estimates with the medians of the samples, as far as there are any.
     pub(crate) fn measured(self, samples: &Samples) -> Self {
         let median = |samples: &[u64]| {
@@ -83,7 +93,8 @@ impl Timing {
             sorted.sort_unstable();
             Some(sorted.get(sorted.len() / 2)?.max(&1).next_multiple_of(RESOLUTION_MS))
         };
-        let election_ms = median(&samples.elections_ms).map(|it| it.max(ELECTION_LEAST_MS));
+        let election_ms =
+            median(&self.ordinary_elections(samples)).map(|it| it.max(ELECTION_LEAST_MS));
         Self {
             election_ms: election_ms.unwrap_or(self.election_ms),
             isolation_ms: election_ms.map_or(self.isolation_ms, |it| it * 7 / 2),
@@ -190,5 +201,14 @@ mod tests {
         }
         let stated = Timing::default().liveness_bounds(Some(Duration::from_secs(4)));
         assert_eq!((stated.service_within_ms, stated.service_expected_ms), (Some(4_000), None));
+    }
+
+    #[test]
+    fn an_outage_is_only_taken_for_an_election_if_the_target_declares_slow_ones() {
+        let samples = Samples { elections_ms: vec![20_000, 400, 20_000], restarts_ms: vec![] };
+        let measured = |election_ms| {
+            Timing { election_ms, ..Timing::default() }.measured(&samples).election_ms
+        };
+        assert_eq!([1_000, 10_000].map(measured), [400, 20_000]);
     }
 }

@@ -137,7 +137,11 @@ impl FaultPhase {
 fn describe(samples: &Samples, timing: Timing, took_ms: u64, time_ms: u64) -> String {
     let seconds = |ms: u64| format!("{} s", ms as f64 / 1000.0);
     let mut text = format!("the schedule assumes {} for an election", seconds(timing.election_ms));
-    text += if samples.elections_ms.is_empty() { " (not measured)" } else { " (measured)" };
+    text += if timing.ordinary_elections(samples).is_empty() {
+        " (not measured)"
+    } else {
+        " (measured)"
+    };
     if !samples.restarts_ms.is_empty() {
         text += &format!(" and {} for a restart (measured)", seconds(timing.boot_ms));
     }
