@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use whitewater_checker::internal::{SkipCause, StoredFault};
+use whitewater_checker::internal::{MILLISECOND, SkipCause, StoredFault};
+use whitewater_checker::recording::fault::Scope;
 
 use super::Plan;
 use crate::engine::nemesis::{PlannedFault, find};
@@ -104,7 +105,21 @@ impl Plan {
                 && !it.was_injected_in(outcomes)
         });
         lacking.extend(missed.map(StoredFault::planned_id));
+        lacking.extend(self.slow_failover(outcomes));
         lacking
+    }
+
+    /// The id of the first fault whose failover was too slow for a pass, but not a violation. A
+    /// timeout may have rescued the cluster by chance, so another try can decide the run.
+    fn slow_failover(&self, outcomes: &[StoredFault]) -> Option<u32> {
+        let expected_ms = self.bounds?.service_expected_ms?;
+        outcomes.iter().filter(|it| it.failed_over == Some(true)).find_map(|fault| {
+            let planned = self.faults.iter().find(|it| it.id == fault.id)?;
+            let lasted_ms = (fault.healed_at_ns? - fault.effective_at_ns?) / MILLISECOND;
+            let is_slow = lasted_ms > expected_ms + planned.duration_ms;
+            // A kill lasts until its node is ready again, however quick the failover was.
+            (is_slow && fault.scope() != Scope::ProcessDown).then_some(fault.id)
+        })
     }
 }
 
@@ -121,6 +136,7 @@ mod tests {
                 "operation_deadline_ms": 1000, "operations_per_key": 300, "unknown_per_key": 20},
             "faults": [{"id": 1, "fault": "pause-leader", "at_ms": 0, "duration_ms": 300, "pick": 1},
                 {"id": 2, "fault": "pause-follower", "at_ms": 900, "duration_ms": 300, "pick": 1}],
+            "bounds": {"leader_within_ms": 30000, "service_within_ms": 30000, "service_expected_ms": 15000},
             "requirements": {"faults": [{"fault": "pause-leader", "failover": true}]}}"#;
         let plan = Plan::from_json(plan).unwrap().with_family_requirements().unwrap();
         let outcome = |id| {
@@ -169,5 +185,17 @@ mod tests {
             (all[0].record.started_at_ns, all[1].record.effective) = (Some(1), false);
         };
         assert_eq!(repeated(1, unhealed), []);
+    }
+
+    #[test]
+    fn a_failover_that_was_slower_than_expected_is_tried_again() {
+        let after = |lasted_ms: u64| {
+            repeated(1, |all| {
+                (all[0].failed_over, all[0].record.effective_at_ns) = (Some(true), Some(0));
+                all[0].record.healed_at_ns = Some(lasted_ms * MILLISECOND);
+            })
+        };
+        assert_eq!(after(14_000), []);
+        assert_eq!(after(20_000), [(3, 1, 1_000)]);
     }
 }

@@ -91,7 +91,7 @@ impl FaultPhase {
                 .iter()
                 .filter_map(|it| Some(format!("fault {} as fault {}", it.repeats?, it.id)));
             let text = format!(
-                "the run repeats {}, to get an effect that a pass requires",
+                "the run repeats {}, because it would otherwise be undecided",
                 Vec::from_iter(names).join(", ")
             );
             self.recorder.event(Fact::Note { text: text.clone() }.event());
