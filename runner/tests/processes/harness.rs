@@ -241,5 +241,7 @@ fn take_slots(wanted: usize) -> Slots {
 }
 
 fn lock(name: &str) -> File {
-    File::create(std::env::temp_dir().join(format!("whitewater-tests-{name}.lock"))).unwrap()
+    let path = std::env::temp_dir().join(format!("whitewater-tests-{name}.lock"));
+    // The file may belong to another user who ran the tests. Reading is enough to lock it.
+    File::open(&path).or_else(|_| File::create(&path)).unwrap()
 }
