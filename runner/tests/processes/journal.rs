@@ -36,8 +36,10 @@ fn clean_journals_replay_identically_and_a_missed_objective_exits_with_5() {
     let journals: Vec<Value> =
         replayed.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(journals.len() > 3, "no node was restarted: {}", replayed.stdout);
+    // A node may be killed again right after its start. Of four long boots, at least one is a restart.
+    let long = journals.iter().filter(|it| it["steps"].as_u64().unwrap() > 50);
+    assert!(long.count() > 3, "{}", replayed.stdout);
     for journal in &journals {
-        assert!(journal["steps"].as_u64().unwrap() > 50, "{journal}");
         assert_eq!(journal["divergence"], Value::Null, "{journal}");
     }
     let entries = |journal: &Value| journal["entries"].as_u64().unwrap();
