@@ -69,6 +69,8 @@ impl Bench {
         let mut command = Command::new(WHITEWATER);
         command.args(arguments.split_whitespace());
         command.env("WHITEWATER_RUNS_DIR", self.path("runs")).env("NO_COLOR", "1");
+        // Without a UTF-8 locale, messages have other quotation marks than the tests expect.
+        command.env("LANG", "C.UTF-8").env_remove("LC_ALL").env_remove("LC_CTYPE");
         command.env_remove("GITHUB_ACTIONS").env_remove("GITHUB_STEP_SUMMARY");
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
