@@ -9,6 +9,7 @@ use std::{fs, io};
 use tokio::time::sleep;
 use whitewater_checker::internal::Exit;
 use whitewater_checker::recording::fact::Fact;
+use whitewater_processes::monotonic_ns;
 use whitewater_processes::{Child, Launch, Spawner, listening_in};
 use whitewater_target::internal::{SetupAttempt, SetupRequestError};
 use whitewater_target::{Preparation, SetupStep};
@@ -169,7 +170,7 @@ impl Cluster {
         &self,
         attempt: impl AsyncFn() -> Result<(), NotReady>,
     ) -> Result<(), NotReady> {
-        let end = Instant::now() + self.ready_within();
+        let start_ns = monotonic_ns();
         loop {
             match attempt().await {
                 Err(
@@ -178,10 +179,17 @@ impl Cluster {
                         ..
                     },
                 ) => return Err(error),
-                Err(_) if Instant::now() < end => sleep(RETRY_INTERVAL).await,
+                Err(_) if !self.is_overdue(start_ns) => sleep(RETRY_INTERVAL).await,
                 done => return done,
             }
         }
+    }
+
+    /// Whether a process that was started at `start_ns` should be ready by now.
+    pub(super) fn is_overdue(&self, start_ns: u64) -> bool {
+        let since_start = |time_ns: u64| Duration::from_nanos(time_ns.saturating_sub(start_ns));
+        since_start(monotonic_ns())
+            >= start_timeout(self.ready_within(), since_start(self.recorder.stalled_ns()))
     }
 
     /// Runs the target's readiness check once.
@@ -249,6 +257,13 @@ impl Cluster {
     }
 }
 
+/// The time until the last stall of the host does not count against a server. The extension is limited, so that a
+/// server that never starts is also reported on a machine that is always busy.
+fn start_timeout(allowed: Duration, last_stall: Duration) -> Duration {
+    const EXTENSION_MAX: Duration = Duration::from_secs(20);
+    allowed + last_stall.min(3 * allowed).min(EXTENSION_MAX)
+}
+
 pub(super) fn prepare(
     spawner: &Spawner,
     data_dir: &Path,
@@ -288,4 +303,17 @@ pub(crate) fn command_line(launch: &Launch) -> String {
 
 fn with_context(error: &io::Error, context: &str) -> io::Error {
     io::Error::new(error.kind(), format!("{context}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stalls_extend_the_start_timeout_up_to_a_limit() {
+        for (allowed, stall, expected) in [(5, 0, 5), (5, 4, 9), (5, 99, 20), (60, 99, 80)] {
+            let timeout = start_timeout(Duration::from_secs(allowed), Duration::from_secs(stall));
+            assert_eq!(timeout.as_secs(), expected);
+        }
+    }
 }

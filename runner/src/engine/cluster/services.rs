@@ -27,9 +27,9 @@ impl Cluster {
             let child = child.map_err(|error| io::Error::other(format!("`{name}`: {error}")))?;
             locked(&self.services).push((name.clone(), launch.log, child));
             let Some(port) = port else { continue };
-            let end = Instant::now() + self.ready_within();
+            let start_ns = whitewater_processes::monotonic_ns();
             while let Err(error) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await {
-                if Instant::now() >= end {
+                if self.is_overdue(start_ns) {
                     return Err(io::Error::other(format!(
                         "`{name}` does not listen on 127.0.0.1:{port}: {error}"
                     )));
