@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The binary's sources. A commit that changes none of them does not cause a rebuild.
-const SOURCES: [&str; 18] = [
+const SOURCES: [&str; 19] = [
     "src",
     "crates/bench/src",
     "crates/client/src",
@@ -15,6 +15,7 @@ const SOURCES: [&str; 18] = [
     "crates/targets/presets",
     "crates/targets/src",
     "crates/targets/builtin",
+    "crates/tracer/src",
     "../Cargo.lock",
     "../checker/history/src",
     "../checker/src",

@@ -43,7 +43,9 @@ impl Tracer<'_> {
                 return Ok(if thread.is_ready()? { Step::Execute } else { Step::AwaitRequest });
             }
             path => {
-                let is_paused = |id| self.processes.get(&id).is_some_and(|it| it.is_paused.get());
+                // `/proc` has a folder for each thread too.
+                let is_paused =
+                    |id| self.threads.iter().any(|it| it.id == id && it.process.is_paused.get());
                 let Some(text) = procfs::contents(path, self.now, is_paused) else {
                     return Ok(Step::Execute);
                 };
