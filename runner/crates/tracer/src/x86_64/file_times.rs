@@ -8,11 +8,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::sys::epoll::EpollFlags;
 use nix::sys::inotify::{AddWatchFlags as Flags, InitFlags, Inotify, WatchDescriptor};
 use nix::sys::stat::{UtimensatFlags, utimensat};
 use nix::sys::time::TimeSpec;
 
 use super::kernel::WALL_OFFSET;
+use super::poller::{Poller, Source};
 
 pub(super) struct FileTimes {
     inotify: Inotify,
@@ -21,8 +23,9 @@ pub(super) struct FileTimes {
 }
 
 impl FileTimes {
-    pub(super) fn watch(folder: &File, now: i64) -> io::Result<Self> {
+    pub(super) fn watch(folder: &File, poller: &Poller, now: i64) -> io::Result<Self> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
+        poller.add(&inotify, EpollFlags::EPOLLIN, Source::Files)?;
         let mut times = Self { inotify, folders: BTreeMap::new() };
         times.add(&path_of(folder), now).map(|()| times)
     }

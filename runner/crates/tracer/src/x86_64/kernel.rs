@@ -8,8 +8,8 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
-use std::sync::atomic::AtomicI64;
+use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
 use libc::{c_int, c_long};
 use nix::errno::Errno;
@@ -66,12 +66,33 @@ pub(super) fn share<const N: usize>(
     Ok(unsafe { &*address.cast() })
 }
 
+/// Set at the interval of [`interrupt_every`].
+pub(super) static HAS_TICKED: AtomicBool = AtomicBool::new(false);
+/// Set when a file of [`interrupt_on_input`] gets input.
+pub(super) static HAS_INPUT: AtomicBool = AtomicBool::new(false);
+/// The tracer's process id in its namespace.
+const TRACER: c_int = 1;
+
+fn catch(signal: Signal) -> nix::Result<()> {
+    extern "C" fn note(signal: c_int) {
+        if signal == libc::SIGALRM { &HAS_TICKED } else { &HAS_INPUT }.store(true, Relaxed);
+    }
+    let action = SigAction::new(SigHandler::Handler(note), SaFlags::empty(), SigSet::empty());
+    // SAFETY: the handler only stores an atomic.
+    unsafe { sigaction(signal, &action) }.map(drop)
+}
+
+/// Makes blocking calls of this process fail with EINTR when a file gets input.
+pub(super) fn interrupt_on_input(file: BorrowedFd<'_>) -> nix::Result<()> {
+    catch(Signal::SIGIO)?;
+    // SAFETY: the command takes a number.
+    Errno::result(unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETOWN, TRACER) })?;
+    nix::fcntl::fcntl(file, nix::fcntl::F_SETFL(nix::fcntl::OFlag::O_ASYNC)).map(drop)
+}
+
 /// Makes blocking calls of this process fail with EINTR at this interval.
 pub(super) fn interrupt_every(microseconds: i64) -> nix::Result<()> {
-    extern "C" fn ignore(_: c_int) {}
-    let action = SigAction::new(SigHandler::Handler(ignore), SaFlags::empty(), SigSet::empty());
-    // SAFETY: the handler does nothing.
-    unsafe { sigaction(Signal::SIGALRM, &action) }?;
+    catch(Signal::SIGALRM)?;
     let every = libc::timeval { tv_sec: 0, tv_usec: microseconds };
     let timer = libc::itimerval { it_interval: every, it_value: every };
     // SAFETY: `timer` is only read, and the old value is not requested.
@@ -133,4 +154,12 @@ pub(super) fn expire_timer(timer: &OwnedFd, times: u64) -> nix::Result<()> {
         libc::syscall(libc::SYS_ioctl, timer.as_raw_fd(), TFD_IOC_SET_TICKS, &raw const times)
     })
     .map(drop)
+}
+
+/// Whether a descriptor of another process refers to the same open file. It is false if the kernel lacks `kcmp`.
+pub(super) fn is_same_file(ours: BorrowedFd<'_>, process: Pid, theirs: RawFd) -> bool {
+    const KCMP_FILE: c_int = 0;
+    let (ours, theirs) = (c_long::from(ours.as_raw_fd()), c_long::from(theirs));
+    // SAFETY: this kind of comparison takes no pointers.
+    unsafe { libc::syscall(libc::SYS_kcmp, TRACER, process.as_raw(), KCMP_FILE, ours, theirs) == 0 }
 }

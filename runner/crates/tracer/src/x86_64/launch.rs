@@ -8,8 +8,7 @@ use std::rc::Rc;
 
 use nix::sys::ptrace::{self, Options};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::signal::{SigSet, Signal};
-use nix::sys::signalfd::{SfdFlags, SignalFd};
+use nix::sys::signal::SigSet;
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::Pid;
 use whitewater_processes::internal::raise_file_limit;
@@ -19,6 +18,7 @@ use super::delays::Delays;
 use super::digest::Digest;
 use super::file_times::FileTimes;
 use super::network::Network;
+use super::poller::Poller;
 use super::state::Tracer;
 use super::stops::{ANY_EVENT, TICK_MICROSECONDS};
 use super::thread::{Process, Thread};
@@ -35,7 +35,8 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
     kernel::forget_inherited_state();
     umask(Mode::from_bits_truncate(0o022));
     let data = sandbox::enter(settings)?;
-    let file_times = FileTimes::watch(&data, START_NS as i64)
+    let poller = Poller::new()?;
+    let file_times = FileTimes::watch(&data, &poller, START_NS as i64)
         .map_err(Error::setup("watch the data folder with inotify"))?;
     host.started(data)?;
     let vdso = Vdso::create(settings.stop_at()).map_err(Error::setup("replace the vDSO"))?;
@@ -43,8 +44,7 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
     raise_file_limit();
     let process = Rc::new(Process::open(root, None).map_err(Error::setup("use pidfd_open"))?);
     process.duplicate(0).map_err(Error::setup("use pidfd_getfd"))?;
-    let signals = SigSet::from(Signal::SIGCHLD);
-    signals.thread_set_mask()?;
+    SigSet::empty().thread_set_mask()?;
     kernel::interrupt_every(TICK_MICROSECONDS)?;
     let mut tracer = Tracer {
         settings,
@@ -56,7 +56,8 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         processes: BTreeMap::from([(root, process)]),
         zombies: Vec::new(),
         early_events: BTreeMap::new(),
-        child_signals: SignalFd::with_flags(&signals, SfdFlags::SFD_NONBLOCK)?,
+        poller: poller.clone(),
+        ready: Vec::new(),
         timers: BTreeMap::new(),
         network: Network::new()?,
         file_times,

@@ -139,7 +139,8 @@ impl Tracer<'_> {
         self.host.frozen(Frozen { namespace, processes, divergence })?;
         loop {
             // A debugger may read files that are mapped from a FUSE file system.
-            self.await_stop_or_request()?;
+            self.serve_fuse()?;
+            nix::unistd::pause();
         }
     }
 }

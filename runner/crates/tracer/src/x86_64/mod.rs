@@ -10,6 +10,7 @@ mod kernel;
 mod launch;
 mod lifecycle;
 mod network;
+mod poller;
 mod procfs;
 mod sandbox;
 mod scheduler;

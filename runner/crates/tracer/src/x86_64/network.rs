@@ -21,7 +21,7 @@ use nix::sys::stat::fstat;
 use whitewater_redirect::send_descriptor;
 
 use super::delays::{NEVER, SECOND};
-use super::thread::{has_hung_up, poll_now};
+use super::poller::{has_hung_up, poll_now};
 
 const NAME: &[u8] = b"whitewater-tracer";
 /// The largest send buffer that every Linux allows by default.

@@ -1,15 +1,15 @@
 //! Chooses the next thread, and runs it until it waits or is preempted.
 
-use std::os::fd::AsFd;
+use std::rc::Rc;
 
-use nix::poll::{PollFd, PollFlags};
 use nix::sys::ptrace;
 use whitewater_redirect::traced::SUPERVISED;
 use whitewater_redirect::{WaitEvent, resume_traced};
 
 use super::delays::{CALL_NS, NEVER, Preemption, TIMER_SLACK_NS};
+use super::poller::Watch;
 use super::state::{Step, Tracer};
-use super::thread::{Awaited, Call, Thread, poll_now};
+use super::thread::{Awaited, Call, Thread};
 use super::{calls, instructions};
 use crate::{Error, STALL_SPACING};
 
@@ -18,6 +18,15 @@ const POLL_EVERY_NS: i64 = 20 * CALL_NS;
 /// The longest turn, for a thread that polls and never waits.
 const TURN_MAX_NS: i64 = 1_000 * CALL_NS;
 const INSTRUCTION_NS: i64 = 200;
+/// For these frequent calls, the tracer does not ask which filter stopped them.
+const NEVER_SUPERVISED: [i64; 6] = [
+    libc::SYS_futex,
+    libc::SYS_read,
+    libc::SYS_recvfrom,
+    libc::SYS_epoll_wait,
+    libc::SYS_epoll_pwait,
+    libc::SYS_nanosleep,
+];
 
 /// How a turn ended.
 enum TurnEnd {
@@ -89,27 +98,25 @@ impl Tracer<'_> {
     }
 
     fn wake_ready(&mut self) -> Result<(), Error> {
-        let (mut owners, mut descriptors, mut supervisors) =
-            (Vec::with_capacity(64), Vec::with_capacity(64), Vec::new());
-        for (index, thread) in self.threads.iter().enumerate() {
-            if thread.is_waiting {
-                descriptors.extend(thread.watched());
-                owners.resize(descriptors.len(), index);
-            } else if thread.awaits == Some(Awaited::Supervisor) {
-                supervisors.extend(thread.process.supervisor.borrow().clone());
-            }
-        }
-        descriptors.extend(supervisors.iter().map(|it| PollFd::new(it.as_fd(), PollFlags::POLLIN)));
-        if !poll_now(&mut descriptors)? {
+        while self.catch_up()? {}
+        if self.ready.is_empty() {
             return Ok(());
         }
-        let ready: Vec<bool> = descriptors.iter().map(|it| it.any() != Some(false)).collect();
-        for (index, _) in owners.iter().zip(&ready).filter(|(_, is_ready)| **is_ready) {
-            let thread = &mut self.threads[*index];
-            let delay = if thread.process.is_root() { 0 } else { self.delays.wake() };
-            (thread.due, thread.is_waiting) = (thread.due.min(self.now + delay), false);
+        let is_ready = |watch: &Rc<Watch>| watch.id().is_some_and(|id| self.ready.contains(&id));
+        let mut has_answer = false;
+        for thread in &mut self.threads {
+            if thread.awaits == Some(Awaited::Supervisor) {
+                has_answer |= thread.process.supervisor.borrow().iter().any(is_ready);
+            } else if thread.is_waiting
+                && thread.awaits.is_none()
+                && thread.call.watched.iter().any(is_ready)
+            {
+                let delay = if thread.process.is_root() { 0 } else { self.delays.wake() };
+                (thread.due, thread.is_waiting) = (thread.due.min(self.now + delay), false);
+            }
         }
-        if ready[owners.len()..].contains(&true) && self.apply_supervisor_answers()? {
+        self.ready.clear();
+        if has_answer && self.apply_supervisor_answers()? {
             return self.wake_ready();
         }
         Ok(())
@@ -135,7 +142,7 @@ impl Tracer<'_> {
                 self.reap(&process)?;
             }
         }
-        self.serve_fuse().map(|_| self.file_times.update(self.now))
+        self.serve_fuse().map(drop)
     }
 
     fn run_thread(&mut self, thread: &mut Thread) -> Result<TurnEnd, Error> {
@@ -175,6 +182,11 @@ impl Tracer<'_> {
         thread.call.is_repeated = true;
         match step {
             Step::Wait(until) => {
+                for watch in &thread.call.watched {
+                    watch.register(&self.poller)?;
+                    // The handler has just seen that it is not ready any more.
+                    self.ready.retain(|id| Some(*id) != watch.id());
+                }
                 (thread.due, thread.is_waiting) =
                     (until.saturating_add((-until).rem_euclid(TIMER_SLACK_NS)), true);
             }
@@ -230,7 +242,8 @@ impl Tracer<'_> {
         if process.is_root() {
             return Ok(());
         }
-        thread.call.is_supervised = ptrace::getevent(thread.id)? == i64::from(SUPERVISED);
+        thread.call.is_supervised = !NEVER_SUPERVISED.contains(&thread.number())
+            && ptrace::getevent(thread.id)? == i64::from(SUPERVISED);
         let stall = match self.delays.preemption(self.now >= process.next_stall.get()) {
             None => return Ok(()),
             Some(Preemption::Switch) => 0,

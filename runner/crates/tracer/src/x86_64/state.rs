@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
 use whitewater_redirect::WaitEvent;
 
@@ -11,6 +10,7 @@ use super::delays::Delays;
 use super::digest::Digest;
 use super::file_times::FileTimes;
 use super::network::Network;
+use super::poller::{Poller, Source};
 use super::thread::{Process, Thread};
 use super::vdso::Vdso;
 use crate::{Error, Host, Settings};
@@ -30,7 +30,9 @@ pub(super) struct Tracer<'a> {
     pub(super) zombies: Vec<(Pid, Option<Pid>)>,
     /// Events that arrived while the tracer waited for another thread.
     pub(super) early_events: BTreeMap<Pid, WaitEvent>,
-    pub(super) child_signals: SignalFd,
+    pub(super) poller: Rc<Poller>,
+    /// The watches that have become ready since threads were last woken.
+    pub(super) ready: Vec<u64>,
     /// By process and timerfd. The entry without a descriptor is the process's `alarm`.
     pub(super) timers: BTreeMap<(Pid, Option<u32>), Timer>,
     pub(super) network: Network,
@@ -69,6 +71,20 @@ impl Step {
 pub(super) type Handled = Result<Step, Error>;
 
 impl Tracer<'_> {
+    /// Reacts to what the threads have done without stopping, such as writes. Returns whether that may have made
+    /// further descriptors ready.
+    pub(super) fn catch_up(&mut self) -> Result<bool, Error> {
+        let mut has_relayed = false;
+        for (source, _events) in self.poller.changes()? {
+            match source {
+                Source::Watch(id) => self.ready.push(id),
+                Source::Files => self.file_times.update(self.now),
+                Source::Socket(_id) => has_relayed = true,
+            }
+        }
+        Ok(has_relayed)
+    }
+
     pub(super) fn uncontrolled(&self, process: &Process, what: impl Into<String>) -> Error {
         Error::Uncontrolled { moment: process.moment(self.now), what: what.into() }
     }

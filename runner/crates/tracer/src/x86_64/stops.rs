@@ -6,19 +6,21 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::os::fd::AsFd;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use libc::user_regs_struct;
 use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::PollFlags;
 use nix::sys::ptrace;
 use nix::time::{clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
 use whitewater_redirect::{WaitEvent, resume_traced, wait_event};
 
+use super::poller::poll_now;
 use super::state::{Step, Tracer};
-use super::thread::{Process, Thread, has_hung_up, poll_now};
-use super::{instructions, procfs};
+use super::thread::{Process, Thread};
+use super::{instructions, kernel, procfs};
 use crate::Error;
 
 pub(super) const TICK_MICROSECONDS: i64 = 2_000;
@@ -55,15 +57,15 @@ impl Tracer<'_> {
     ) -> Result<WaitEvent, Error> {
         let mut watchdog = Watchdog::default();
         loop {
+            // A request that comes between this and the wait is served at the next tick.
+            while self.serve_fuse()? {}
             if let Some(event) = self.early_events.remove(&thread) {
                 return Ok(event);
             }
-            let flags =
-                if self.fuse_threads.is_empty() { ANY_EVENT } else { ANY_EVENT | libc::WNOHANG };
-            match wait_event(Some(thread.as_raw()), flags) {
+            match wait_event(Some(thread.as_raw()), ANY_EVENT) {
                 Ok(Some(event)) => return Ok(event),
-                Ok(None) if self.await_stop_or_request()? => continue,
                 Err(error) if error.kind() != ErrorKind::Interrupted => return Err(error.into()),
+                _ if !kernel::HAS_TICKED.swap(false, Relaxed) => continue,
                 _ => {}
             }
             watchdog.ticks += 1;
@@ -143,23 +145,11 @@ impl Tracer<'_> {
         Ok(ptrace::getregs(thread.id)?.rax as i64)
     }
 
-    /// Returns false if a tick came first.
-    pub(super) fn await_stop_or_request(&mut self) -> Result<bool, Error> {
-        let mut all = vec![PollFd::new(self.child_signals.as_fd(), PollFlags::POLLIN)];
-        all.extend(self.fuse_threads.iter().flat_map(Thread::watched));
-        if poll(&mut all, PollTimeout::NONE).is_err() {
-            return Ok(false);
-        }
-        if all[1..].iter().any(|it| it.any() == Some(true)) {
-            self.serve_fuse()?;
-        }
-        self.child_signals.read_signal()?;
-        Ok(true)
-    }
-
     pub(super) fn add_fuse_thread(&mut self, mut thread: Thread) -> Result<(), Error> {
         thread.registers.es = FUSE_MARK;
         thread.store_registers()?;
+        kernel::interrupt_on_input(thread.call.watched[0].as_fd())?;
+        kernel::HAS_INPUT.store(true, Relaxed);
         self.fuse_threads.push(thread);
         Ok(())
     }
@@ -167,26 +157,24 @@ impl Tracer<'_> {
     /// Lets the FUSE threads answer all requests, and returns whether there were any. The kernel's caches decide which
     /// requests there are, so they take no virtual time and are not part of the digest.
     pub(super) fn serve_fuse(&mut self) -> Result<bool, Error> {
-        if self.fuse_threads.is_empty()
-            || !poll_now(
-                &mut self.fuse_threads.iter().flat_map(Thread::watched).collect::<Vec<_>>(),
-            )?
-        {
+        if self.fuse_threads.is_empty() || !kernel::HAS_INPUT.swap(false, Relaxed) {
             return Ok(false);
         }
-        let mut mounted = Vec::new();
-        'threads: for mut thread in std::mem::take(&mut self.fuse_threads) {
-            while thread.is_ready()? {
-                if has_hung_up(&thread.call.watched[0].0) {
-                    self.threads.push(thread);
-                    continue 'threads;
-                }
-                self.serve_request(&mut thread)?;
+        let (mut threads, mut has_any) = (std::mem::take(&mut self.fuse_threads), false);
+        loop {
+            let mut devices: Vec<_> = threads.iter().flat_map(Thread::watched).collect();
+            poll_now(&mut devices)?;
+            let Some(index) = devices.iter().position(|it| it.any() != Some(false)) else { break };
+            if devices[index].revents() == Some(PollFlags::POLLIN) {
+                self.serve_request(&mut threads[index])?;
+            } else {
+                // The file system has been unmounted.
+                self.threads.push(threads.remove(index));
             }
-            mounted.push(thread);
+            has_any = true;
         }
-        self.fuse_threads = mounted;
-        Ok(true)
+        self.fuse_threads = threads;
+        Ok(has_any)
     }
 
     /// Runs a FUSE thread until it reads its device again.

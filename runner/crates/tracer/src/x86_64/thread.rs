@@ -1,6 +1,7 @@
 //! A traced thread and its process: their scheduling state, registers, memory and descriptors.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, OwnedFd, RawFd};
@@ -8,7 +9,7 @@ use std::rc::Rc;
 
 use libc::user_regs_struct;
 use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::{PollFd, PollFlags};
 use nix::sys::ptrace;
 use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
 use nix::unistd::Pid;
@@ -16,6 +17,7 @@ use whitewater_processes::Clocks;
 
 use super::delays::{NEVER, Random, SECOND};
 use super::kernel::{self, WALL_CLOCKS, WALL_OFFSET};
+use super::poller::{Watch, poll_now};
 use crate::Moment;
 
 /// The most random bytes that one call returns, as in Linux.
@@ -35,7 +37,9 @@ pub(super) struct Process {
     pub(super) next_stall: Cell<i64>,
     pub(super) clocks: Cell<Clocks>,
     /// The socket of the supervisor that decides on its connections and file calls.
-    pub(super) supervisor: RefCell<Option<Rc<File>>>,
+    pub(super) supervisor: RefCell<Option<Rc<Watch>>>,
+    /// Its epoll instances, by descriptor. They stay registered between waits, because that is expensive for them.
+    pub(super) epolls: RefCell<BTreeMap<RawFd, Rc<Watch>>>,
 }
 
 impl Process {
@@ -46,6 +50,7 @@ impl Process {
             handle: kernel::open_process(id)?,
             descriptors: File::open(format!("/proc/{id}/fd"))?,
             label: parent.map_or_else(|| RefCell::new("the runner".into()), |it| it.label.clone()),
+            epolls: RefCell::default(),
             is_paused: Cell::default(),
             stalled_until: Cell::default(),
             next_stall: Cell::default(),
@@ -65,6 +70,15 @@ impl Process {
     /// Never use this for a regular file: closing it could wait for a FUSE thread, which waits for the tracer.
     pub(super) fn duplicate(&self, descriptor: u64) -> nix::Result<OwnedFd> {
         kernel::duplicate(&self.handle, descriptor as RawFd)
+    }
+
+    pub(super) fn watch_epoll(&self, descriptor: u64) -> nix::Result<Rc<Watch>> {
+        let (mut epolls, theirs) = (self.epolls.borrow_mut(), descriptor as RawFd);
+        if !epolls.get(&theirs).is_some_and(|it| kernel::is_same_file(it.as_fd(), self.id, theirs))
+        {
+            epolls.insert(theirs, Watch::new(self.duplicate(descriptor)?, PollFlags::POLLIN));
+        }
+        Ok(epolls[&theirs].clone())
     }
 
     /// The path of a descriptor's file, or a name such as `socket:[7]`. It is empty if the descriptor is not open.
@@ -103,7 +117,7 @@ pub(super) struct Call {
     /// For a read: the description of its descriptor.
     pub(super) file: String,
     /// Duplicates of the descriptors that it waits for.
-    pub(super) watched: Vec<(OwnedFd, PollFlags)>,
+    pub(super) watched: Vec<Rc<Watch>>,
     /// The signals that it blocks while it waits, if they are not the thread's.
     pub(super) signal_mask: Option<u64>,
     /// The signals that it waits for.
@@ -255,29 +269,16 @@ impl Thread {
     }
 
     pub(super) fn watch(&mut self, descriptor: u64, events: PollFlags) -> nix::Result<()> {
-        self.process.duplicate(descriptor).map(|ours| self.call.watched.push((ours, events)))
+        self.process
+            .duplicate(descriptor)
+            .map(|ours| self.call.watched.push(Watch::new(ours, events)))
     }
 
     pub(super) fn watched(&self) -> impl Iterator<Item = PollFd<'_>> {
-        self.call.watched.iter().map(|(ours, events)| PollFd::new(ours.as_fd(), *events))
+        self.call.watched.iter().map(|it| PollFd::new(it.as_fd(), it.events))
     }
 
     pub(super) fn is_ready(&self) -> nix::Result<bool> {
         poll_now(&mut self.watched().collect::<Vec<_>>())
     }
-}
-
-/// Polls without waiting, and returns whether any descriptor is ready.
-pub(super) fn poll_now(descriptors: &mut [PollFd<'_>]) -> nix::Result<bool> {
-    loop {
-        match poll(descriptors, PollTimeout::ZERO) {
-            Err(Errno::EINTR) => {}
-            result => return Ok(result? > 0),
-        }
-    }
-}
-
-/// Whether a descriptor has an error, or its other end is closed.
-pub(super) fn has_hung_up(descriptor: impl AsFd) -> bool {
-    poll_now(&mut [PollFd::new(descriptor.as_fd(), PollFlags::empty())]) == Ok(true)
 }

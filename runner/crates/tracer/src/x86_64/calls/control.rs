@@ -1,11 +1,10 @@
 //! The tracer's side of `whitewater_redirect::traced`: the root's requests, and the calls that its supervisors decide on.
 
-use std::fs::File;
-use std::io::Write;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::rc::Rc;
 
 use nix::errno::Errno;
+use nix::poll::PollFlags;
 use nix::sys::socket::{MsgFlags, recv};
 use nix::unistd::Pid;
 use whitewater_processes::ClockChange;
@@ -14,6 +13,7 @@ use whitewater_redirect::traced::{self, CONTINUE, decode, encode};
 use crate::Error;
 use crate::x86_64::delays::{MILLISECOND, NEVER};
 use crate::x86_64::kernel::WALL_OFFSET;
+use crate::x86_64::poller::Watch;
 use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::thread::{Awaited, Call, Thread};
 
@@ -24,7 +24,7 @@ pub(super) fn ask_supervisor(thread: &mut Thread) -> Handled {
     ]
     .concat();
     let supervisor = thread.process.supervisor.borrow().clone();
-    if supervisor.is_none_or(|it| (&*it).write_all(&encode(&call)).is_err()) {
+    if supervisor.is_none_or(|it| nix::unistd::write(it, &encode(&call)).is_err()) {
         return Ok(Step::fail(libc::ENOSYS));
     }
     (thread.call.is_supervised, thread.awaits) = (false, Some(Awaited::Supervisor));
@@ -40,10 +40,9 @@ impl Tracer<'_> {
             traced::LIST_LISTENERS => self.network.list_listeners()?.into_bytes(),
             traced::SET_SUPERVISOR => {
                 let [socket] = decode(&request);
-                thread
-                    .process
-                    .supervisor
-                    .replace(Some(Rc::new(thread.process.duplicate(socket as u64)?.into())));
+                let watch = Watch::new(thread.process.duplicate(socket as u64)?, PollFlags::POLLIN);
+                watch.register(&self.poller)?;
+                thread.process.supervisor.replace(Some(watch));
                 Vec::new()
             }
             traced::CHANGE_CLOCKS => {
@@ -83,11 +82,11 @@ impl Tracer<'_> {
     /// Completes the calls on which a supervisor has decided, and returns whether there were any.
     pub(in crate::x86_64) fn apply_supervisor_answers(&mut self) -> Result<bool, Error> {
         let asking = self.threads.iter().filter(|it| it.awaits == Some(Awaited::Supervisor));
-        let supervisors: Vec<Rc<File>> =
+        let supervisors: Vec<Rc<Watch>> =
             asking.filter_map(|it| it.process.supervisor.borrow().clone()).collect();
         let (mut bytes, mut has_any) = ([0; 16], false);
         for supervisor in supervisors {
-            while recv(supervisor.as_raw_fd(), &mut bytes, MsgFlags::MSG_DONTWAIT)
+            while recv(supervisor.as_fd().as_raw_fd(), &mut bytes, MsgFlags::MSG_DONTWAIT)
                 == Ok(bytes.len())
             {
                 let [id, answer] = decode(&bytes);
@@ -121,6 +120,6 @@ impl Tracer<'_> {
             errno => thread.set_result(-errno)?,
         }
         (thread.is_in_call, *thread.call) = (false, Call::default());
-        self.serve_fuse().map(|_| self.file_times.update(self.now))
+        self.serve_fuse().map(drop)
     }
 }

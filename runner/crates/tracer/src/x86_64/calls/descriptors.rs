@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{Seek, SeekFrom};
-use std::os::fd::OwnedFd;
+use std::os::fd::AsFd;
 
 use libc::*;
 use nix::errno::Errno;
@@ -14,17 +14,18 @@ use nix::sys::time::TimeValLike;
 use super::signals::is_interrupted;
 use crate::Error;
 use crate::x86_64::delays::{MICROSECOND, MILLISECOND, NEVER};
+use crate::x86_64::poller::has_hung_up;
 use crate::x86_64::procfs;
 use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::stops::WRITES;
-use crate::x86_64::thread::{Thread, has_hung_up};
+use crate::x86_64::thread::Thread;
 
 /// The pause before a call is tried again, if the tracer does not know what it waits for.
 const RETRY_NS: i64 = 10 * MILLISECOND;
 /// More descriptors than a traced process can have.
 const DESCRIPTORS_MAX: usize = 1 << 16;
 
-pub(super) fn flags(descriptor: &OwnedFd) -> nix::Result<OFlag> {
+pub(super) fn flags(descriptor: impl AsFd) -> nix::Result<OFlag> {
     fcntl::fcntl(descriptor, FcntlArg::F_GETFL).map(OFlag::from_bits_retain)
 }
 
@@ -78,7 +79,7 @@ impl Tracer<'_> {
         if thread.call.watched.is_empty() {
             thread.watch(descriptor, PollFlags::POLLIN)?;
         }
-        let ours = &thread.call.watched[0].0;
+        let ours = &thread.call.watched[0];
         if flags(ours)?.contains(OFlag::O_NONBLOCK) {
             return Ok(Step::Execute);
         } else if !thread.is_ready()? {
@@ -102,8 +103,10 @@ impl Tracer<'_> {
     /// Waits for the watched descriptor, and fails with `errno` after the socket's own timeout.
     pub(super) fn wait_for_socket(&self, thread: &Thread, errno: i32) -> Step {
         let timeout = match &thread.call.watched[0] {
-            (ours, PollFlags::POLLIN) => socket::getsockopt(ours, sockopt::ReceiveTimeout),
-            (ours, _) => socket::getsockopt(ours, sockopt::SendTimeout),
+            ours if ours.events == PollFlags::POLLIN => {
+                socket::getsockopt(ours, sockopt::ReceiveTimeout)
+            }
+            ours => socket::getsockopt(ours, sockopt::SendTimeout),
         };
         let timeout = timeout.map_or(0, |it| it.num_microseconds().saturating_mul(MICROSECOND));
         let deadline =
@@ -127,7 +130,7 @@ impl Tracer<'_> {
     pub(super) fn epoll(&self, thread: &mut Thread) -> Handled {
         let [descriptor, _, _, timeout, mask, _] = thread.arguments();
         if !thread.call.is_repeated {
-            thread.watch(descriptor, PollFlags::POLLIN)?;
+            thread.call.watched.push(thread.process.watch_epoll(descriptor)?);
         }
         let timeout = if thread.number() == SYS_epoll_pwait2 {
             thread.time(timeout, 1)?
@@ -185,10 +188,7 @@ impl Tracer<'_> {
             }
         }
         // Unlike `poll`, `select` does not report a hang-up as an exceptional condition.
-        thread
-            .call
-            .watched
-            .retain(|(ours, events)| *events != PollFlags::POLLPRI || !has_hung_up(ours));
+        thread.call.watched.retain(|ours| ours.events != PollFlags::POLLPRI || !has_hung_up(ours));
         let (unit, mask) = match thread.number() {
             SYS_select => (MICROSECOND, 0),
             _ => (1, if mask == 0 { 0 } else { thread.words::<1>(mask)?[0] as u64 }),
@@ -226,7 +226,7 @@ impl Tracer<'_> {
 
     pub(super) fn finish_write(&self, thread: &mut Thread) -> Handled {
         let call = &mut *thread.call;
-        let (Some((data, written)), [(ours, _)]) = (&mut call.write, &call.watched[..]) else {
+        let (Some((data, written)), [ours]) = (&mut call.write, &call.watched[..]) else {
             return Ok(Step::Execute);
         };
         let before = flags(ours)?;

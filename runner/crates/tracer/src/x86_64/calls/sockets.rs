@@ -93,7 +93,7 @@ impl Tracer<'_> {
         if thread.call.watched.is_empty() {
             thread.watch(thread.arguments()[0], PollFlags::POLLOUT)?;
         }
-        let theirs = &thread.call.watched[0].0;
+        let theirs = &thread.process.duplicate(thread.arguments()[0])?;
         let is_blocking = !flags(theirs)?.contains(OFlag::O_NONBLOCK);
         if self.network.socket(id).state == State::New {
             let errno = match read_address(thread)?.map(canonical) {
