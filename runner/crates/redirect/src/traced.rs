@@ -25,6 +25,10 @@ pub const SUPERVISED: u32 = 1;
 /// The answer that lets a call be executed.
 pub const CONTINUE: i64 = -1;
 
+/// A `recv` with exactly these flags does not stop in the tracer. The second flag has no effect on that call. If it
+/// fails with another error than EAGAIN, only an ordinary read gives the result that TCP would.
+pub const UNTRACED_RECEIVE: i32 = libc::MSG_DONTWAIT | libc::MSG_CMSG_CLOEXEC;
+
 const REPLY_BYTES_MAX: usize = 64 << 10;
 
 /// Whether this process is part of a deterministic run.

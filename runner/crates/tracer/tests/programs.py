@@ -6,6 +6,7 @@ import fcntl
 import hashlib
 import multiprocessing
 import os
+import random
 import select
 import signal
 import socket
@@ -60,6 +61,76 @@ def sockets():
     select.select([server], [], [])
     server.close()
     print(attempt(client.recv, 1))
+
+
+def socket_calls(address, everyone):
+    def accept(it):
+        everyone.append(it.accept()[0])
+        everyone[-1].setblocking(False)
+        everyone[-1].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def poll(it):
+        poller = select.poll()
+        poller.register(it, select.POLLIN | select.POLLOUT | select.POLLRDHUP)
+        return [events for _, events in poller.poll(0)]
+
+    def reset(it):
+        it.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("2i", 1, 0))
+        it.close()
+
+    return {
+        "accept": lambda _: accept(everyone[0]),
+        "connect": lambda it: it.connect(address),
+        "send": lambda it: it.send(b"abc", socket.MSG_NOSIGNAL),
+        "write": lambda it: os.write(it.fileno(), b"defg"),
+        "sendto": lambda it: it.sendto(b"h", address),
+        "recv": lambda it: it.recv(2),
+        "recvfrom": lambda it: it.recvfrom(99),
+        "peek": lambda it: it.recv(99, socket.MSG_PEEK),
+        "poll": poll,
+        "error": lambda it: it.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR),
+        "peer": lambda it: it.getpeername()[0],
+        "half-close": lambda it: it.shutdown(socket.SHUT_WR),
+        "shutdown": lambda it: it.shutdown(socket.SHUT_RDWR),
+        "close": lambda it: it.close(),
+        "reset": reset,
+    }
+
+
+def random_sockets():
+    """Prints a line of random calls and their results for each seed."""
+    # Loopback delivers in order on one CPU, so a datagram arrives after all earlier packets.
+    os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
+    echo = socket.socket(type=socket.SOCK_DGRAM)
+    echo.bind(("127.0.0.1", 0))
+    echo.connect(echo.getsockname())
+    for seed in range(int(os.environ.get("WHITEWATER_TEST_SOCKET_SEEDS", 300))):
+        rng = random.Random(seed)
+        listener = socket.create_server(("127.9.9.9", 0))
+        listener.setblocking(False)
+        everyone = [listener]
+        calls = socket_calls(listener.getsockname(), everyone)
+        names = ["accept", "poll", *rng.sample(sorted(calls), 7)]
+        print(seed, end=": ")
+        for step in range(40):
+            it, name = rng.choice(everyone), rng.choice(names)
+            if step % 20 == 0:
+                it, name = socket.socket(), "connect"
+                it.setblocking(False)
+                it.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                everyone.append(it)
+            if it.fileno() < 0 or it is listener and name == "shutdown":
+                continue
+            result = attempt(calls[name], it)
+            # A socket whose attempt has failed is only compared again after the next one.
+            if name == "connect" and result not in [None, "EINPROGRESS", "EISCONN"]:
+                result = result, attempt(calls[name], it)
+            print(everyone.index(it), name, result, end=", ")
+            for _ in range(2):
+                echo.recv(echo.send(b"."))
+        print()
+        for it in everyone:
+            it.close()
 
 
 def transfer():

@@ -100,6 +100,14 @@ fn programs_get_the_same_results_as_from_linux() {
 }
 
 #[test]
+fn random_socket_calls_agree_with_loopback_tcp() {
+    let Some(emulated) = repeated("random_sockets", 1) else { return };
+    let real = String::from_utf8(command("random_sockets").output().unwrap().stdout).unwrap();
+    assert!(real.ends_with("done\n"), "{real}");
+    emulated.lines().zip(real.lines()).for_each(|(emulated, real)| assert_eq!(emulated, real));
+}
+
+#[test]
 fn every_wait_takes_its_time_on_the_virtual_clock() {
     let Some(output) = repeated("waits", 1) else { return };
     assert_eq!(output, "3600\n".repeat(10) + "done\n");

@@ -1,18 +1,18 @@
 //! The seccomp filter that selects the calls at which a thread stops.
 //!
-//! Writes are not among them: they rarely block, and the tracer notices when one does.
+//! Ordinary writes are not among them: they rarely block, and the tracer notices when one does.
 
 use libc::*;
-use whitewater_redirect::traced::CONTROL;
+use whitewater_redirect::traced::{CONTROL, UNTRACED_RECEIVE};
 
 use super::kernel::LOAD_FAILED;
 
 #[rustfmt::skip]
 const INTERCEPTED: &[i64] = &[
-    SYS_futex, SYS_read, SYS_recvfrom, SYS_readv, SYS_recvmsg, SYS_recvmmsg,
+    SYS_futex, SYS_read, SYS_readv, SYS_recvmsg, SYS_recvmmsg,
     SYS_poll, SYS_ppoll, SYS_select, SYS_pselect6, SYS_epoll_pwait2,
     SYS_nanosleep, SYS_clock_nanosleep, SYS_sched_yield, SYS_fsync, SYS_fdatasync,
-    SYS_socket, SYS_bind, SYS_listen, SYS_connect, SYS_accept, SYS_accept4,
+    SYS_socket, SYS_bind, SYS_listen, SYS_connect, SYS_accept, SYS_accept4, SYS_shutdown, SYS_sendfile,
     SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt,
     SYS_kill, SYS_tkill, SYS_tgkill, SYS_rt_sigqueueinfo, SYS_rt_tgsigqueueinfo, SYS_pidfd_send_signal,
     SYS_pause, SYS_rt_sigsuspend, SYS_rt_sigtimedwait, SYS_signalfd, SYS_signalfd4,
@@ -23,29 +23,61 @@ const INTERCEPTED: &[i64] = &[
     SYS_timer_settime, SYS_io_submit, SYS_semtimedop, SYS_mq_timedsend, SYS_mq_timedreceive, SYS_ptrace,
     LOAD_FAILED,
 ];
+/// The calls that are intercepted if the argument with this index passes a test.
+const CONDITIONAL: &[(i64, u32, Test)] = &[
+    // A timeout of zero cannot block.
+    (SYS_epoll_wait, 3, Test::IsNot(0)),
+    (SYS_epoll_pwait, 3, Test::IsNot(0)),
+    (SYS_recvfrom, 3, Test::IsNot(UNTRACED_RECEIVE)),
+    // The length of an address.
+    (SYS_sendto, 5, Test::IsNot(0)),
+    (SYS_sendto, 3, Test::HasAny(MSG_OOB)),
+    (SYS_sendmsg, 2, Test::HasAny(MSG_OOB)),
+    (SYS_ioctl, 1, Test::Is(TIOCOUTQ as i32)),
+    (SYS_ioctl, 1, Test::Is(SIOCGIFADDR as i32)),
+    (SYS_ioctl, 1, Test::Is(SIOCGIFBRDADDR as i32)),
+    (SYS_ioctl, 1, Test::Is(SIOCGIFNETMASK as i32)),
+    (SYS_prctl, 0, Test::Is(CONTROL)),
+];
 /// Newer calls for which programs have a fallback. The last three are `futex_wake`, `futex_wait` and `futex_requeue`.
 const MISSING: &[i64] =
     &[SYS_rseq, SYS_io_uring_setup, SYS_perf_event_open, SYS_futex_waitv, 454, 455, 456];
 
+#[derive(Clone, Copy)]
+enum Test {
+    Is(i32),
+    IsNot(i32),
+    HasAny(i32),
+}
+
 pub(super) fn program() -> Vec<sock_filter> {
+    compile(INTERCEPTED, CONDITIONAL, MISSING)
+}
+
+fn compile(always: &[i64], conditional: &[(i64, u32, Test)], missing: &[i64]) -> Vec<sock_filter> {
     let instruction =
         |code: u32, k: u32, jt: u8, jf: u8| sock_filter { code: code as u16, jt, jf, k };
     let load = |offset| instruction(BPF_LD | BPF_W | BPF_ABS, offset, 0, 0);
-    let unless = |value: i64, skip| instruction(BPF_JMP | BPF_JEQ | BPF_K, value as u32, 0, skip);
+    let jump =
+        |test, value: i32, yes, no| instruction(BPF_JMP | test | BPF_K, value as u32, yes, no);
+    let unless = |call: &i64, skip| jump(BPF_JEQ, *call as i32, 0, skip);
     let answer = |action| instruction(BPF_RET | BPF_K, action, 0, 0);
-    let (stop, allow) = (answer(SECCOMP_RET_TRACE), answer(SECCOMP_RET_ALLOW));
-    let argument = |index: u32| load(16 + 8 * index);
-    let mut program = vec![load(0)];
-    for call in [SYS_epoll_wait, SYS_epoll_pwait] {
-        // A timeout of zero cannot block.
-        program.extend([unless(call, 4), argument(3), unless(0, 1), allow, stop]);
+    let (load_number, stop) = (load(0), answer(SECCOMP_RET_TRACE));
+    let mut program = vec![load_number];
+    for (call, index, test) in conditional {
+        let test = match *test {
+            Test::Is(value) => jump(BPF_JEQ, value, 0, 1),
+            Test::IsNot(value) => jump(BPF_JEQ, value, 1, 0),
+            Test::HasAny(bits) => jump(BPF_JSET, bits, 0, 1),
+        };
+        program.extend([unless(call, 4), load(16 + 8 * index), test, stop, load_number]);
     }
-    program.extend(INTERCEPTED.iter().flat_map(|call| [unless(*call, 1), stop]));
+    program.extend(always.iter().flat_map(|call| [unless(call, 1), stop]));
     program.extend(
-        MISSING
+        missing
             .iter()
-            .flat_map(|call| [unless(*call, 1), answer(SECCOMP_RET_ERRNO | ENOSYS as u32)]),
+            .flat_map(|call| [unless(call, 1), answer(SECCOMP_RET_ERRNO | ENOSYS as u32)]),
     );
-    program.extend([unless(SYS_prctl, 3), argument(0), unless(CONTROL.into(), 1), stop, allow]);
+    program.push(answer(SECCOMP_RET_ALLOW));
     program
 }

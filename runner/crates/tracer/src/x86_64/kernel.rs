@@ -163,3 +163,71 @@ pub(super) fn is_same_file(ours: BorrowedFd<'_>, process: Pid, theirs: RawFd) ->
     // SAFETY: this kind of comparison takes no pointers.
     unsafe { libc::syscall(libc::SYS_kcmp, TRACER, process.as_raw(), KCMP_FILE, ours, theirs) == 0 }
 }
+
+/// Replaces the set of signals that a stopped thread blocks, and returns the former one.
+pub(super) fn change_signal_mask(thread: Pid, change: impl FnOnce(u64) -> u64) -> nix::Result<u64> {
+    const GET: c_long = 0x420a;
+    const SET: c_long = 0x420b;
+    let call = |request: c_long, mut mask: u64| {
+        // SAFETY: both requests access the given number of bytes.
+        let result = unsafe {
+            libc::syscall(
+                libc::SYS_ptrace,
+                request,
+                c_long::from(thread.as_raw()),
+                8_usize,
+                &raw mut mask,
+            )
+        };
+        Errno::result(result).map(|_| mask)
+    };
+    let former = call(GET, 0)?;
+    call(SET, change(former)).map(|_| former)
+}
+
+/// The most bytes that are passed for a socket option. Other long options may hold pointers, which are not valid here.
+pub(super) fn option_bytes_max(name: (i32, i32)) -> usize {
+    match name {
+        (libc::SOL_SOCKET, libc::SO_RCVTIMEO | libc::SO_SNDTIMEO | libc::SO_BINDTODEVICE)
+        | (libc::IPPROTO_TCP, libc::TCP_CONGESTION) => 16,
+        _ => 8,
+    }
+}
+
+pub(super) fn set_option(
+    socket: BorrowedFd<'_>,
+    name: (i32, i32),
+    value: &[u8],
+) -> nix::Result<()> {
+    let length = value.len().min(option_bytes_max(name)) as u32;
+    // SAFETY: the call reads at most `length` bytes, which hold no pointer.
+    Errno::result(unsafe {
+        libc::setsockopt(socket.as_raw_fd(), name.0, name.1, value.as_ptr().cast(), length)
+    })
+    .map(drop)
+}
+
+pub(super) fn get_option(socket: BorrowedFd<'_>, name: (i32, i32)) -> nix::Result<Vec<u8>> {
+    let mut value = vec![0_u8; option_bytes_max(name)];
+    let mut length = value.len() as u32;
+    // SAFETY: the call writes at most `length` bytes.
+    Errno::result(unsafe {
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            name.0,
+            name.1,
+            value.as_mut_ptr().cast(),
+            &raw mut length,
+        )
+    })?;
+    value.truncate(length as usize);
+    Ok(value)
+}
+
+/// Resumes a thread, and delivers `signal` unless it is 0.
+pub(super) fn resume(thread: Pid, signal: i32, stops_at_all_calls: bool) -> nix::Result<()> {
+    let request = if stops_at_all_calls { libc::PTRACE_SYSCALL } else { libc::PTRACE_CONT };
+    // SAFETY: both requests ignore the address, and take a number as their data.
+    Errno::result(unsafe { libc::ptrace(request, thread.as_raw(), 0_usize, c_long::from(signal)) })
+        .map(drop)
+}

@@ -59,7 +59,7 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         poller: poller.clone(),
         ready: Vec::new(),
         timers: BTreeMap::new(),
-        network: Network::new()?,
+        network: Network::new(poller)?,
         file_times,
         vdso,
         delays: Delays::new(settings.seed, settings.stall_max_ns as i64),

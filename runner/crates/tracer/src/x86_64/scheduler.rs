@@ -3,14 +3,16 @@
 use std::rc::Rc;
 
 use nix::sys::ptrace;
+use whitewater_redirect::WaitEvent;
 use whitewater_redirect::traced::SUPERVISED;
-use whitewater_redirect::{WaitEvent, resume_traced};
 
 use super::delays::{CALL_NS, NEVER, Preemption, TIMER_SLACK_NS};
+use super::injection::SYSCALL_STOP;
 use super::poller::Watch;
 use super::state::{Step, Tracer};
 use super::thread::{Awaited, Call, Thread};
-use super::{calls, instructions};
+use super::{instructions, kernel};
+
 use crate::{Error, STALL_SPACING};
 
 /// While threads can run, descriptors and timers are checked at this interval.
@@ -124,6 +126,7 @@ impl Tracer<'_> {
 
     fn take_turn(&mut self, mut thread: Thread) -> Result<(), Error> {
         (thread.due, thread.is_waiting, thread.is_urgent) = (0, false, false);
+        thread.call.has_yielded = thread.is_in_call;
         let process = thread.process.clone();
         let end = match self.run_thread(&mut thread) {
             Err(error) if error.errno() == Some(libc::ESRCH) => TurnEnd::ProcessDied,
@@ -148,14 +151,16 @@ impl Tracer<'_> {
     fn run_thread(&mut self, thread: &mut Thread) -> Result<TurnEnd, Error> {
         let end = self.settings.stop_at().min(self.now + TURN_MAX_NS);
         while self.now < end && !thread.process.is_paused.get() {
+            let is_exiting = thread.is_in_call && thread.number() == libc::SYS_exit_group;
             if thread.is_in_call
                 && let Some(end) = self.continue_call(thread)?
             {
                 return Ok(end);
             }
             self.vdso.publish(self.now, &thread.process);
-            resume_traced(thread.id.as_raw(), Some(std::mem::take(&mut thread.signal)))?;
-            if thread.number() == libc::SYS_exit_group {
+            let stops_at_all_calls = self.network.has_error_for(thread.process.id);
+            kernel::resume(thread.id, std::mem::take(&mut thread.signal), stops_at_all_calls)?;
+            if is_exiting {
                 return Ok(TurnEnd::ProcessDied);
             }
             let event = self.next_event(thread.id, &thread.process)?;
@@ -214,6 +219,7 @@ impl Tracer<'_> {
             }
             libc::PTRACE_EVENT_EXEC => self.on_exec(thread)?,
             libc::PTRACE_EVENT_STOP => self.on_blocked(thread)?,
+            _ if event.status == SYSCALL_STOP => self.on_any_call(thread)?,
             _ if event.status == libc::SIGSTOP => thread.process.is_paused.set(true),
             _ => {
                 self.now += INSTRUCTION_NS;
@@ -227,7 +233,7 @@ impl Tracer<'_> {
 
     fn on_call(&mut self, thread: &mut Thread) -> Result<(), Error> {
         thread.is_in_call = true;
-        if !calls::is_scheduling_point(thread) {
+        if !self.is_scheduling_point(thread) {
             return Ok(());
         }
         self.now += CALL_NS;

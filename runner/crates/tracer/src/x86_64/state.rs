@@ -63,6 +63,10 @@ pub(super) enum Step {
 }
 
 impl Step {
+    pub(super) fn from_result(result: nix::Result<()>) -> Self {
+        Self::fail(result.err().map_or(0, |it| it as i32))
+    }
+
     pub(super) fn fail(errno: i32) -> Self {
         Self::Return((-errno).into())
     }
@@ -75,11 +79,14 @@ impl Tracer<'_> {
     /// further descriptors ready.
     pub(super) fn catch_up(&mut self) -> Result<bool, Error> {
         let mut has_relayed = false;
-        for (source, _events) in self.poller.changes()? {
+        for (source, events) in self.poller.changes()? {
             match source {
                 Source::Watch(id) => self.ready.push(id),
                 Source::Files => self.file_times.update(self.now),
-                Source::Socket(_id) => has_relayed = true,
+                Source::Socket(id) => {
+                    self.network.on_change(id, events)?;
+                    has_relayed = true;
+                }
             }
         }
         Ok(has_relayed)

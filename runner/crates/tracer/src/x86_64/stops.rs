@@ -9,8 +9,6 @@ use std::os::fd::AsFd;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use libc::user_regs_struct;
-use nix::errno::Errno;
 use nix::poll::PollFlags;
 use nix::sys::ptrace;
 use nix::time::{clock_getcpuclockid, clock_gettime};
@@ -29,10 +27,9 @@ pub(super) const ANY_EVENT: i32 = libc::WEXITED | libc::WSTOPPED | libc::__WALL;
 pub(super) const WRITES: [i64; 4] =
     [libc::SYS_write, libc::SYS_writev, libc::SYS_sendto, libc::SYS_sendmsg];
 /// Other calls that may wait for another thread, and can be interrupted and tried again.
-const RETRIED: [i64; 7] = [
+const RETRIED: [i64; 6] = [
     libc::SYS_flock,
     libc::SYS_fcntl,
-    libc::SYS_sendfile,
     libc::SYS_splice,
     libc::SYS_sendmmsg,
     libc::SYS_connect,
@@ -119,30 +116,6 @@ impl Tracer<'_> {
             return Ok(());
         }
         Err(self.uncontrolled(process, format!("blocked in the unsupported system call {number}")))
-    }
-
-    /// Lets the kernel execute a call in place of the thread's own, and returns its result. The thread stays stopped.
-    pub(super) fn execute_instead(
-        &mut self,
-        thread: &Thread,
-        number: i64,
-        [rdi, rsi, rdx]: [u64; 3],
-    ) -> Result<i64, Error> {
-        ptrace::setregs(
-            thread.id,
-            user_regs_struct { orig_rax: number as u64, rdi, rsi, rdx, ..*thread.registers },
-        )?;
-        self.execute(thread)
-    }
-
-    /// Lets the kernel execute the thread's call, and returns its result. The thread stays stopped.
-    pub(super) fn execute(&mut self, thread: &Thread) -> Result<i64, Error> {
-        ptrace::syscall(thread.id, None)?;
-        let event = self.next_event(thread.id, &thread.process)?;
-        if event.has_exited {
-            return Err(Errno::ESRCH.into());
-        }
-        Ok(ptrace::getregs(thread.id)?.rax as i64)
     }
 
     pub(super) fn add_fuse_thread(&mut self, mut thread: Thread) -> Result<(), Error> {

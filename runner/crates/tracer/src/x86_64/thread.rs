@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, OwnedFd, RawFd};
 use std::rc::Rc;
@@ -17,6 +17,7 @@ use whitewater_processes::Clocks;
 
 use super::delays::{NEVER, Random, SECOND};
 use super::kernel::{self, WALL_CLOCKS, WALL_OFFSET};
+use super::network::SocketId;
 use super::poller::{Watch, poll_now};
 use crate::Moment;
 
@@ -87,6 +88,28 @@ impl Process {
         link.unwrap_or_default().to_string_lossy().into_owned()
     }
 
+    /// Its descriptors that have this description.
+    pub(super) fn descriptors_of(&self, description: &str) -> Vec<u64> {
+        let entries = fs::read_dir(format!("/proc/{}/fd", self.id)).into_iter().flatten().flatten();
+        let all = entries.filter_map(|it| it.file_name().to_str()?.parse().ok());
+        all.filter(|it| self.describe(*it) == description).collect()
+    }
+
+    /// The words of each line in a descriptor's `fdinfo` that starts with `label`.
+    pub(super) fn descriptor_info(&self, descriptor: u64, label: &str) -> Vec<Vec<String>> {
+        let text = fs::read_to_string(format!("/proc/{}/fdinfo/{}", self.id, descriptor as RawFd))
+            .unwrap_or_default();
+        let lines = text.lines().filter_map(|line| line.strip_prefix(label));
+        lines.map(|it| it.split_whitespace().map(Into::into).collect()).collect()
+    }
+
+    /// The events and the data with which an epoll instance watches a descriptor.
+    pub(super) fn registration(&self, epoll: u64, descriptor: u64) -> Option<(u32, u64)> {
+        let all = self.descriptor_info(epoll, "tfd:");
+        let words = all.iter().find(|it| it[0].parse() == Ok(descriptor as RawFd))?;
+        u32::from_str_radix(&words[2], 16).ok().zip(u64::from_str_radix(&words[4], 16).ok())
+    }
+
     pub(super) fn read_clock(&self, clock: i32, now: i64) -> i64 {
         let clocks = self.clocks.get();
         if is_wall(clock) { clocks.wall.at(now + WALL_OFFSET) } else { clocks.monotonic.at(now) }
@@ -112,18 +135,24 @@ pub(super) struct Call {
     pub(super) started: i64,
     /// Whether the handler has been called before.
     pub(super) is_repeated: bool,
+    /// Whether other threads may have run since it began.
+    pub(super) has_yielded: bool,
     /// Whether the supervisor has yet to see the call.
     pub(super) is_supervised: bool,
-    /// For a read: the description of its descriptor.
+    /// For a read of a file: its path.
     pub(super) file: String,
+    /// The emulated socket in its first argument.
+    pub(super) socket: Option<SocketId>,
+    /// The bytes transferred so far, if the tracer completes it in parts.
+    pub(super) done: usize,
     /// Duplicates of the descriptors that it waits for.
     pub(super) watched: Vec<Rc<Watch>>,
     /// The signals that it blocks while it waits, if they are not the thread's.
     pub(super) signal_mask: Option<u64>,
     /// The signals that it waits for.
     pub(super) awaited_signals: u64,
-    /// For a write that filled its buffer: all its data, and the number of bytes written.
-    pub(super) write: Option<(Vec<u8>, usize)>,
+    /// For a write that filled its buffer: all its data.
+    pub(super) write: Option<Vec<u8>>,
 }
 
 /// What a thread waits for, besides time, descriptors and signals.
@@ -272,6 +301,14 @@ impl Thread {
         self.process
             .duplicate(descriptor)
             .map(|ours| self.call.watched.push(Watch::new(ours, events)))
+    }
+
+    /// As in Linux, the call keeps this file even if another thread closes the descriptor.
+    pub(super) fn watch_first_argument(&mut self, events: PollFlags) -> nix::Result<Rc<Watch>> {
+        if self.call.watched.is_empty() {
+            self.watch(self.arguments()[0], events)?;
+        }
+        Ok(self.call.watched[0].clone())
     }
 
     pub(super) fn watched(&self) -> impl Iterator<Item = PollFd<'_>> {

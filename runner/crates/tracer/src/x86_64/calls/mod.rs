@@ -8,6 +8,7 @@ mod machine;
 mod signals;
 mod sockets;
 mod time;
+mod transfers;
 
 use libc::*;
 
@@ -16,24 +17,48 @@ use super::procfs;
 use super::state::{Handled, Step, Tracer};
 use super::thread::Thread;
 
-/// Whether a new call takes virtual time and can end a turn. Reads of files do not, so an execution does not depend on
-/// the length of a file such as `/etc/hosts`. Nor does `execve`, which is tried in each folder of `PATH`.
-pub(super) fn is_scheduling_point(thread: &mut Thread) -> bool {
-    if !matches!(thread.number(), SYS_read | SYS_readv) {
-        return thread.number() != SYS_execve;
-    }
-    let descriptor = thread.arguments()[0];
-    let file = thread.process.describe(descriptor);
-    let can_block = !file.starts_with('/')
-        || !file.starts_with("/proc/") && procfs::can_block(&thread.process, descriptor);
-    if !can_block {
-        thread.call.file = file;
-    }
-    can_block
-}
+/// The calls of `socket_call`.
+#[rustfmt::skip]
+const SOCKET_CALLS: [i64; 13] = [
+    SYS_bind, SYS_listen, SYS_connect, SYS_accept, SYS_accept4, SYS_shutdown, SYS_getsockname, SYS_getpeername,
+    SYS_getsockopt, SYS_setsockopt, SYS_ioctl, SYS_sendto, SYS_sendmsg,
+];
+const READS: [i64; 5] = [SYS_read, SYS_readv, SYS_recvfrom, SYS_recvmsg, SYS_recvmmsg];
 
 impl Tracer<'_> {
+    /// Whether a new call takes virtual time and can end a turn. Reads of files do not, so an execution does not depend
+    /// on the length of a file such as `/etc/hosts`. Nor does `execve`, which is tried in each folder of `PATH`.
+    pub(super) fn is_scheduling_point(&mut self, thread: &mut Thread) -> bool {
+        self.identify_descriptor(thread);
+        thread.call.file.is_empty() && thread.number() != SYS_execve
+    }
+
+    fn identify_descriptor(&mut self, thread: &mut Thread) {
+        let (number, descriptor) = (thread.number(), thread.arguments()[0]);
+        if !READS.contains(&number) && !SOCKET_CALLS.contains(&number) {
+            return;
+        }
+        let file = thread.process.describe(descriptor);
+        thread.call.socket = self.network.find(&file);
+        if let Some(id) = thread.call.socket.filter(|_| !thread.process.is_root()) {
+            self.network.socket(id).user = Some(thread.process.id);
+        } else if READS.contains(&number)
+            && file.starts_with('/')
+            && (file.starts_with("/proc/") || !procfs::can_block(&thread.process, descriptor))
+        {
+            thread.call.file = file;
+        }
+    }
+
     pub(super) fn handle(&mut self, thread: &mut Thread) -> Handled {
+        if !matches!(thread.number(), SYS_futex | SYS_nanosleep | SYS_setsockopt) {
+            self.catch_up()?;
+        }
+        // Another thread may have closed the socket while this one was preempted.
+        if thread.call.socket.is_some() && thread.call.watched.is_empty() && thread.call.has_yielded
+        {
+            self.identify_descriptor(thread);
+        }
         match self.dispatch(thread) {
             // The kernel then ends the wait at once, and restarts the call if the handler asks for that.
             Ok(Step::Wait(_)) if signals::is_interrupted(thread) => Ok(Step::Execute),
@@ -65,6 +90,11 @@ impl Tracer<'_> {
     }
 
     fn dispatch_supported(&mut self, thread: &mut Thread) -> Handled {
+        if let (SYS_connect | SYS_listen, Some(id), false) =
+            (thread.number(), thread.call.socket, thread.call.is_repeated)
+        {
+            self.renew_socket(thread, id)?;
+        }
         match thread.number() {
             SYS_fsync | SYS_fdatasync if !thread.call.is_repeated && !thread.process.is_root() => {
                 Ok(Step::Delay(self.now + self.delays.sync()))
@@ -72,10 +102,9 @@ impl Tracer<'_> {
             _ if thread.call.is_supervised => control::ask_supervisor(thread),
             _ if thread.call.write.is_some() => self.finish_write(thread),
             SYS_futex => self.futex(thread),
-            SYS_read | SYS_readv if !thread.call.file.is_empty() => self.read_file(thread),
-            SYS_read | SYS_readv | SYS_recvfrom | SYS_recvmsg | SYS_recvmmsg => {
-                self.receive(thread)
-            }
+            _ if !thread.call.file.is_empty() => self.read_file(thread),
+            number if READS.contains(&number) => self.receive(thread),
+            SYS_sendfile => self.sendfile(thread),
             SYS_epoll_wait | SYS_epoll_pwait | SYS_epoll_pwait2 => self.epoll(thread),
             SYS_poll | SYS_ppoll => self.poll(thread),
             SYS_select | SYS_pselect6 => self.select(thread),
@@ -84,8 +113,7 @@ impl Tracer<'_> {
             SYS_timerfd_create | SYS_timerfd_settime | SYS_timerfd_gettime => self.timerfd(thread),
             SYS_alarm | SYS_setitimer | SYS_getitimer => self.alarm(thread),
             SYS_socket => self.create_socket(thread),
-            SYS_bind | SYS_listen | SYS_connect | SYS_accept | SYS_accept4 | SYS_getsockname
-            | SYS_getpeername | SYS_getsockopt | SYS_setsockopt => self.socket_call(thread),
+            number if SOCKET_CALLS.contains(&number) => self.socket_call(thread),
             SYS_kill => self.kill(thread),
             SYS_tkill
             | SYS_tgkill

@@ -11,6 +11,8 @@ use crate::x86_64::delays::NEVER;
 use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::thread::{Awaited, Thread};
 
+/// The kernel's internal result for a call that a signal has interrupted.
+const RESTART: i64 = -512;
 const IGNORED_BY_DEFAULT: u64 = (1 << SIGCHLD | 1 << SIGURG | 1 << SIGWINCH | 1 << SIGCONT) >> 1;
 
 /// Whether a signal is pending that would end the thread's wait.
@@ -86,6 +88,14 @@ impl Tracer<'_> {
         self.reap_killed()?;
         self.announce_signal(|it| only.is_none_or(|id| id == it.id.as_raw()));
         Ok(Step::Return(result))
+    }
+
+    /// Ends an emulated call for a pending signal. The kernel restarts it, or makes it fail with EINTR.
+    pub(super) fn interrupt(&mut self, thread: &mut Thread) -> Handled {
+        self.execute_instead(thread, SYS_getpid, &[])?;
+        thread.registers.rax = RESTART as u64;
+        thread.store_registers()?;
+        Ok(Step::Execute)
     }
 
     pub(super) fn await_signal(&self, thread: &mut Thread) -> Handled {

@@ -60,7 +60,7 @@ impl Tracer<'_> {
         let (period, value) = (thread.time(new, 1)?, thread.time(new + 16, 1)?);
         // Disarming it clears the expirations that have not been read.
         thread.write_words(thread.scratch(), [0; 4])?;
-        self.execute_instead(thread, SYS_timerfd_settime, [descriptor, 0, thread.scratch()])?;
+        self.execute_instead(thread, SYS_timerfd_settime, &[descriptor, 0, thread.scratch()])?;
         let due = match value {
             0 => NEVER,
             _ if flags as i32 & TFD_TIMER_ABSTIME == 0 => self.now.saturating_add(value),
