@@ -104,7 +104,7 @@ pub enum Error {
     Uncontrolled {
         /// The process.
         moment: Moment,
-        /// A phrase such as "used a POSIX timer".
+        /// A phrase such as "used ptrace".
         what: String,
     },
     /// No thread can ever run again.

@@ -4,6 +4,7 @@ import ctypes
 import errno
 import fcntl
 import hashlib
+import mmap
 import multiprocessing
 import os
 import random
@@ -196,7 +197,109 @@ def timerfd():
     timer = LIBC.timerfd_create(time.CLOCK_REALTIME, 0)
     deadline = divmod(time.time_ns() + HOUR * 10**9, 10**9)
     LIBC.timerfd_settime(timer, 1, struct.pack("4q", 0, 0, *deadline), None)
-    os.read(timer, 8)
+    copy = os.dup(timer)
+    os.close(timer)
+    os.read(copy, 8)
+
+
+def posix_timer(seconds=HOUR, nanoseconds=0):
+    timer, event = ctypes.c_void_p(), struct.pack("qii48x", 7, signal.SIGRTMIN, 0)
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGRTMIN])
+    LIBC.timer_create(time.CLOCK_MONOTONIC, event, ctypes.byref(timer))
+    LIBC.timer_settime(timer, 0, struct.pack("4q", 0, 0, seconds, nanoseconds), None)
+    info = signal.sigwaitinfo([signal.SIGRTMIN])
+    return info.si_code, info.si_status, LIBC.timer_delete(timer)
+
+
+def signalfd():
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+    file = LIBC.signalfd(-1, struct.pack("q120x", 1 << signal.SIGUSR1 - 1), 0)
+    epoll = select.epoll()
+    epoll.register(file, select.EPOLLIN)
+    for wait in [epoll.poll, lambda: select.select([file], [], [])[0], list]:
+        for delay in [0, 0.05]:
+            subprocess.Popen(f"sleep {delay}; kill -USR1 $PPID", shell=True)
+            time.sleep(0.02)
+            print(len(wait()), os.read(file, 128)[0], epoll.poll(0.01))
+    print(posix_timer(0, 1_000_000))
+
+
+def aio():
+    context, events = ctypes.c_long(), ctypes.create_string_buffer(64)
+    file, done, data = os.memfd_create("log"), os.eventfd(0), ctypes.c_buffer(b"entry")
+    one, brief = ctypes.c_long(1), struct.pack("2q", 0, 1_000_000)
+    LIBC.syscall(206, 8, ctypes.byref(context))
+    # A write and a sync.
+    for command, address, length in [(1, ctypes.addressof(data), 5), (2, 0, 0)]:
+        request = struct.pack("16xhxxiqq16xii", command, file, address, length, 1, done)
+        submit = [209, context, one, ctypes.byref(ctypes.c_char_p(request))]
+        print(LIBC.syscall(208, context, one, one, events, brief))
+        threading.Timer(0.01, LIBC.syscall, submit).start()
+        print(LIBC.syscall(208, context, one, one, events, None), events.raw[16])
+        print(os.eventfd_read(done), os.pread(file, 9, 0))
+
+
+def job_control():
+    signal.signal(signal.SIGCONT, lambda *_: os._exit(5))
+    if (child := os.fork()) == 0:
+        os.kill(os.getpid(), signal.SIGSTOP)
+        time.sleep(HOUR)
+    print(os.waitpid(child, os.WUNTRACED)[1])
+    os.kill(child, signal.SIGCONT)
+    print(os.waitpid(child, 0)[1])
+    client, server = connected()
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGIO, signal.SIGSEGV])
+    fcntl.fcntl(server, fcntl.F_SETOWN, os.getpid())
+    fcntl.fcntl(server, fcntl.F_SETFL, os.O_ASYNC)
+    threading.Timer(0.01, client.send, [b"."]).start()
+    print(signal.sigwait([signal.SIGIO]))
+    code = mmap.mmap(-1, 4096, prot=7)
+    code.write(b"\x0f\x31\xc3")  # rdtsc; ret
+    signal.signal(signal.SIGSEGV, print)
+    ctypes.CFUNCTYPE(None)(ctypes.addressof(ctypes.c_char.from_buffer(code)))()
+    print(LIBC.signal(signal.SIGSEGV, None) != 0)
+
+
+def robust_mutex():
+    mutex = ctypes.byref(ctypes.c_char.from_buffer(mmap.mmap(-1, 4096)))
+    kind, locked = ctypes.create_string_buffer(8), multiprocessing.Semaphore(0)
+    LIBC.pthread_mutexattr_setpshared(kind, 1)
+    LIBC.pthread_mutexattr_setrobust(kind, 1)
+    LIBC.pthread_mutex_init(mutex, kind)
+    if os.fork() == 0:
+        LIBC.pthread_mutex_lock(mutex)
+        locked.release()
+        time.sleep(0.05)
+        os._exit(0)
+    locked.acquire()
+    print(errno.errorcode[LIBC.pthread_mutex_lock(mutex)])
+
+
+def socket_options():
+    first = socket.create_server(("127.0.0.1", 0), reuse_port=True)
+    address, brief = first.getsockname(), struct.pack("2q", 0, 20_000)
+    first.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, brief)
+    second = socket.create_server(address, reuse_port=True)
+    _clients = [socket.create_connection(address) for _ in range(40)]
+    print(attempt(first.accept()[0].recv, 1), second.accept()[1][0])
+    print(f":{address[1]:04X} " in Path("/proc/net/tcp").read_text())
+    print(attempt(first.setsockopt, socket.IPPROTO_TCP, 999, 1))
+    print(fcntl.ioctl(first, 0x8915, b"lo".ljust(40, b"\0"))[20:24])
+    for listener in [first, second]:
+        listener.shutdown(socket.SHUT_RD)
+    print(attempt(first.accept), attempt(socket.create_connection, address))
+    first = socket.socket()
+    first.bind(("127.0.0.1", 0))
+    print(attempt(socket.socket().bind, first.getsockname()))
+    client, epoll = socket.socket(), select.epoll()
+    epoll.register(client, select.EPOLLOUT)
+    print(attempt(client.connect, first.getsockname()), first.listen())
+    print(client.connect(first.getsockname()), epoll.poll()[0][1])
+    file, size = os.memfd_create("snapshot"), 16 << 20
+    os.truncate(file, size)
+    threading.Thread(target=os.sendfile, args=[client.fileno(), file, 0, size]).start()
+    print(len(first.accept()[0].recv(size, socket.MSG_WAITALL)))
+    print(client.recv(1), client.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1))
 
 
 def waits():
@@ -215,6 +318,7 @@ def waits():
         lambda: (signal.alarm(HOUR), signal.pause()),
         lambda: subprocess.call(["sleep", str(HOUR)]),
         timerfd,
+        posix_timer,
     ]:
         file.write_text("now")
         wait()
@@ -269,10 +373,8 @@ def spin():
         pass
 
 
-def posix_timer():
-    timer = ctypes.c_void_p()
-    LIBC.timer_create(time.CLOCK_MONOTONIC, None, ctypes.byref(timer))
-    LIBC.timer_settime(timer, 0, struct.pack("4q", 0, 0, 1, 0), None)
+def urgent_data():
+    connected()[0].send(b"!", socket.MSG_OOB)
 
 
 def fifo():

@@ -87,9 +87,8 @@ fn repeated(program: &str, seed: u64) -> Option<String> {
 
 #[test]
 fn programs_get_the_same_results_as_from_linux() {
-    for (program, seed) in
-        ["sockets", "transfer", "signals", "children", "locks"].into_iter().zip(1..)
-    {
+    let programs = "sockets socket_options transfer signals signalfd job_control children locks robust_mutex aio";
+    for (program, seed) in programs.split(' ').zip(1..) {
         let Some(output) = repeated(program, seed) else { return };
         assert_eq!(
             output,
@@ -110,7 +109,7 @@ fn random_socket_calls_agree_with_loopback_tcp() {
 #[test]
 fn every_wait_takes_its_time_on_the_virtual_clock() {
     let Some(output) = repeated("waits", 1) else { return };
-    assert_eq!(output, "3600\n".repeat(10) + "done\n");
+    assert_eq!(output, "3600\n".repeat(11) + "done\n");
 }
 
 #[test]
@@ -140,7 +139,7 @@ fn what_cannot_be_controlled_is_an_error() {
     let Some(folder) = folder() else { return };
     let cases = [
         ("spin", "began to spin"),
-        ("posix_timer", "used a POSIX timer"),
+        ("urgent_data", "MSG_OOB"),
         ("fifo", "unsupported system call 257"),
         ("deadlock", "wait for each other"),
     ];

@@ -19,8 +19,10 @@ const INTERCEPTED: &[i64] = &[
     SYS_wait4, SYS_waitid, SYS_exit, SYS_exit_group, SYS_execve, SYS_execveat,
     SYS_clock_gettime, SYS_gettimeofday, SYS_time, SYS_times, SYS_getrusage, SYS_sysinfo, SYS_getrandom,
     SYS_getcpu, SYS_sched_getaffinity, SYS_sched_setaffinity,
-    SYS_timerfd_create, SYS_timerfd_settime, SYS_timerfd_gettime, SYS_alarm, SYS_setitimer, SYS_getitimer,
-    SYS_timer_settime, SYS_io_submit, SYS_semtimedop, SYS_mq_timedsend, SYS_mq_timedreceive, SYS_ptrace,
+    SYS_timerfd_settime, SYS_timerfd_gettime, SYS_alarm, SYS_setitimer, SYS_getitimer,
+    SYS_timer_create, SYS_timer_settime, SYS_timer_gettime, SYS_timer_getoverrun, SYS_timer_delete,
+    SYS_io_submit, SYS_io_getevents, SYS_adjtimex, SYS_clock_adjtime,
+    SYS_semtimedop, SYS_mq_timedsend, SYS_mq_timedreceive, SYS_ptrace,
     LOAD_FAILED,
 ];
 /// The calls that are intercepted if the argument with this index passes a test.
@@ -37,11 +39,16 @@ const CONDITIONAL: &[(i64, u32, Test)] = &[
     (SYS_ioctl, 1, Test::Is(SIOCGIFADDR as i32)),
     (SYS_ioctl, 1, Test::Is(SIOCGIFBRDADDR as i32)),
     (SYS_ioctl, 1, Test::Is(SIOCGIFNETMASK as i32)),
+    // These choose the process that gets SIGIO. The second is `F_SETOWN_EX`.
+    (SYS_fcntl, 1, Test::Is(F_SETOWN)),
+    (SYS_fcntl, 1, Test::Is(15)),
+    (SYS_rt_sigaction, 0, Test::Is(SIGSEGV)),
     (SYS_prctl, 0, Test::Is(CONTROL)),
 ];
-/// Newer calls for which programs have a fallback. The last three are `futex_wake`, `futex_wait` and `futex_requeue`.
+/// Newer calls for which programs have a fallback.
+/// The last four are `io_pgetevents`, `futex_wake`, `futex_wait` and `futex_requeue`.
 const MISSING: &[i64] =
-    &[SYS_rseq, SYS_io_uring_setup, SYS_perf_event_open, SYS_futex_waitv, 454, 455, 456];
+    &[SYS_rseq, SYS_io_uring_setup, SYS_perf_event_open, SYS_futex_waitv, 333, 454, 455, 456];
 
 #[derive(Clone, Copy)]
 enum Test {

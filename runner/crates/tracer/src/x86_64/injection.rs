@@ -5,6 +5,7 @@ use nix::errno::Errno;
 use nix::sys::ptrace;
 
 use super::kernel;
+use super::procfs::SignalSets;
 use super::state::Tracer;
 use super::thread::Thread;
 use crate::Error;
@@ -73,5 +74,32 @@ impl Tracer<'_> {
         self.run_until(thread, SECCOMP_STOP)?;
         kernel::change_signal_mask(thread.id, |_| mask)?;
         Ok(result)
+    }
+
+    /// If an emulated instruction raises SIGSEGV while that is blocked, the kernel unblocks it and removes its handler.
+    pub(super) fn restore_segv_handler(&mut self, thread: &Thread) -> Result<(), Error> {
+        let (Some(action), segv) =
+            (thread.process.segv_action.get(), SignalSets::bit(libc::SIGSEGV))
+        else {
+            return Ok(());
+        };
+        if SignalSets::of(thread.id).caught & segv != 0 {
+            return Ok(());
+        }
+        let mask = kernel::change_signal_mask(thread.id, |_| !0)?;
+        thread.write_words(thread.scratch(), action)?;
+        let call = registers_for(thread, -1, &[libc::SIGSEGV as u64, thread.scratch(), 0, 8]);
+        ptrace::setregs(
+            thread.id,
+            user_regs_struct {
+                rax: libc::SYS_rt_sigaction as u64,
+                rip: self.vdso.syscall_instruction(),
+                ..call
+            },
+        )?;
+        self.run_until(thread, SECCOMP_STOP)?;
+        self.execute(thread)?;
+        kernel::change_signal_mask(thread.id, |_| mask | segv)?;
+        Ok(thread.store_registers()?)
     }
 }

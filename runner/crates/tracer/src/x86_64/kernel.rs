@@ -16,6 +16,8 @@ use nix::errno::Errno;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 use nix::unistd::{ForkResult, Pid};
 
+use super::delays::SECOND;
+
 /// A bit for each clock id that follows the wall clock.
 pub(super) const WALL_CLOCKS: u32 = 0x921;
 /// The virtual wall clock minus the monotonic clock. An execution starts at 2027-01-15T08:00:00Z.
@@ -230,4 +232,75 @@ pub(super) fn resume(thread: Pid, signal: i32, stops_at_all_calls: bool) -> nix:
     // SAFETY: both requests ignore the address, and take a number as their data.
     Errno::result(unsafe { libc::ptrace(request, thread.as_raw(), 0_usize, c_long::from(signal)) })
         .map(drop)
+}
+
+/// Disarms a timerfd, and stores a number as its interval.
+pub(super) fn tag_timer(timer: &OwnedFd, tag: i64) -> nix::Result<()> {
+    let times = [tag / SECOND, tag % SECOND, 0, 0];
+    // SAFETY: the call reads an `itimerspec`, which is four words.
+    Errno::result(unsafe {
+        libc::syscall(libc::SYS_timerfd_settime, timer.as_raw_fd(), 0, &raw const times, 0_usize)
+    })
+    .map(drop)
+}
+
+pub(super) fn timer_tag(timer: &OwnedFd) -> nix::Result<i64> {
+    let mut times = [0_i64; 4];
+    // SAFETY: the call writes an `itimerspec`.
+    Errno::result(unsafe {
+        libc::syscall(libc::SYS_timerfd_gettime, timer.as_raw_fd(), &raw mut times)
+    })?;
+    Ok(times[0] * SECOND + times[1])
+}
+
+/// Sends the signal of a POSIX timer. `fields` are its id with the overruns, and its value.
+pub(super) fn send_timer_signal(
+    process: Pid,
+    thread: Option<Pid>,
+    signal: i32,
+    fields: [i64; 2],
+) -> nix::Result<()> {
+    let (mut info, process) = ([0_i64; 16], process.as_raw());
+    info[..4].copy_from_slice(&[
+        signal.into(),
+        libc::SI_TIMER.cast_unsigned().into(),
+        fields[0],
+        fields[1],
+    ]);
+    Errno::result(match thread {
+        // SAFETY: the call reads a `siginfo_t`, which is 16 words.
+        Some(thread) => unsafe {
+            libc::syscall(
+                libc::SYS_rt_tgsigqueueinfo,
+                process,
+                thread.as_raw(),
+                signal,
+                &raw const info,
+            )
+        },
+        // SAFETY: as above.
+        None => unsafe {
+            libc::syscall(libc::SYS_rt_sigqueueinfo, process, signal, &raw const info)
+        },
+    })
+    .map(drop)
+}
+
+/// Whether the signal of a POSIX timer is queued for a stopped thread, or for its process if `is_shared`.
+pub(super) fn has_timer_signal(thread: Pid, is_shared: bool, timer: i32) -> bool {
+    const PEEK: c_long = 0x4209;
+    let mut infos = [[0_i32; 32]; 64];
+    let request =
+        libc::ptrace_peeksiginfo_args { off: 0, flags: is_shared.into(), nr: infos.len() as i32 };
+    // SAFETY: the call reads `request`, and writes at most `nr` values of `siginfo_t`.
+    unsafe {
+        libc::syscall(
+            libc::SYS_ptrace,
+            PEEK,
+            c_long::from(thread.as_raw()),
+            &raw const request,
+            &raw mut infos,
+        )
+    };
+    infos.iter().any(|it| it[2] == libc::SI_TIMER && it[4] == timer)
 }

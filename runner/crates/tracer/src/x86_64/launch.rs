@@ -58,6 +58,7 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         early_events: BTreeMap::new(),
         poller: poller.clone(),
         ready: Vec::new(),
+        has_interrupted: false,
         timers: BTreeMap::new(),
         network: Network::new(poller)?,
         file_times,

@@ -12,6 +12,7 @@ use nix::unistd::Pid;
 use super::delays::NEVER;
 use super::state::Tracer;
 use super::thread::{Awaited, Process, Thread};
+use super::timer::TimerId;
 use crate::{Error, FOLDER, Frozen};
 
 /// The code segment of a 64-bit process.
@@ -39,6 +40,8 @@ impl Tracer<'_> {
         let process = thread.process.clone();
         self.threads.retain(|other| other.process.id != process.id);
         self.wake_all(Awaited::Vfork(process.id));
+        self.timers.retain(|id, _| !matches!(id, TimerId::Posix(owner, _) if *owner == process.id));
+        process.segv_action.take();
         if process.parent == Some(self.root) {
             let log = process.describe(2);
             let file = if log.starts_with(FOLDER) {
@@ -58,7 +61,7 @@ impl Tracer<'_> {
         self.vdso.install(thread)
     }
 
-    fn wake_all(&mut self, awaited: Awaited) {
+    pub(super) fn wake_all(&mut self, awaited: Awaited) {
         self.threads.iter_mut().filter(|it| it.awaits == Some(awaited)).for_each(Thread::wake);
     }
 
@@ -69,16 +72,21 @@ impl Tracer<'_> {
         }
     }
 
-    /// The kernel has changed the futex on which a thread is joined, and those of its robust mutexes.
     pub(super) fn after_thread_exit(&mut self, process: &Process) -> Result<(), Error> {
-        for thread in self.threads.iter_mut().filter(|it| it.process.id == process.id) {
-            if let Some(Awaited::Futex { address, value, .. }) = thread.awaits
+        self.wake_changed_futexes(process);
+        self.reap_killed()
+    }
+
+    /// When a thread exits, the kernel changes the futex on which it is joined, and those of its robust mutexes.
+    fn wake_changed_futexes(&mut self, process: &Process) {
+        for thread in &mut self.threads {
+            if let Some(Awaited::Futex { address, value, is_shared, .. }) = thread.awaits
+                && (is_shared || thread.process.id == process.id)
                 && thread.integer(address) != Ok(value)
             {
                 thread.wake();
             }
         }
-        self.reap_killed()
     }
 
     /// Waits until all threads of a dying process are gone, so that its descriptors close at a known step.
@@ -98,7 +106,8 @@ impl Tracer<'_> {
         }
         drop(threads);
         process.supervisor.take();
-        self.timers.retain(|(owner, _), _| *owner != process.id);
+        self.timers.retain(|id, _| !matches!(id, TimerId::Interval(owner, _) | TimerId::Posix(owner, _) if *owner == process.id));
+        self.wake_changed_futexes(process);
         // Its zombies are now children of the tracer.
         self.collect_events();
         self.early_events.retain(|_, event| !event.has_exited);

@@ -18,6 +18,7 @@ mod scheduler;
 mod state;
 mod stops;
 mod thread;
+mod timer;
 mod vdso;
 
 pub use launch::trace;

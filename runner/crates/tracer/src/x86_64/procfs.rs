@@ -10,11 +10,10 @@ use super::thread::Process;
 
 pub(super) const MEMORY_BYTES: i64 = 8 << 30;
 /// Files that appear empty, by the start of their path below `/proc` or a process's folder.
-const EMPTY: [&str; 12] = [
+const EMPTY: [&str; 11] = [
     "cgroup",
     "diskstats",
     "interrupts",
-    "io",
     "net/netstat",
     "net/snmp",
     "pressure/",
@@ -53,6 +52,17 @@ pub(super) fn contents(path: &str, now: i64, is_paused: impl Fn(Pid) -> bool) ->
             "cpu  0 0 0 {seconds}00 0 0 0 0 0 0\ncpu0 0 0 0 {seconds}00 0 0 0 0 0 0\nbtime 1799999000\n"
         ),
         "status" => real()?.lines().map(|line| status_line(line, state) + "\n").collect(),
+        "io" => [
+            "rchar",
+            "wchar",
+            "syscr",
+            "syscw",
+            "read_bytes",
+            "write_bytes",
+            "cancelled_write_bytes",
+        ]
+        .map(|it| format!("{it}: 0\n"))
+        .concat(),
         "statm" => "16384 16384 0 0 0 0 0\n".into(),
         "loadavg" => "0.00 0.00 0.00 1/1 1\n".into(),
         "uptime" => format!("{seconds}.00 {seconds}.00\n"),
@@ -101,4 +111,33 @@ fn status_line(line: &str, state: &str) -> String {
         _ => value,
     };
     format!("{key}:\t{value}")
+}
+
+/// The signal sets of a thread. Signal 1 is the lowest bit.
+pub(super) struct SignalSets {
+    pub(super) pending: u64,
+    pub(super) blocked: u64,
+    pub(super) ignored: u64,
+    pub(super) caught: u64,
+}
+
+impl SignalSets {
+    pub(super) fn of(thread: Pid) -> Self {
+        let status = fs::read(format!("/proc/{thread}/status")).unwrap_or_default();
+        let status = String::from_utf8_lossy(&status);
+        let set = |label: &str| {
+            let text = status.split_once(label).and_then(|(_, rest)| rest.get(..16));
+            text.and_then(|it| u64::from_str_radix(it, 16).ok()).unwrap_or(0)
+        };
+        Self {
+            pending: set("SigPnd:\t") | set("ShdPnd:\t"),
+            blocked: set("SigBlk:\t"),
+            ignored: set("SigIgn:\t"),
+            caught: set("SigCgt:\t"),
+        }
+    }
+
+    pub(super) fn bit(signal: i32) -> u64 {
+        1 << (signal - 1)
+    }
 }

@@ -101,6 +101,9 @@ impl Tracer<'_> {
 
     fn wake_ready(&mut self) -> Result<(), Error> {
         while self.catch_up()? {}
+        if self.processes.values().any(|it| it.has_async_io.get()) {
+            self.announce_signal(|it| it.process.has_async_io.get());
+        }
         if self.ready.is_empty() {
             return Ok(());
         }
@@ -164,7 +167,7 @@ impl Tracer<'_> {
                 return Ok(TurnEnd::ProcessDied);
             }
             let event = self.next_event(thread.id, &thread.process)?;
-            self.now = self.vdso.now();
+            let resumed_at = std::mem::replace(&mut self.now, self.vdso.now());
             if event.has_exited {
                 let is_alone = thread.number() == libc::SYS_exit && thread.id != thread.process.id;
                 if !is_alone && ![libc::SIGKILL, libc::SIGTERM].contains(&event.status) {
@@ -174,6 +177,8 @@ impl Tracer<'_> {
             }
             thread.load_registers()?;
             self.on_stop(thread, event)?;
+            thread.cpu_time += self.now - resumed_at;
+            thread.process.cpu_time.update(|it| it + self.now - resumed_at);
             if thread.due != 0 {
                 break;
             }
@@ -210,6 +215,7 @@ impl Tracer<'_> {
 
     /// Sets the thread's `due` if its turn ends.
     fn on_stop(&mut self, thread: &mut Thread, event: WaitEvent) -> Result<(), Error> {
+        let is_blocked = std::mem::take(&mut self.has_interrupted);
         match event.status >> 8 {
             libc::PTRACE_EVENT_SECCOMP => self.on_call(thread)?,
             kind @ (libc::PTRACE_EVENT_CLONE
@@ -218,13 +224,21 @@ impl Tracer<'_> {
                 self.on_clone(thread, kind == libc::PTRACE_EVENT_VFORK)?;
             }
             libc::PTRACE_EVENT_EXEC => self.on_exec(thread)?,
-            libc::PTRACE_EVENT_STOP => self.on_blocked(thread)?,
+            kind if is_blocked
+                && (kind == libc::PTRACE_EVENT_STOP || event.status == SYSCALL_STOP) =>
+            {
+                self.on_blocked(thread)?
+            }
+            // Every thread reports a SIGCONT in this way.
+            libc::PTRACE_EVENT_STOP => {}
             _ if event.status == SYSCALL_STOP => self.on_any_call(thread)?,
-            _ if event.status == libc::SIGSTOP => thread.process.is_paused.set(true),
+            _ if event.status == libc::SIGSTOP => self.set_paused(&thread.process, libc::SIGSTOP),
             _ => {
                 self.now += INSTRUCTION_NS;
                 if event.status != libc::SIGSEGV || !instructions::emulate(thread, self.now)? {
                     thread.signal = event.status;
+                } else {
+                    self.restore_segv_handler(thread)?;
                 }
             }
         }

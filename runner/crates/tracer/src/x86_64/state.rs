@@ -12,6 +12,7 @@ use super::file_times::FileTimes;
 use super::network::Network;
 use super::poller::{Poller, Source};
 use super::thread::{Process, Thread};
+use super::timer::{Timer, TimerId};
 use super::vdso::Vdso;
 use crate::{Error, Host, Settings};
 
@@ -30,22 +31,17 @@ pub(super) struct Tracer<'a> {
     pub(super) zombies: Vec<(Pid, Option<Pid>)>,
     /// Events that arrived while the tracer waited for another thread.
     pub(super) early_events: BTreeMap<Pid, WaitEvent>,
+    /// Whether the tracer has interrupted the running thread, because it blocked in the kernel.
+    pub(super) has_interrupted: bool,
     pub(super) poller: Rc<Poller>,
     /// The watches that have become ready since threads were last woken.
     pub(super) ready: Vec<u64>,
-    /// By process and timerfd. The entry without a descriptor is the process's `alarm`.
-    pub(super) timers: BTreeMap<(Pid, Option<u32>), Timer>,
+    pub(super) timers: BTreeMap<TimerId, Timer>,
     pub(super) network: Network,
     pub(super) file_times: FileTimes,
     pub(super) vdso: Vdso,
     pub(super) delays: Delays,
     pub(super) digest: Digest,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Timer {
-    pub(super) due: i64,
-    pub(super) period: i64,
 }
 
 /// A handler's decision on a call.

@@ -109,6 +109,7 @@ impl Tracer<'_> {
         if RETRIED.contains(&number)
             || WRITES.contains(&number) && procfs::can_block(process, descriptor)
         {
+            self.has_interrupted = true;
             return Ok(ptrace::interrupt(thread)?);
         }
         watchdog.ticks_asleep += 1;

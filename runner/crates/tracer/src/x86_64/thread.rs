@@ -34,6 +34,15 @@ pub(super) struct Process {
     /// See [`Moment::label`].
     pub(super) label: RefCell<String>,
     pub(super) is_paused: Cell<bool>,
+    /// The status with which `wait4` has yet to report that it was stopped or continued.
+    pub(super) unreported_status: Cell<Option<i32>>,
+    pub(super) has_signalfd: Cell<bool>,
+    /// Whether it may get SIGIO, which no intercepted call announces.
+    pub(super) has_async_io: Cell<bool>,
+    /// Its `sigaction` for SIGSEGV, if that has a handler.
+    pub(super) segv_action: Cell<Option<[i64; 4]>>,
+    /// The virtual time in which its threads have run.
+    pub(super) cpu_time: Cell<i64>,
     pub(super) stalled_until: Cell<i64>,
     pub(super) next_stall: Cell<i64>,
     pub(super) clocks: Cell<Clocks>,
@@ -53,6 +62,11 @@ impl Process {
             label: parent.map_or_else(|| RefCell::new("the runner".into()), |it| it.label.clone()),
             epolls: RefCell::default(),
             is_paused: Cell::default(),
+            unreported_status: Cell::default(),
+            has_signalfd: parent.map(|it| it.has_signalfd.clone()).unwrap_or_default(),
+            has_async_io: Cell::default(),
+            segv_action: parent.map(|it| it.segv_action.clone()).unwrap_or_default(),
+            cpu_time: Cell::default(),
             stalled_until: Cell::default(),
             next_stall: Cell::default(),
             clocks: parent.map(|it| it.clocks.clone()).unwrap_or_default(),
@@ -74,6 +88,10 @@ impl Process {
     }
 
     pub(super) fn watch_epoll(&self, descriptor: u64) -> nix::Result<Rc<Watch>> {
+        // A registration would hide the events of a signalfd from calls that are not intercepted.
+        if self.has_signalfd.get() {
+            return Ok(Watch::new(self.duplicate(descriptor)?, PollFlags::POLLIN));
+        }
         let (mut epolls, theirs) = (self.epolls.borrow_mut(), descriptor as RawFd);
         if !epolls.get(&theirs).is_some_and(|it| kernel::is_same_file(it.as_fd(), self.id, theirs))
         {
@@ -125,6 +143,11 @@ impl Process {
     }
 }
 
+/// Negative ids stand for the CPU time of a given thread or process.
+pub(super) fn is_cpu_clock(clock: i32) -> bool {
+    matches!(clock, ..0 | libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID)
+}
+
 fn is_wall(clock: i32) -> bool {
     (0..32).contains(&clock) && WALL_CLOCKS >> clock & 1 == 1
 }
@@ -165,6 +188,8 @@ pub(super) enum Awaited {
         is_shared: bool,
     },
     ChildExit,
+    /// Results in this context of Linux AIO.
+    Io(u64),
     /// The `exec` or exit of a child that uses its memory.
     Vfork(Pid),
     Supervisor,
@@ -188,6 +213,7 @@ pub(super) struct Thread {
     pub(super) signal: i32,
     /// The number of its latest calls that were all `sched_yield`.
     pub(super) yields: i64,
+    pub(super) cpu_time: i64,
     pub(super) random: Random,
     pub(super) registers: Box<user_regs_struct>,
 }
@@ -206,6 +232,7 @@ impl Thread {
             call: Box::default(),
             signal: 0,
             yields: 0,
+            cpu_time: 0,
             random: Random(seed),
             registers: Box::new(ptrace::getregs(id)?),
         })
@@ -276,8 +303,13 @@ impl Thread {
     }
 
     /// Reads a `timespec` (`unit` 1) or a `timeval` (1,000) as nanoseconds. A null pointer gives [`NEVER`].
+    /// An invalid time fails with EDOM, which no call of the tracer itself returns.
     pub(super) fn time(&self, address: u64, unit: i64) -> nix::Result<i64> {
         let [seconds, rest] = if address == 0 { [NEVER, 0] } else { self.words(address)? };
+        // Only `select` accepts a fraction of more than a second.
+        if seconds < 0 || rest < 0 || rest >= SECOND / unit && self.number() != libc::SYS_select {
+            return Err(Errno::EDOM);
+        }
         Ok(seconds.saturating_mul(SECOND).saturating_add(rest.saturating_mul(unit)))
     }
 
@@ -313,6 +345,11 @@ impl Thread {
 
     pub(super) fn watched(&self) -> impl Iterator<Item = PollFd<'_>> {
         self.call.watched.iter().map(|it| PollFd::new(it.as_fd(), it.events))
+    }
+
+    pub(super) fn waits_to_read(&self, descriptor: u64) -> bool {
+        let mut reads = self.call.watched.iter().filter(|it| it.events.contains(PollFlags::POLLIN));
+        reads.any(|it| kernel::is_same_file(it.as_fd(), self.id, descriptor as RawFd))
     }
 
     pub(super) fn is_ready(&self) -> nix::Result<bool> {

@@ -78,6 +78,11 @@ impl Vdso {
         self.clock.iter().zip(words).for_each(|(shared, word)| shared.store(word, Relaxed));
     }
 
+    /// The address of the `syscall` in our `clock_getres`.
+    pub(super) fn syscall_instruction(&self) -> u64 {
+        ADDRESS + (self.length - 2 * PAGE + 4 * FUNCTION_BYTES + 5) as u64
+    }
+
     /// The published time, plus what reading the clock has cost since.
     pub(super) fn now(&self) -> i64 {
         self.clock[0].load(Relaxed)

@@ -16,6 +16,11 @@ whitewater_vdso:
     mov %es, %eax                   # Set only in FUSE threads, which must not advance the clock.
     test %ax, %ax
     jnz .Lfuse
+    lea -2(%rdi), %eax              # The tracer answers for CPU clocks and unknown ones.
+    cmp $1, %eax
+    jbe .Lask
+    cmp $11, %edi
+    ja .Lask
     addq $200, .Lnow(%rip)
     mov .Lnow(%rip), %rax
     cmp .Lyield_at(%rip), %rax
@@ -26,12 +31,10 @@ whitewater_vdso:
 1:  mov .Lmonotonic_offset(%rip), %rdx
     mov .Lwall_offset(%rip), %r8
 .Lconvert:
-    cmp $11, %edi
-    ja 2f
     mov ${wall_clocks}, %ecx
     bt %edi, %ecx
     cmovc %r8, %rdx
-2:  add %rdx, %rax
+    add %rdx, %rax
     xor %edx, %edx
     mov $1000000000, %ecx
     div %rcx
@@ -92,6 +95,10 @@ whitewater_vdso:
 # clock_getres
 .org .Lcode + 512
     mov $229, %eax
+    syscall
+    ret
+.Lask:
+    mov $228, %eax
     syscall
     ret
 

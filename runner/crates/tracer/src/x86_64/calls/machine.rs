@@ -5,13 +5,22 @@ use libc::*;
 use crate::x86_64::delays::{MICROSECOND, SECOND};
 use crate::x86_64::procfs::MEMORY_BYTES;
 use crate::x86_64::state::{Handled, Step};
-use crate::x86_64::thread::Thread;
+use crate::x86_64::thread::{Thread, is_cpu_clock};
 
 pub(super) fn answer(thread: &mut Thread, now: i64) -> Handled {
     let [first, second, third, ..] = thread.arguments();
     let wall = thread.process.read_clock(CLOCK_REALTIME, now);
     let (written, result) = match thread.number() {
         SYS_getrandom => (Ok(()), thread.write_random(first, second)?),
+        SYS_clock_gettime if first as i32 > CLOCK_TAI => return Ok(Step::Execute),
+        SYS_clock_gettime if first as i32 == CLOCK_THREAD_CPUTIME_ID => {
+            (thread.write_time(second, thread.cpu_time, 1), 0)
+        }
+        SYS_clock_gettime if is_cpu_clock(first as i32) => {
+            (thread.write_time(second, thread.process.cpu_time.get(), 1), 0)
+        }
+        SYS_adjtimex => return clock_status(thread, first, wall),
+        SYS_clock_adjtime => return clock_status(thread, second, wall),
         SYS_clock_gettime => {
             (thread.write_time(second, thread.process.read_clock(first as i32, now), 1), 0)
         }
@@ -39,4 +48,14 @@ pub(super) fn answer(thread: &mut Thread, now: i64) -> Handled {
     };
     written?;
     Ok(Step::Return(result))
+}
+
+/// Fills in a `timex` for a clock that is synchronized and cannot be adjusted.
+fn clock_status(thread: &Thread, address: u64, wall: i64) -> Handled {
+    if ![0, ADJ_OFFSET_SS_READ].contains(&thread.integer(address)?) {
+        return Ok(Step::fail(EPERM));
+    }
+    thread.write(address, &[0; size_of::<timex>()])?;
+    thread.write_time(address + std::mem::offset_of!(timex, time) as u64, wall, MICROSECOND)?;
+    Ok(Step::Return(TIME_OK.into()))
 }

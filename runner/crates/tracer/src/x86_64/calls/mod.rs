@@ -1,13 +1,16 @@
 //! The handlers of intercepted system calls. A handler never lets the kernel execute a call that would block.
 #![expect(non_upper_case_globals, reason = "patterns use libc's names for system calls")]
 
+mod aio;
 mod control;
 mod descriptors;
 mod futex;
 mod machine;
+mod signalfd;
 mod signals;
 mod sockets;
 mod time;
+mod timers;
 mod transfers;
 
 use libc::*;
@@ -59,11 +62,18 @@ impl Tracer<'_> {
         {
             self.identify_descriptor(thread);
         }
-        match self.dispatch(thread) {
+        let handled = self.dispatch(thread);
+        if let Ok(Step::Wait(_) | Step::Execute) = handled
+            && let Some(step) = self.poll_signalfds(thread)?
+        {
+            return Ok(step);
+        }
+        match handled {
             // The kernel then ends the wait at once, and restarts the call if the handler asks for that.
             Ok(Step::Wait(_)) if signals::is_interrupted(thread) => Ok(Step::Execute),
             Err(error) => match error.errno() {
                 Some(errno @ (EFAULT | EBADF)) => Ok(Step::fail(errno)),
+                Some(EDOM) => Ok(Step::fail(EINVAL)),
                 _ => Err(error),
             },
             step => step,
@@ -73,9 +83,6 @@ impl Tracer<'_> {
     fn dispatch(&mut self, thread: &mut Thread) -> Handled {
         let is_main = thread.id == thread.process.id;
         let unsupported = match thread.number() {
-            SYS_timer_settime => "used a POSIX timer",
-            SYS_signalfd | SYS_signalfd4 => "used signalfd",
-            SYS_io_submit => "used Linux AIO",
             SYS_semtimedop => "used a System V semaphore",
             SYS_mq_timedsend | SYS_mq_timedreceive => "used a POSIX message queue",
             SYS_ptrace => "used ptrace",
@@ -96,7 +103,9 @@ impl Tracer<'_> {
             self.renew_socket(thread, id)?;
         }
         match thread.number() {
-            SYS_fsync | SYS_fdatasync if !thread.call.is_repeated && !thread.process.is_root() => {
+            SYS_fsync | SYS_fdatasync | SYS_io_submit
+                if !thread.call.is_repeated && !thread.process.is_root() =>
+            {
                 Ok(Step::Delay(self.now + self.delays.sync()))
             }
             _ if thread.call.is_supervised => control::ask_supervisor(thread),
@@ -110,8 +119,14 @@ impl Tracer<'_> {
             SYS_select | SYS_pselect6 => self.select(thread),
             SYS_nanosleep | SYS_clock_nanosleep => self.sleep(thread),
             SYS_sched_yield => Ok(self.yield_turn(thread)),
-            SYS_timerfd_create | SYS_timerfd_settime | SYS_timerfd_gettime => self.timerfd(thread),
+            SYS_timerfd_settime | SYS_timerfd_gettime => self.timerfd(thread),
             SYS_alarm | SYS_setitimer | SYS_getitimer => self.alarm(thread),
+            SYS_timer_create..=SYS_timer_delete => self.posix_timer(thread),
+            SYS_io_submit => self.submit_io(thread),
+            SYS_io_getevents => self.await_io(thread),
+            SYS_signalfd | SYS_signalfd4 | SYS_fcntl | SYS_rt_sigaction => {
+                signals::note_setup(thread)
+            }
             SYS_socket => self.create_socket(thread),
             number if SOCKET_CALLS.contains(&number) => self.socket_call(thread),
             SYS_kill => self.kill(thread),

@@ -1,15 +1,14 @@
 //! Signals, and waiting for children. The kernel queues and delivers signals; the tracer wakes a thread that can take them.
 
-use std::fs;
-
 use libc::*;
 use nix::poll::PollFlags;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::{self, Pid};
 
 use crate::x86_64::delays::NEVER;
+use crate::x86_64::procfs::SignalSets;
 use crate::x86_64::state::{Handled, Step, Tracer};
-use crate::x86_64::thread::{Awaited, Thread};
+use crate::x86_64::thread::{Awaited, Process, Thread};
 
 /// The kernel's internal result for a call that a signal has interrupted.
 const RESTART: i64 = -512;
@@ -20,20 +19,41 @@ pub(super) fn is_interrupted(thread: &mut Thread) -> bool {
     if !thread.may_have_signal {
         return false;
     }
-    let status = fs::read(format!("/proc/{}/status", thread.id)).unwrap_or_default();
-    let status = String::from_utf8_lossy(&status);
-    let set = |label: &str| {
-        let text = status.lines().find_map(|line| line.strip_prefix(label));
-        text.and_then(|it| u64::from_str_radix(it.trim(), 16).ok()).unwrap_or(0)
-    };
-    let pending = set("SigPnd:") | set("ShdPnd:");
+    let SignalSets { pending, blocked, ignored, caught } = SignalSets::of(thread.id);
     thread.may_have_signal = pending != 0;
-    let ignored = set("SigIgn:") | IGNORED_BY_DEFAULT & !set("SigCgt:");
-    let blocked = thread.call.signal_mask.unwrap_or_else(|| set("SigBlk:"));
+    let ignored = ignored | IGNORED_BY_DEFAULT & !caught;
+    let blocked = thread.call.signal_mask.unwrap_or(blocked);
     pending & (thread.call.awaited_signals | !blocked & !ignored) != 0
 }
 
+/// Notes the calls that change how a process takes signals.
+pub(super) fn note_setup(thread: &mut Thread) -> Handled {
+    let (process, action) = (&thread.process, thread.arguments()[1]);
+    match thread.number() {
+        SYS_fcntl => process.has_async_io.set(true),
+        SYS_rt_sigaction if action == 0 => {}
+        SYS_rt_sigaction => process
+            .segv_action
+            .set(Some(thread.words(action)?).filter(|it| it[0] as usize > SIG_IGN)),
+        _ => {
+            process.has_signalfd.set(true);
+            process.epolls.take();
+            thread.may_have_signal = true;
+        }
+    }
+    Ok(Step::Execute)
+}
+
 impl Tracer<'_> {
+    /// Stops a process with `signal`, or continues it if that is SIGCONT.
+    pub(in crate::x86_64) fn set_paused(&mut self, process: &Process, signal: i32) {
+        let is_stop = signal != SIGCONT;
+        if process.is_paused.replace(is_stop) != is_stop {
+            process.unreported_status.set(Some(if is_stop { W_STOPCODE(signal) } else { 0xffff }));
+            self.wake_all(Awaited::ChildExit);
+        }
+    }
+
     /// Wakes one of these threads in each process, if it has a signal to take. Like Linux, prefers the main thread.
     pub(in crate::x86_64) fn announce_signal(&mut self, is_target: impl Fn(&Thread) -> bool) {
         let mut targets: Vec<&mut Thread> =
@@ -47,11 +67,16 @@ impl Tracer<'_> {
                 if thread.is_waiting {
                     (thread.due, thread.is_waiting) = (0, false);
                 }
+            } else if thread.may_have_signal
+                && thread.is_waiting
+                && thread.process.has_signalfd.get()
+            {
+                thread.due = 0;
             }
         }
     }
 
-    /// SIGSTOP and SIGCONT only set a flag in the scheduler. After SIGKILL, the victims are gone when the call returns.
+    /// SIGSTOP and SIGCONT set a flag in the scheduler. After SIGKILL, the victims are gone when the call returns.
     pub(super) fn kill(&mut self, thread: &mut Thread) -> Handled {
         let [target, number, ..] = thread.arguments().map(|it| it as i32);
         if number == 0 {
@@ -67,7 +92,14 @@ impl Tracer<'_> {
         match number {
             _ if victims.is_empty() => return Ok(Step::Execute),
             SIGSTOP if is_own => return self.send_signal(thread),
-            SIGSTOP | SIGCONT => victims.iter().for_each(|it| it.is_paused.set(number == SIGSTOP)),
+            SIGSTOP | SIGCONT => {
+                victims.iter().for_each(|it| self.set_paused(it, number));
+                let notices =
+                    |it: SignalSets| (it.caught | it.blocked) & SignalSets::bit(number) != 0;
+                if victims.iter().any(|it| notices(SignalSets::of(it.id))) {
+                    return self.send_signal(thread);
+                }
+            }
             SIGKILL if !is_own => {
                 // Children go first, so that none dies by itself at the same time as its parent.
                 for victim in victims.iter().rev() {
@@ -83,10 +115,14 @@ impl Tracer<'_> {
 
     pub(super) fn send_signal(&mut self, thread: &mut Thread) -> Handled {
         let result = self.execute(thread)?;
-        let only = (thread.number() == SYS_tgkill).then(|| thread.arguments()[1] as i32);
+        let [first, second, ..] = thread.arguments().map(|it| Pid::from_raw(it as i32));
+        let is_to_process = thread.number() == SYS_kill && self.processes.contains_key(&first);
         thread.may_have_signal = true;
         self.reap_killed()?;
-        self.announce_signal(|it| only.is_none_or(|id| id == it.id.as_raw()));
+        self.announce_signal(|it| match thread.number() {
+            SYS_tgkill => it.id == second,
+            _ => !is_to_process || it.process.id == first,
+        });
         Ok(Step::Return(result))
     }
 
@@ -119,13 +155,12 @@ impl Tracer<'_> {
 
     pub(super) fn await_child(&self, thread: &mut Thread) -> Handled {
         let [first, second, third, fourth, ..] = thread.arguments().map(|it| it as i32);
-        if (if thread.number() == SYS_wait4 { third } else { fourth }) & WNOHANG != 0 {
-            return Ok(Step::Execute);
-        }
+        let options = if thread.number() == SYS_wait4 { third } else { fourth };
         let target = match first as u32 {
             _ if thread.number() == SYS_wait4 => first,
             P_PID => second,
             P_PGID => second.wrapping_neg(),
+            P_PIDFD if options & WNOHANG != 0 => return Ok(Step::Execute),
             P_PIDFD => {
                 thread.watch(second as u64, PollFlags::POLLIN)?;
                 return Ok(if thread.is_ready()? { Step::Execute } else { Step::Wait(NEVER) });
@@ -134,11 +169,23 @@ impl Tracer<'_> {
         };
         let is_awaited =
             |id, parent| parent == Some(thread.process.id) && selects(target, thread, id);
+        for child in self.processes.values().filter(|it| is_awaited(it.id, it.parent)) {
+            let is_wanted = |status: &i32| {
+                options & if WIFSTOPPED(*status) { WSTOPPED } else { WCONTINUED } != 0
+            };
+            if let Some(status) = child.unreported_status.get().filter(is_wanted) {
+                child.unreported_status.set(Some(status).filter(|_| options & WNOWAIT != 0));
+                return report_status(thread, child.id, status);
+            }
+        }
         let has_zombie = self
             .zombies
             .iter()
             .any(|(id, parent)| is_awaited(*id, *parent) && signal::kill(*id, None).is_ok());
-        if has_zombie || !self.processes.values().any(|it| is_awaited(it.id, it.parent)) {
+        if has_zombie
+            || options & WNOHANG != 0
+            || !self.processes.values().any(|it| is_awaited(it.id, it.parent))
+        {
             return Ok(Step::Execute);
         }
         thread.awaits = Some(Awaited::ChildExit);
@@ -154,4 +201,21 @@ fn selects(target: i32, caller: &Thread, process: Pid) -> bool {
         0 => unistd::getpgid(Some(process)) == unistd::getpgid(Some(caller.id)),
         _ => unistd::getpgid(Some(process)) == Ok(Pid::from_raw(target.wrapping_neg())),
     }
+}
+
+/// Writes the result of `wait4` or `waitid` for a child that was stopped or continued.
+fn report_status(thread: &Thread, child: Pid, status: i32) -> Handled {
+    let ([_, status_at, info_at, ..], child) = (thread.arguments(), child.as_raw());
+    if thread.number() == SYS_waitid {
+        let (code, signal) = if WIFSTOPPED(status) {
+            (CLD_STOPPED, WSTOPSIG(status))
+        } else {
+            (CLD_CONTINUED, SIGCONT)
+        };
+        thread.write_words(info_at, [SIGCHLD, code, child, signal].map(i64::from))?;
+        return Ok(Step::Return(0));
+    } else if status_at != 0 {
+        thread.write(status_at, &status.to_ne_bytes())?;
+    }
+    Ok(Step::Return(child.into()))
 }
