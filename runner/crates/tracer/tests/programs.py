@@ -369,8 +369,16 @@ def outside_input():
 
 
 def spin():
-    while True:
+    for _ in range(10**15):
         pass
+
+
+def spin_lock():
+    lock = ctypes.byref(ctypes.c_int())
+    LIBC.pthread_spin_init(lock, 0)
+    LIBC.pthread_spin_lock(lock)
+    threading.Timer(0.05, LIBC.pthread_spin_unlock, [lock]).start()
+    print(LIBC.pthread_spin_lock(lock), sum(range(20_000_000)))
 
 
 def urgent_data():

@@ -15,6 +15,7 @@ mod poller;
 mod procfs;
 mod sandbox;
 mod scheduler;
+mod spinning;
 mod state;
 mod stops;
 mod thread;

@@ -8,10 +8,10 @@ use whitewater_redirect::traced::SUPERVISED;
 
 use super::delays::{CALL_NS, NEVER, Preemption, TIMER_SLACK_NS};
 use super::injection::SYSCALL_STOP;
+use super::instructions;
 use super::poller::Watch;
 use super::state::{Step, Tracer};
 use super::thread::{Awaited, Call, Thread};
-use super::{instructions, kernel};
 
 use crate::{Error, STALL_SPACING};
 
@@ -161,12 +161,11 @@ impl Tracer<'_> {
                 return Ok(end);
             }
             self.vdso.publish(self.now, &thread.process);
-            let stops_at_all_calls = self.network.has_error_for(thread.process.id);
-            kernel::resume(thread.id, std::mem::take(&mut thread.signal), stops_at_all_calls)?;
             if is_exiting {
+                ptrace::cont(thread.id, None)?;
                 return Ok(TurnEnd::ProcessDied);
             }
-            let event = self.next_event(thread.id, &thread.process)?;
+            let Some(event) = self.run_to_next_stop(thread)? else { break };
             let resumed_at = std::mem::replace(&mut self.now, self.vdso.now());
             if event.has_exited {
                 let is_alone = thread.number() == libc::SYS_exit && thread.id != thread.process.id;
@@ -192,6 +191,7 @@ impl Tracer<'_> {
         thread.call.is_repeated = true;
         match step {
             Step::Wait(until) => {
+                thread.spin_pause = 0;
                 for watch in &thread.call.watched {
                     watch.register(&self.poller)?;
                     // The handler has just seen that it is not ready any more.

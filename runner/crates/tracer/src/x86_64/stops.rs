@@ -35,15 +35,30 @@ const RETRIED: [i64; 6] = [
     libc::SYS_connect,
     libc::SYS_semop,
 ];
+/// The CPU time without a stop after which the tracer looks whether a thread spins.
+const FIRST_PROBE: Duration = Duration::from_millis(200);
 /// A valid segment selector. `vdso.s` recognizes FUSE threads by it.
 const FUSE_MARK: u64 = 0x2b;
 
 /// What the tracer has seen of a thread that has not stopped yet.
 #[derive(Default)]
-struct Watchdog {
+pub(super) struct Watchdog {
     ticks: u64,
     ticks_asleep: u64,
     first_cpu_time: Option<Duration>,
+    probes: u32,
+    may_preempt: bool,
+}
+
+impl Watchdog {
+    /// One that also interrupts a thread that computes for a long time.
+    pub(super) fn preempting() -> Self {
+        Self { may_preempt: true, ..Self::default() }
+    }
+
+    pub(super) fn has_preempted(&self) -> bool {
+        self.probes > 0
+    }
 }
 
 impl Tracer<'_> {
@@ -52,7 +67,15 @@ impl Tracer<'_> {
         thread: Pid,
         process: &Process,
     ) -> Result<WaitEvent, Error> {
-        let mut watchdog = Watchdog::default();
+        self.watch(thread, process, &mut Watchdog::default())
+    }
+
+    pub(super) fn watch(
+        &mut self,
+        thread: Pid,
+        process: &Process,
+        watchdog: &mut Watchdog,
+    ) -> Result<WaitEvent, Error> {
         loop {
             // A request that comes between this and the wait is served at the next tick.
             while self.serve_fuse()? {}
@@ -69,7 +92,7 @@ impl Tracer<'_> {
             if watchdog.ticks > 1 {
                 // The exit of a main thread is reported only after those of the other threads.
                 self.collect_events();
-                self.inspect(thread, process, &mut watchdog)?;
+                self.inspect(thread, process, watchdog)?;
             }
         }
     }
@@ -93,12 +116,16 @@ impl Tracer<'_> {
             else {
                 return Ok(());
             };
-            if used.saturating_sub(*watchdog.first_cpu_time.get_or_insert(used)) < limit {
+            let used = used.saturating_sub(*watchdog.first_cpu_time.get_or_insert(used));
+            if watchdog.may_preempt && used > FIRST_PROBE * 3_u32.pow(watchdog.probes) {
+                watchdog.probes += 1;
+                return Ok(ptrace::interrupt(thread)?);
+            } else if used < limit {
                 return Ok(());
             }
             let name = fs::read_to_string(format!("/proc/{thread}/comm")).unwrap_or_default();
             let what = format!(
-                "began to spin (its thread `{}` used {limit:?} of CPU time without waiting)",
+                "began to spin (its thread `{}` used {limit:?} of CPU time without waiting, in a loop whose rounds differ)",
                 name.trim()
             );
             return Err(self.uncontrolled(process, what));

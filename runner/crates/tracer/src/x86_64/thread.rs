@@ -213,6 +213,8 @@ pub(super) struct Thread {
     pub(super) signal: i32,
     /// The number of its latest calls that were all `sched_yield`.
     pub(super) yields: i64,
+    /// How long it was last paused for spinning, or 0 if it has waited since.
+    pub(super) spin_pause: i64,
     pub(super) cpu_time: i64,
     pub(super) random: Random,
     pub(super) registers: Box<user_regs_struct>,
@@ -232,6 +234,7 @@ impl Thread {
             call: Box::default(),
             signal: 0,
             yields: 0,
+            spin_pause: 0,
             cpu_time: 0,
             random: Random(seed),
             registers: Box::new(ptrace::getregs(id)?),

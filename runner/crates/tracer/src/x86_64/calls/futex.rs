@@ -27,6 +27,9 @@ impl Tracer<'_> {
                 };
                 (thread.process.time_of(clock, thread.time(timeout, 1)?), bits)
             }
+            FUTEX_WAKE | FUTEX_WAKE_BITSET if thread.call.is_repeated => {
+                return Ok(Step::Return(thread.call.done as i64));
+            }
             FUTEX_WAKE => return Ok(self.wake_futex(thread, address, value, !0)),
             FUTEX_WAKE_BITSET => return Ok(self.wake_futex(thread, address, value, bits)),
             FUTEX_REQUEUE | FUTEX_CMP_REQUEUE => {
@@ -61,7 +64,7 @@ impl Tracer<'_> {
         Ok(Step::Wait(deadline))
     }
 
-    fn wake_futex(&mut self, waker: &Thread, at: u64, most: u32, mask: u32) -> Step {
+    fn wake_futex(&mut self, waker: &mut Thread, at: u64, most: u32, mask: u32) -> Step {
         let may_be_shared = waker.arguments()[1] as i32 & FUTEX_PRIVATE_FLAG == 0;
         let mut count = 0;
         for thread in &mut self.threads {
@@ -77,6 +80,11 @@ impl Tracer<'_> {
                 // The same page may be mapped at another address.
                 thread.wake();
             }
+        }
+        // A spinning thread would take the lock again before the woken one could.
+        if waker.spin_pause > 0 && !waker.call.is_repeated {
+            waker.call.done = count as usize;
+            return Step::Delay(self.now + waker.spin_pause);
         }
         Step::Return(count.into())
     }
