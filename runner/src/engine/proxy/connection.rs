@@ -8,6 +8,7 @@
 //!
 //! Each direction ends by itself: the other one stays open after a half-close.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -17,11 +18,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use nix::sys::socket::{Shutdown, shutdown};
+use nix::sys::socket::{MsgFlags, Shutdown, recv, shutdown};
 use tokio::io::Interest;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use whitewater_redirect::traced::{UNTRACED_RECEIVE, is_traced};
 
 use super::half_close::HalfCloses;
 use super::rule::{Direction, Rule, Schedule};
@@ -164,7 +166,7 @@ async fn hold_new(near: &TcpStream, path: &Path) {
 
 /// Reads and discards data until the connection ends.
 async fn discard(from: &TcpStream, direction: &Direction) {
-    let mut buffer = BytesMut::with_capacity(READ_BYTES);
+    let mut buffer = BytesMut::new();
     while let Ok(length @ 1..) = read(from, &mut buffer).await {
         direction.count(|it| it.blocked += length as u64);
         buffer.clear();
@@ -179,14 +181,29 @@ pub(super) fn to_reset(stream: TcpStream) -> TcpStream {
 }
 
 async fn read(from: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
-    buffer.reserve(READ_BYTES);
     loop {
         from.readable().await?;
-        match from.try_read_buf(buffer) {
+        match from.try_io(Interest::READABLE, || try_read(from, buffer)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             result => return result,
         }
     }
+}
+
+/// In a deterministic run, these reads would be a quarter of all stops in the tracer.
+fn try_read(from: &TcpStream, buffer: &mut BytesMut) -> io::Result<usize> {
+    // Most messages are small, and one buffer for all connections stays in the cache.
+    thread_local!(static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]));
+    SCRATCH.with_borrow_mut(|scratch| {
+        let mut receive =
+            |flags| recv(from.as_raw_fd(), scratch, MsgFlags::from_bits_retain(flags));
+        let length = match is_traced().then(|| receive(UNTRACED_RECEIVE)) {
+            Some(result @ (Ok(_) | Err(nix::Error::EAGAIN))) => result,
+            _ => receive(0),
+        }?;
+        buffer.extend_from_slice(&scratch[..length]);
+        Ok(length)
+    })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
