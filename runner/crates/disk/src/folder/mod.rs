@@ -236,7 +236,12 @@ impl Folder {
             fallocate(file, mode | FallocateFlags::KEEP_SIZE, versions.live_length(), 1)?;
             versions.punch(&bytes, &|bytes| read(file, bytes))?;
         }
-        fallocate(file, mode, bytes.start, bytes.end - bytes.start)?;
+        if mode.is_empty() && whitewater_redirect::traced::is_traced() {
+            // The files are in memory then, and reserved space would take as much as data.
+            file.set_len(bytes.end.max(versions.live_length()))?;
+        } else {
+            fallocate(file, mode, bytes.start, bytes.end - bytes.start)?;
+        }
         if !mode.contains(FallocateFlags::PUNCH_HOLE) {
             versions.allocate(&bytes, mode.contains(FallocateFlags::KEEP_SIZE));
         }
