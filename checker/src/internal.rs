@@ -24,7 +24,7 @@ pub use crate::run::observed::strength::outage::OUTAGE;
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::advice::RunAdvice;
 pub use crate::store::run_folder::coverage::{DurabilityStep, FaultCoverage, StepCoverage};
-pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, TURNS};
+pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, STALLS, TURNS};
 pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};
 pub use crate::store::statistics::key_times::KeyTimes;
 pub use crate::store::statistics::stale_reads::StaleRead;

@@ -15,7 +15,7 @@ use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
-use whitewater_checker::internal::{EXECUTION, FaultCoverage, RunAdvice, TURNS};
+use whitewater_checker::internal::{EXECUTION, FaultCoverage, RunAdvice, STALLS, TURNS};
 use whitewater_checker::store::run_folder::{
     ATTEMPTS, BACKGROUND_FAULTS, CONFORMANCE, COORDINATION, EVENT_SOURCES, EVENTS, EXPLANATION,
     FAULTS, FIGURES, HISTORY, JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG,
@@ -92,6 +92,7 @@ pub(crate) fn is_listed(name: &str) -> bool {
         EVENT_SOURCES,
         FaultCoverage::FILE,
         EXECUTION,
+        STALLS,
         TURNS,
     ];
     others.contains(&name) || streams.iter().any(|stream| stream == name) || node_of(name).is_some()

@@ -34,3 +34,9 @@ pub const SCHEMA_VERSION: u32 = crate::event::SCHEMA_VERSION;
 pub mod file {
     pub use crate::history::read::file::{Plain, compressed, pipe, text, text_of, uncompressed};
 }
+
+/// The bytes of memory that this machine, or this container, has left.
+pub fn free_memory() -> Option<u64> {
+    let limits = crate::linear::search::headroom::limits().into_iter();
+    limits.filter(|(limit, _)| !limit.is_rlimit()).map(|(_, left)| left).min()
+}

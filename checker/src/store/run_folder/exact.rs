@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 pub const EXECUTION: &str = "execution.json";
 /// One character of a running hash for each turn of a thread in a deterministic run.
 pub const TURNS: &str = "turns.txt";
+/// The stalls of threads and processes that a deterministic run has injected.
+pub const STALLS: &str = "stalls.jsonl";
 
 /// A deterministic run that fails in the same way as a run in real time.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -217,6 +217,12 @@ pub trait Target: Send + Sync {
         Vec::new()
     }
 
+    /// The folder and the text of its target file, if it has one.
+    #[doc(hidden)]
+    fn source(&self) -> Option<(&Path, &str)> {
+        None
+    }
+
     /// Its shared services and setup requests, if it can have any.
     #[doc(hidden)]
     fn cluster_setup(&self) -> Option<&dyn cluster_setup::ClusterSetup> {

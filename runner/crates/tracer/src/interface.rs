@@ -1,5 +1,6 @@
 //! The inputs and results of a traced execution.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -36,9 +37,26 @@ pub struct Settings {
     pub stop_at_ns: Option<u64>,
     /// A file that receives one line for each intercepted call.
     pub call_log: Option<PathBuf>,
+    /// A file that receives one line of JSON for each stall.
+    pub stalls: Option<PathBuf>,
+    /// The date at the start, in seconds since 1970. The default is 2027-01-15T08:00:00Z.
+    pub date: Option<i64>,
+    /// The hard limit for open files.
+    pub file_limit: Option<u64>,
+    /// The most bytes that all files in memory may take.
+    pub memory_limit: Option<u64>,
+    /// Folders whose changes are discarded at the end.
+    pub private: Vec<PathBuf>,
+    /// Exceptions inside those.
+    pub shared: Vec<PathBuf>,
 }
 
 impl Settings {
+    /// The virtual wall clock minus the monotonic clock.
+    pub(crate) fn wall_offset(&self) -> i64 {
+        self.date.unwrap_or(1_800_000_000) * 1_000_000_000 - START_NS as i64
+    }
+
     pub(crate) fn stop_at(&self) -> i64 {
         self.stop_at_ns.and_then(|it| it.try_into().ok()).unwrap_or(i64::MAX)
     }
@@ -76,6 +94,10 @@ pub struct Summary {
     pub crashes: Vec<Moment>,
     /// The first turn that differed from [`Settings::expected_turns`].
     pub divergence: Option<Moment>,
+    /// The first paths outside the execution's folders that were created or opened for writing, and whether each was
+    /// private.
+    #[serde(default)]
+    pub written: BTreeMap<PathBuf, bool>,
 }
 
 /// An execution that has reached [`Settings::stop_at_ns`].
@@ -107,6 +129,9 @@ pub enum Error {
         /// A phrase such as "used ptrace".
         what: String,
     },
+    /// The files have outgrown [`Settings::memory_limit`].
+    #[error("it keeps the nodes' files in memory, and they have outgrown the limit of {} MiB", .0 >> 20)]
+    Memory(u64),
     /// No thread can ever run again.
     #[error("all threads wait for each other")]
     Deadlock,

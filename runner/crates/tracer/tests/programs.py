@@ -14,6 +14,7 @@ import socket
 import struct
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from pathlib import Path
@@ -179,6 +180,8 @@ def children():
         child.send_signal(signal.SIGCONT)
         print(child.wait())
     print(subprocess.call("sleep 0.01 & wait; exit 3", shell=True), attempt(os.wait))
+    # Go does this before it starts its first child.
+    print(attempt(os.waitid, os.P_PIDFD, os.pidfd_open(os.getpid()), os.WEXITED))
 
 
 def locks():
@@ -258,6 +261,28 @@ def job_control():
     signal.signal(signal.SIGSEGV, print)
     ctypes.CFUNCTYPE(None)(ctypes.addressof(ctypes.c_char.from_buffer(code)))()
     print(LIBC.signal(signal.SIGSEGV, None) != 0)
+
+
+def file_times():
+    def ages(name):
+        times = os.stat(name).st_mtime, os.stat(name).st_ctime
+        return [abs(time.time() - it) < HOUR for it in times]
+
+    with tempfile.TemporaryDirectory() as folder:
+        os.chdir(folder)
+        Path("new").write_text("data")
+        os.rename("new", "log")
+        print(ages("log"), ages("."))
+        Path("log").write_text("more")
+        os.utime("log", (5, 5))
+        os.rename("log", "old")
+        print(os.stat("old").st_mtime, os.utime("old"), ages("old"))
+
+
+def large_file():
+    with open("/dev/shm/run/data/log", "wb") as file:
+        for _ in range(1_000):
+            file.write(bytes(1 << 20))
 
 
 def robust_mutex():

@@ -42,7 +42,9 @@ fn command(program: &str) -> Command {
 fn become_tracer() {
     let Ok(job) = std::env::var(JOB) else { return };
     let (settings, program): (Settings, String) = serde_json::from_str(&job).unwrap();
-    let result = trace(&settings, command(&program), &mut NoHost).map_err(|it| it.to_string());
+    let mut command = command(&program);
+    command.env("TMPDIR", whitewater_tracer::TEMPORARY);
+    let result = trace(&settings, command, &mut NoHost).map_err(|it| it.to_string());
     eprint!("{}", serde_json::to_string(&result).unwrap());
     std::process::exit(0);
 }
@@ -58,6 +60,7 @@ fn traced(folder: &Path, program: &str, seed: u64) -> Result<(String, Summary), 
         data: "data".into(),
         expected_turns: fs::rename(&turns, &earlier).ok().map(|()| earlier),
         turns,
+        memory_limit: Some(64 << 20),
         ..Settings::default()
     };
     let job = serde_json::to_string(&(settings, program)).unwrap();
@@ -87,7 +90,7 @@ fn repeated(program: &str, seed: u64) -> Option<String> {
 
 #[test]
 fn programs_get_the_same_results_as_from_linux() {
-    let programs = "sockets socket_options transfer signals signalfd job_control children locks robust_mutex spin_lock aio";
+    let programs = "sockets socket_options transfer signals signalfd job_control children locks robust_mutex spin_lock aio file_times";
     for (program, seed) in programs.split(' ').zip(1..) {
         let Some(output) = repeated(program, seed) else { return };
         assert_eq!(
@@ -141,6 +144,7 @@ fn what_cannot_be_controlled_is_an_error() {
         ("spin", "began to spin"),
         ("urgent_data", "MSG_OOB"),
         ("fifo", "unsupported system call 257"),
+        ("large_file", "limit of 64 MiB"),
         ("deadlock", "wait for each other"),
     ];
     for (program, message) in cases {

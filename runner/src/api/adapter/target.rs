@@ -182,6 +182,10 @@ impl Target for TestTarget {
         capabilities
     }
 
+    fn source(&self) -> Option<(&Path, &str)> {
+        self.inner.source()
+    }
+
     fn cluster_setup(&self) -> Option<&dyn ClusterSetup> {
         self.inner.cluster_setup()
     }

@@ -18,6 +18,7 @@ use crate::engine::run::RunEvent;
 
 pub(super) struct Display {
     start: Instant,
+    virtual_time: Option<std::time::Duration>,
     verbosity: Verbosity,
     bars: Option<Bars>,
     /// The progress of the check, once it has begun.
@@ -35,7 +36,14 @@ struct Bars {
 
 impl Display {
     pub(super) fn new(verbosity: Verbosity) -> Self {
-        Self { start: Instant::now(), verbosity, bars: None, checking: None, folder: None }
+        Self {
+            start: Instant::now(),
+            virtual_time: None,
+            verbosity,
+            bars: None,
+            checking: None,
+            folder: None,
+        }
     }
 
     pub(super) fn show(&mut self, event: &RunEvent<'_>) {
@@ -56,6 +64,7 @@ impl Display {
                 self.finish();
                 self.checking = Some(TaskProgress::start("checking", self.verbosity));
             }
+            (RunEvent::VirtualTime(time), _) => self.virtual_time = Some(*time),
             (RunEvent::Notice(_), _) => print_error(&line),
             (RunEvent::Tick(snapshot), Some(bars)) => {
                 bars.operations.set_message(snapshot.to_string());
@@ -72,7 +81,8 @@ impl Display {
             (_, Some(bars)) => drop(bars.all.println(text())),
             (_, None) if self.verbosity.quiet => {}
             (_, None) => {
-                print_error(&format!("[{:7.1}s] {line}", self.start.elapsed().as_secs_f64()))
+                let time = self.virtual_time.unwrap_or_else(|| self.start.elapsed());
+                print_error(&format!("[{:7.1}s] {line}", time.as_secs_f64()))
             }
         }
     }

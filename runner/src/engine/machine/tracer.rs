@@ -90,7 +90,12 @@ impl TracerProcess {
             )))),
             Ok(_) => {
                 self.last_event = Instant::now();
-                Ok(serde_json::from_slice(&std::mem::take(&mut self.line))?)
+                let event = serde_json::from_slice(&std::mem::take(&mut self.line))?;
+                if let TracerEvent::Finished(_) | TracerEvent::Failed(_) = event {
+                    // If it were killed now, the CPU time of the run would not be added to ours.
+                    self.child.wait()?;
+                }
+                Ok(Some(event))
             }
         }
     }

@@ -75,6 +75,18 @@ pub(super) struct Executed {
 }
 
 impl Executed {
+    /// A run that was given up without a chance to complete its history.
+    pub(super) fn aborted(
+        plan: Plan,
+        reason: String,
+        environment: Environment,
+        time_ns: (u64, u64),
+    ) -> Self {
+        let (log, unavailable, warnings) = Default::default();
+        let (ending, unrecorded) = (Ending::Environment(reason.clone()), Some(reason));
+        Self { plan, ending, log, unrecorded, environment, time_ns, unavailable, warnings }
+    }
+
     /// Flushes the history of a run whose nodes have stopped.
     pub(super) fn new(
         config: &RunConfig,

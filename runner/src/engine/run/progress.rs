@@ -41,6 +41,8 @@ pub(crate) enum RunEvent<'a> {
     Tick(ProgressSnapshot),
     /// The current counts, every [`HEARTBEAT_EVERY`].
     Heartbeat(ProgressSnapshot),
+    /// The time of the following events in a deterministic run, as its report shows it.
+    VirtualTime(Duration),
     /// The nodes have stopped, and the check begins.
     Checking,
 }
@@ -75,7 +77,10 @@ impl RunEvent<'_> {
             RunEvent::FaultInjected(record) => Some(fault_line("fault", record)),
             RunEvent::FaultHealed(record) => Some(fault_line("healed", record)),
             RunEvent::Heartbeat(snapshot) => Some(snapshot.to_string()),
-            RunEvent::Started { .. } | RunEvent::Tick(_) | RunEvent::Checking => None,
+            RunEvent::Started { .. }
+            | RunEvent::Tick(_)
+            | RunEvent::VirtualTime(_)
+            | RunEvent::Checking => None,
         }
     }
 }

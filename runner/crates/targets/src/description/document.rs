@@ -66,6 +66,7 @@ pub struct TargetFile {
     /// and of each key of the client, admin and promises tables.
     pub(crate) file: String,
     pub(crate) lines: BTreeMap<String, usize>,
+    pub(crate) text: String,
     pub(crate) profile: Profile,
     pub(crate) command: Arguments,
     /// Extra arguments for the first start of every node except the first.
@@ -390,6 +391,7 @@ impl Reader<'_> {
             syncs_first_boot: optional(table, "sync_first_boot", |it| self.boolean(it))?
                 .unwrap_or(false),
             file: self.file.to_owned(),
+            text: self.text.to_owned(),
             lines: self.lines(table),
             profile,
             command: self.arguments(&table["command"], &known)?,

@@ -17,6 +17,7 @@ pub(super) struct Digest {
     turns: BufWriter<File>,
     expected: Option<Bytes<BufReader<File>>>,
     log: Option<BufWriter<File>>,
+    stalls: Option<BufWriter<File>>,
     pub(super) summary: Summary,
 }
 
@@ -29,6 +30,7 @@ impl Digest {
             turns: BufWriter::new(File::create(&settings.turns)?),
             expected: expected.map(|file| BufReader::new(file).bytes()),
             log: settings.call_log.as_ref().map(File::create).transpose()?.map(BufWriter::new),
+            stalls: settings.stalls.as_ref().map(File::create).transpose()?.map(BufWriter::new),
             summary: Summary::default(),
         })
     }
@@ -45,6 +47,21 @@ impl Digest {
         writeln!(log, "{time} {label} {} {number} {first:x} {second:x} {third:x}", thread.id)
     }
 
+    pub(super) fn add_stall(
+        &mut self,
+        thread: &Thread,
+        now: i64,
+        length: i64,
+        is_process: bool,
+    ) -> io::Result<()> {
+        let Some(file) = &mut self.stalls else { return Ok(()) };
+        let line = serde_json::json!({
+            "time_ns": now, "duration_ns": length, "process": *thread.process.label.borrow(),
+            "pid": thread.process.id.as_raw(), "thread": (!is_process).then_some(thread.id.as_raw()),
+        });
+        writeln!(file, "{line}")
+    }
+
     pub(super) fn end_turn(&mut self, moment: impl FnOnce() -> Moment) -> io::Result<()> {
         if std::mem::replace(&mut self.stored, self.hash) == self.hash {
             return Ok(());
@@ -59,7 +76,11 @@ impl Digest {
     }
 
     pub(super) fn finish(&mut self) -> io::Result<Summary> {
-        self.log.iter_mut().chain([&mut self.turns]).try_for_each(Write::flush)?;
+        self.log
+            .iter_mut()
+            .chain(&mut self.stalls)
+            .chain([&mut self.turns])
+            .try_for_each(Write::flush)?;
         Ok(Summary { digest: format!("{:016x}", self.hash), ..self.summary.clone() })
     }
 }

@@ -1,6 +1,7 @@
-//! Gives the files in the data folder virtual modification times, after the turn in which they were changed.
+//! Gives the files in the data folder and in `TMPDIR` virtual modification times, before any thread can look at them.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -13,7 +14,6 @@ use nix::sys::inotify::{AddWatchFlags as Flags, InitFlags, Inotify, WatchDescrip
 use nix::sys::stat::{UtimensatFlags, utimensat};
 use nix::sys::time::TimeSpec;
 
-use super::kernel::WALL_OFFSET;
 use super::poller::{Poller, Source};
 
 pub(super) struct FileTimes {
@@ -23,33 +23,54 @@ pub(super) struct FileTimes {
 }
 
 impl FileTimes {
-    pub(super) fn watch(folder: &File, poller: &Poller, now: i64) -> io::Result<Self> {
+    /// All times are those of the wall clock.
+    pub(super) fn watch(folders: &[File], poller: &Poller, now: i64) -> io::Result<Self> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         poller.add(&inotify, EpollFlags::EPOLLIN, Source::Files)?;
         let mut times = Self { inotify, folders: BTreeMap::new() };
-        times.add(&path_of(folder), now).map(|()| times)
+        folders.iter().try_for_each(|it| times.add(&path_of(it), now)).map(|()| times)
     }
 
     fn add(&mut self, path: &Path, now: i64) -> io::Result<()> {
         let folder = File::open(path)?;
-        let changes = Flags::IN_MODIFY | Flags::IN_CREATE | Flags::IN_MOVED_TO | Flags::IN_DELETE;
+        let changes = Flags::IN_MODIFY | Flags::IN_CREATE | Flags::IN_MOVE | Flags::IN_DELETE;
+        // A folder that has only been renamed keeps its times.
+        let Entry::Vacant(place) = self.folders.entry(self.inotify.add_watch(path, changes)?)
+        else {
+            return Ok(());
+        };
+        stamp(place.insert(folder.try_clone()?), ".".as_ref(), now);
         for entry in fs::read_dir(path)?.flatten() {
             stamp(&folder, entry.file_name().as_ref(), now);
             if entry.file_type()?.is_dir() {
                 self.add(&entry.path(), now)?;
             }
         }
-        self.folders.insert(self.inotify.add_watch(path, changes)?, folder);
         Ok(())
     }
 
+    /// Keeps the times that a program has just set itself.
+    pub(super) fn ignore_changes(&self) {
+        while self.inotify.read_events().is_ok() {}
+    }
+
     pub(super) fn update(&mut self, now: i64) {
+        let (mut changed, mut is_moving_changed) = (BTreeSet::new(), false);
         while let Ok(events) = self.inotify.read_events() {
             for event in events {
                 let Some((folder, name)) = self.folders.get(&event.wd).zip(event.name) else {
                     continue;
                 };
-                stamp(folder, name.as_ref(), now);
+                // A rename changes no time, but the file may have been written just before it.
+                if event.mask.contains(Flags::IN_MOVED_FROM) {
+                    is_moving_changed = changed.remove(&(event.wd, name.clone()));
+                } else if is_moving_changed || !event.mask.contains(Flags::IN_MOVED_TO) {
+                    stamp(folder, name.as_ref(), now);
+                    changed.insert((event.wd, name.clone()));
+                }
+                if event.mask != Flags::IN_MODIFY {
+                    stamp(folder, ".".as_ref(), now);
+                }
                 if event.mask.contains(Flags::IN_ISDIR | Flags::IN_DELETE) {
                     self.folders.retain(|_, it| it.metadata().is_ok_and(|it| it.nlink() > 0));
                 } else if event.mask.contains(Flags::IN_ISDIR) {
@@ -63,7 +84,7 @@ impl FileTimes {
 
 /// Sets the access time too, because inotify would otherwise report another modification. The file may be gone.
 fn stamp(folder: &File, name: &Path, now: i64) {
-    let time = TimeSpec::from(Duration::from_nanos((now + WALL_OFFSET) as u64));
+    let time = TimeSpec::from(Duration::from_nanos(now as u64));
     let _ = utimensat(folder, name, &time, &time, UtimensatFlags::NoFollowSymlink);
 }
 

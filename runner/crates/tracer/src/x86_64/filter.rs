@@ -45,6 +45,11 @@ const CONDITIONAL: &[(i64, u32, Test)] = &[
     (SYS_rt_sigaction, 0, Test::Is(SIGSEGV)),
     (SYS_prctl, 0, Test::Is(CONTROL)),
 ];
+#[rustfmt::skip]
+pub(super) const FILE_CALLS: [i64; 11] = [
+    SYS_open, SYS_openat, SYS_creat, SYS_mkdir, SYS_mkdirat,
+    SYS_stat, SYS_fstat, SYS_lstat, SYS_newfstatat, SYS_statx, SYS_utimensat,
+];
 /// Newer calls for which programs have a fallback.
 /// The last four are `io_pgetevents`, `futex_wake`, `futex_wait` and `futex_requeue`.
 const MISSING: &[i64] =
@@ -59,6 +64,12 @@ enum Test {
 
 pub(super) fn program() -> Vec<sock_filter> {
     compile(INTERCEPTED, CONDITIONAL, MISSING)
+}
+
+/// The calls that all processes but the root also stop at.
+pub(super) fn program_for_files() -> Vec<sock_filter> {
+    let writes = Test::HasAny(O_WRONLY | O_RDWR | O_CREAT);
+    compile(&FILE_CALLS[2..], &[(SYS_open, 1, writes), (SYS_openat, 2, writes)], &[])
 }
 
 fn compile(always: &[i64], conditional: &[(i64, u32, Test)], missing: &[i64]) -> Vec<sock_filter> {

@@ -20,15 +20,12 @@ use super::delays::SECOND;
 
 /// A bit for each clock id that follows the wall clock.
 pub(super) const WALL_CLOCKS: u32 = 0x921;
-/// The virtual wall clock minus the monotonic clock. An execution starts at 2027-01-15T08:00:00Z.
-pub(super) const WALL_OFFSET: i64 = 1_800_000_000_000_000_000 - crate::START_NS as i64;
 /// A call that Linux does not implement. The loader makes it if it cannot map the clock.
 pub(super) const LOAD_FAILED: i64 = libc::SYS_tuxcall;
 
 std::arch::global_asm!(
     include_str!("vdso.s"),
     wall_clocks = const WALL_CLOCKS,
-    wall_offset = const WALL_OFFSET,
     load_failed = const LOAD_FAILED,
     options(att_syntax),
 );

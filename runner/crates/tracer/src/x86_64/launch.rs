@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use nix::sys::ptrace::{self, Options};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use nix::sys::signal::SigSet;
+use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::stat::{Mode, umask};
 use nix::unistd::Pid;
 use whitewater_processes::internal::raise_file_limit;
@@ -27,22 +27,26 @@ use super::{filter, kernel, sandbox};
 use crate::{Error, Host, START_NS, Settings, Summary};
 
 /// Executes `command` until it exits. The calling process must have one thread, and must exit afterwards: this returns
-/// in a forked copy of it, whose exit kills the remaining processes.
+/// in a forked copy of it, after the remaining processes have been killed.
 pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Result<Summary, Error> {
     let digest =
         Digest::open(settings).map_err(Error::setup("open the record of the execution"))?;
     let _core = sandbox::pin()?;
     kernel::forget_inherited_state();
     umask(Mode::from_bits_truncate(0o022));
-    let data = sandbox::enter(settings)?;
+    let sandbox::Mounts { private_folders, memory } = sandbox::enter(settings)?;
     let poller = Poller::new()?;
-    let file_times = FileTimes::watch(&data, &poller, START_NS as i64)
-        .map_err(Error::setup("watch the data folder with inotify"))?;
-    host.started(data)?;
+    let file_times =
+        FileTimes::watch(&memory[..2], &poller, START_NS as i64 + settings.wall_offset())
+            .map_err(Error::setup("watch the data folder with inotify"))?;
+    host.started(memory[0].try_clone()?)?;
     let vdso = Vdso::create(settings.stop_at()).map_err(Error::setup("replace the vDSO"))?;
-    let root = start_root(command)?;
+    let root = start_root(command, settings)?;
     raise_file_limit();
-    let process = Rc::new(Process::open(root, None).map_err(Error::setup("use pidfd_open"))?);
+    let process = Rc::new(
+        Process::open(root, None, settings.wall_offset())
+            .map_err(Error::setup("use pidfd_open"))?,
+    );
     process.duplicate(0).map_err(Error::setup("use pidfd_getfd"))?;
     SigSet::empty().thread_set_mask()?;
     kernel::interrupt_every(TICK_MICROSECONDS)?;
@@ -62,20 +66,34 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         timers: BTreeMap::new(),
         network: Network::new(poller)?,
         file_times,
+        private_folders,
+        memory,
         vdso,
         delays: Delays::new(settings.seed, settings.stall_max_ns as i64),
         digest,
     };
-    tracer.run()?;
-    Ok(tracer.digest.finish()?)
+    let (result, summary) = (tracer.run(), tracer.digest.finish());
+    // This closes the FUSE devices, on which a dying process could wait.
+    drop(tracer);
+    reap_all();
+    result.and(Ok(summary?))
+}
+
+/// Kills the remaining processes. The kernel would do that too, but their CPU time would then count for no parent.
+fn reap_all() {
+    assert_eq!(std::process::id(), 1, "the tracer has a PID namespace of its own");
+    let _ = kill(Pid::from_raw(-1), Signal::SIGKILL);
+    while wait_event(None, ANY_EVENT).err().is_none_or(|it| it.kind() == io::ErrorKind::Interrupted)
+    {
+    }
 }
 
 /// Returns the root, which is traced and stopped before its `exec`.
-fn start_root(mut command: Command) -> Result<Pid, Error> {
+fn start_root(mut command: Command, settings: &Settings) -> Result<Pid, Error> {
     let (mut gate, opener) = io::pipe()?;
     let Some(root) = kernel::fork()? else {
         drop(opener);
-        let prepared = gate.read_to_end(&mut Vec::new()).and_then(|_| Ok(prepare_root()?));
+        let prepared = gate.read_to_end(&mut Vec::new()).and_then(|_| Ok(prepare_root(settings)?));
         let error = prepared.err().unwrap_or_else(|| command.exec());
         eprintln!("could not start {} under the tracer: {error}", command.get_program().display());
         std::process::exit(1);
@@ -96,16 +114,16 @@ fn start_root(mut command: Command) -> Result<Pid, Error> {
 }
 
 /// Replaces the settings that differ between shells.
-fn prepare_root() -> nix::Result<()> {
+fn prepare_root(settings: &Settings) -> nix::Result<()> {
     SigSet::empty().thread_set_mask()?;
     let limits = [
-        (Resource::RLIMIT_NOFILE, 4_096, 16_384),
+        (Resource::RLIMIT_NOFILE, 4_096, settings.file_limit.unwrap_or(16_384)),
         (Resource::RLIMIT_STACK, 8 << 20, u64::MAX),
         (Resource::RLIMIT_CORE, 0, 0),
     ];
     for (resource, soft, hard) in limits {
         let (_, most) = getrlimit(resource)?;
-        setrlimit(resource, most.min(soft), most.min(hard))?;
+        setrlimit(resource, most.min(hard).min(soft), most.min(hard))?;
     }
     kernel::confine(&filter::program())
 }

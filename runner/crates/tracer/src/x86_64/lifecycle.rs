@@ -26,7 +26,7 @@ impl Tracer<'_> {
         self.next_event(id, &parent.process)?;
         let mut process = parent.process.clone();
         if !Path::new(&format!("/proc/{}/task/{id}", process.id)).exists() {
-            process = Rc::new(Process::open(id, Some(&process))?);
+            process = Rc::new(Process::open(id, Some(&process), process.wall_offset)?);
             self.processes.insert(id, process.clone());
         }
         self.threads.push(Thread::new(id, process, parent.random.next())?);

@@ -12,6 +12,7 @@ mod launch;
 mod lifecycle;
 mod network;
 mod poller;
+mod private_folders;
 mod procfs;
 mod sandbox;
 mod scheduler;

@@ -132,3 +132,7 @@ pub(super) fn poll_now(descriptors: &mut [PollFd<'_>]) -> nix::Result<bool> {
 pub(super) fn has_hung_up(descriptor: impl AsFd) -> bool {
     poll_now(&mut [PollFd::new(descriptor.as_fd(), PollFlags::empty())]) == Ok(true)
 }
+
+pub(super) fn is_blocking(descriptor: impl AsFd) -> nix::Result<bool> {
+    nix::fcntl::fcntl(descriptor, nix::fcntl::F_GETFL).map(|it| it & libc::O_NONBLOCK == 0)
+}

@@ -35,7 +35,12 @@ pub(super) fn can_block(process: &Process, descriptor: u64) -> bool {
 }
 
 /// The text to show for a file, or `None` for the real one.
-pub(super) fn contents(path: &str, now: i64, is_paused: impl Fn(Pid) -> bool) -> Option<String> {
+pub(super) fn contents(
+    path: &str,
+    now: i64,
+    wall_offset: i64,
+    is_paused: impl Fn(Pid) -> bool,
+) -> Option<String> {
     let mut name = path.strip_prefix("/proc/")?;
     let mut owner = None;
     while let Some((folder, rest)) =
@@ -49,7 +54,8 @@ pub(super) fn contents(path: &str, now: i64, is_paused: impl Fn(Pid) -> bool) ->
     Some(match name {
         "stat" if owner.is_some() => process_stat(&real()?, state)?,
         "stat" => format!(
-            "cpu  0 0 0 {seconds}00 0 0 0 0 0 0\ncpu0 0 0 0 {seconds}00 0 0 0 0 0 0\nbtime 1799999000\n"
+            "cpu  0 0 0 {seconds}00 0 0 0 0 0 0\ncpu0 0 0 0 {seconds}00 0 0 0 0 0 0\nbtime {}\n",
+            wall_offset / SECOND
         ),
         "status" => real()?.lines().map(|line| status_line(line, state) + "\n").collect(),
         "io" => [

@@ -17,9 +17,18 @@ use nix::unistd::{Pid, User, geteuid, getppid, sethostname};
 use whitewater_processes::{ensure_namespace_rights, enter_new_network};
 
 use super::kernel;
+use super::private_folders::PrivateFolders;
 use crate::{Error, FOLDER, Settings, TEMPORARY};
 
 const NONE: Option<&str> = None;
+/// Holds the changes to private folders.
+const CHANGES: &str = "/dev/shm/private";
+
+pub(super) struct Mounts {
+    pub(super) private_folders: PrivateFolders,
+    /// The file systems in memory. The data folder and `TMPDIR` come first.
+    pub(super) memory: Vec<File>,
+}
 
 /// Pins this process and its descendants to one core, because waking a thread on another core costs more. Prefers a
 /// core that no other execution uses, and reserves it until the result is dropped.
@@ -38,8 +47,8 @@ pub(super) fn pin() -> nix::Result<Option<UnixDatagram>> {
     sched_setaffinity(own, &only).map(|()| reservation)
 }
 
-/// Returns in a child process inside the namespaces, with the data folder. The calling process exits with that child.
-pub(super) fn enter(settings: &Settings) -> Result<File, Error> {
+/// Returns in a child process inside the namespaces. The calling process exits with that child.
+pub(super) fn enter(settings: &Settings) -> Result<Mounts, Error> {
     const STEP: &str =
         "create namespaces, which needs user namespaces or root (and --privileged in Docker)";
     let (parent, user) = (getppid(), User::from_uid(geteuid()).ok().flatten());
@@ -66,15 +75,15 @@ pub(super) fn enter(settings: &Settings) -> Result<File, Error> {
     }
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     sethostname("localhost")?;
-    let data = mount_all(settings).map_err(Error::setup("mount private file systems"))?;
+    let mounts = mount_all(settings).map_err(Error::setup("mount private file systems"))?;
     // The JVM ignores TMPDIR for a file that is named after its process id, and inspects those of other JVMs.
     if let Some(user) = user {
         let _ = mount_memory(format!("/tmp/hsperfdata_{}", user.name), "755");
     }
-    Ok(data)
+    Ok(mounts)
 }
 
-fn mount_all(settings: &Settings) -> io::Result<File> {
+fn mount_all(settings: &Settings) -> io::Result<Mounts> {
     mount(NONE, "/", NONE, MsFlags::MS_REC | MsFlags::MS_PRIVATE, NONE)?;
     mount(
         Some("proc"),
@@ -103,12 +112,21 @@ fn mount_all(settings: &Settings) -> io::Result<File> {
         .try_for_each(|name| fs::write(cpus.join(name), "0\n"))?;
     let data = Path::new(FOLDER).join(&settings.data);
     mount_memory(&data, "755")?;
-    File::open(data)
+    mount_memory(CHANGES, "700")?;
+    Ok(Mounts {
+        private_folders: PrivateFolders::mount(settings, CHANGES.as_ref())?,
+        memory: vec![
+            File::open(data)?,
+            File::open(TEMPORARY)?,
+            File::open("/dev/shm")?,
+            File::open(CHANGES)?,
+        ],
+    })
 }
 
 fn mount_memory(folder: impl AsRef<Path>, mode: &str) -> io::Result<()> {
     fs::create_dir_all(&folder)?;
     // The default limits depend on the machine.
     let options = format!("mode={mode},size=64g,nr_inodes=1m");
-    Ok(mount(Some("tmpfs"), folder.as_ref(), Some("tmpfs"), MsFlags::empty(), Some(&*options))?)
+    Ok(mount(Some("tmpfs"), folder.as_ref(), Some("tmpfs"), MsFlags::MS_NOATIME, Some(&*options))?)
 }

@@ -1,6 +1,7 @@
 //! Chooses the next thread, and runs it until it waits or is preempted.
 
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use nix::sys::ptrace;
 use whitewater_redirect::WaitEvent;
@@ -8,10 +9,10 @@ use whitewater_redirect::traced::SUPERVISED;
 
 use super::delays::{CALL_NS, NEVER, Preemption, TIMER_SLACK_NS};
 use super::injection::SYSCALL_STOP;
-use super::instructions;
 use super::poller::Watch;
 use super::state::{Step, Tracer};
 use super::thread::{Awaited, Call, Thread};
+use super::{instructions, kernel};
 
 use crate::{Error, STALL_SPACING};
 
@@ -54,6 +55,9 @@ impl Tracer<'_> {
                     index
                 }
             };
+            if kernel::HAS_TICKED.swap(false, Relaxed) {
+                self.check_memory()?;
+            }
             let thread = self.threads.remove(index);
             self.take_turn(thread)?;
         }
@@ -247,6 +251,9 @@ impl Tracer<'_> {
 
     fn on_call(&mut self, thread: &mut Thread) -> Result<(), Error> {
         thread.is_in_call = true;
+        thread.call.is_supervised = !thread.process.is_root()
+            && !NEVER_SUPERVISED.contains(&thread.number())
+            && ptrace::getevent(thread.id)? == i64::from(SUPERVISED);
         if !self.is_scheduling_point(thread) {
             return Ok(());
         }
@@ -262,8 +269,6 @@ impl Tracer<'_> {
         if process.is_root() {
             return Ok(());
         }
-        thread.call.is_supervised = !NEVER_SUPERVISED.contains(&thread.number())
-            && ptrace::getevent(thread.id)? == i64::from(SUPERVISED);
         let stall = match self.delays.preemption(self.now >= process.next_stall.get()) {
             None => return Ok(()),
             Some(Preemption::Switch) => 0,
@@ -273,6 +278,14 @@ impl Tracer<'_> {
                 time
             }
         };
+        if stall > 0 {
+            self.digest.add_stall(
+                thread,
+                self.now,
+                stall,
+                process.stalled_until.get() > self.now,
+            )?;
+        }
         process.next_stall.update(|it| it.max(self.now + stall * STALL_SPACING as i64));
         thread.due = self.now + stall;
         Ok(())

@@ -1,6 +1,7 @@
 //! The state of the tracer, which the scheduler and the handlers of calls share.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::rc::Rc;
 
 use nix::unistd::Pid;
@@ -11,6 +12,7 @@ use super::digest::Digest;
 use super::file_times::FileTimes;
 use super::network::Network;
 use super::poller::{Poller, Source};
+use super::private_folders::PrivateFolders;
 use super::thread::{Process, Thread};
 use super::timer::{Timer, TimerId};
 use super::vdso::Vdso;
@@ -39,6 +41,9 @@ pub(super) struct Tracer<'a> {
     pub(super) timers: BTreeMap<TimerId, Timer>,
     pub(super) network: Network,
     pub(super) file_times: FileTimes,
+    pub(super) private_folders: PrivateFolders,
+    /// The file systems in memory.
+    pub(super) memory: Vec<File>,
     pub(super) vdso: Vdso,
     pub(super) delays: Delays,
     pub(super) digest: Digest,
@@ -78,7 +83,7 @@ impl Tracer<'_> {
         for (source, events) in self.poller.changes()? {
             match source {
                 Source::Watch(id) => self.ready.push(id),
-                Source::Files => self.file_times.update(self.now),
+                Source::Files => self.file_times.update(self.now + self.settings.wall_offset()),
                 Source::Socket(id) => {
                     self.network.on_change(id, events)?;
                     has_relayed = true;
@@ -86,6 +91,16 @@ impl Tracer<'_> {
             }
         }
         Ok(has_relayed)
+    }
+
+    /// A full file system would look like a fault to the server, so the execution is ended instead.
+    pub(super) fn check_memory(&self) -> Result<(), Error> {
+        let sizes = self.memory.iter().filter_map(|it| nix::sys::statvfs::fstatvfs(it).ok());
+        let used: u64 = sizes.map(|it| (it.blocks() - it.blocks_free()) * it.fragment_size()).sum();
+        self.settings
+            .memory_limit
+            .filter(|it| used > *it)
+            .map_or(Ok(()), |it| Err(Error::Memory(it)))
     }
 
     pub(super) fn uncontrolled(&self, process: &Process, what: impl Into<String>) -> Error {

@@ -88,6 +88,7 @@ impl Tracer<'_> {
                 _ if !kernel::HAS_TICKED.swap(false, Relaxed) => continue,
                 _ => {}
             }
+            self.check_memory()?;
             watchdog.ticks += 1;
             if watchdog.ticks > 1 {
                 // The exit of a main thread is reported only after those of the other threads.

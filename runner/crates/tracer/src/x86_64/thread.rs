@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use whitewater_processes::Clocks;
 
 use super::delays::{NEVER, Random, SECOND};
-use super::kernel::{self, WALL_CLOCKS, WALL_OFFSET};
+use super::kernel::{self, WALL_CLOCKS};
 use super::network::SocketId;
 use super::poller::{Watch, poll_now};
 use crate::Moment;
@@ -36,6 +36,8 @@ pub(super) struct Process {
     pub(super) is_paused: Cell<bool>,
     /// The status with which `wait4` has yet to report that it was stopped or continued.
     pub(super) unreported_status: Cell<Option<i32>>,
+    pub(super) wall_offset: i64,
+    pub(super) has_file_filter: Cell<bool>,
     pub(super) has_signalfd: Cell<bool>,
     /// Whether it may get SIGIO, which no intercepted call announces.
     pub(super) has_async_io: Cell<bool>,
@@ -53,7 +55,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn open(id: Pid, parent: Option<&Process>) -> io::Result<Self> {
+    pub(super) fn open(id: Pid, parent: Option<&Process>, wall_offset: i64) -> io::Result<Self> {
         Ok(Self {
             id,
             parent: parent.map(|it| it.id),
@@ -65,6 +67,8 @@ impl Process {
             unreported_status: Cell::default(),
             has_signalfd: parent.map(|it| it.has_signalfd.clone()).unwrap_or_default(),
             has_async_io: Cell::default(),
+            has_file_filter: parent.map(|it| it.has_file_filter.clone()).unwrap_or_default(),
+            wall_offset,
             segv_action: parent.map(|it| it.segv_action.clone()).unwrap_or_default(),
             cpu_time: Cell::default(),
             stalled_until: Cell::default(),
@@ -130,14 +134,18 @@ impl Process {
 
     pub(super) fn read_clock(&self, clock: i32, now: i64) -> i64 {
         let clocks = self.clocks.get();
-        if is_wall(clock) { clocks.wall.at(now + WALL_OFFSET) } else { clocks.monotonic.at(now) }
+        if is_wall(clock) {
+            clocks.wall.at(now + self.wall_offset)
+        } else {
+            clocks.monotonic.at(now)
+        }
     }
 
     /// The virtual time at which a clock of this process reaches `reading`.
     pub(super) fn time_of(&self, clock: i32, reading: i64) -> i64 {
         let clocks = self.clocks.get();
         let (skew, offset) =
-            if is_wall(clock) { (clocks.wall, WALL_OFFSET) } else { (clocks.monotonic, 0) };
+            if is_wall(clock) { (clocks.wall, self.wall_offset) } else { (clocks.monotonic, 0) };
         let time = (skew.host_time(reading.into()) - i128::from(offset)).clamp(0, NEVER.into());
         if reading == NEVER { NEVER } else { time as i64 }
     }
@@ -213,6 +221,8 @@ pub(super) struct Thread {
     pub(super) signal: i32,
     /// The number of its latest calls that were all `sched_yield`.
     pub(super) yields: i64,
+    /// The number of its latest calls that took no virtual time.
+    pub(super) free_calls: u32,
     /// How long it was last paused for spinning, or 0 if it has waited since.
     pub(super) spin_pause: i64,
     pub(super) cpu_time: i64,
@@ -234,6 +244,7 @@ impl Thread {
             call: Box::default(),
             signal: 0,
             yields: 0,
+            free_calls: 0,
             spin_pause: 0,
             cpu_time: 0,
             random: Random(seed),
@@ -281,6 +292,14 @@ impl Thread {
         let remote = [RemoteIoVec { base: address as usize, len: bytes.len() }];
         let written = process_vm_writev(self.id, &[IoSlice::new(bytes)], &remote)?;
         if written == bytes.len() { Ok(()) } else { Err(Errno::EFAULT) }
+    }
+
+    /// Reads a C string, as far as it is valid.
+    pub(super) fn text(&self, address: u64) -> String {
+        let mut bytes = [0; 512];
+        let remote = [RemoteIoVec { base: address as usize, len: bytes.len() }];
+        let _ = process_vm_readv(self.id, &mut [IoSliceMut::new(&mut bytes)], &remote);
+        String::from_utf8_lossy(bytes.split(|it| *it == 0).next().unwrap_or_default()).into_owned()
     }
 
     pub(super) fn integer(&self, address: u64) -> nix::Result<u32> {

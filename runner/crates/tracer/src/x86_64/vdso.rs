@@ -28,7 +28,7 @@ const SLICE_NS: i64 = 200_000;
 
 pub(super) struct Vdso {
     /// The words that `vdso.s` names.
-    clock: &'static [AtomicI64; 5],
+    clock: &'static [AtomicI64; 6],
     length: usize,
     /// The offset of code in the kernel's vDSO, which the loader may overwrite.
     unused_code: usize,
@@ -74,6 +74,7 @@ impl Vdso {
             offset(libc::CLOCK_MONOTONIC),
             offset(libc::CLOCK_REALTIME),
             now,
+            process.wall_offset,
         ];
         self.clock.iter().zip(words).for_each(|(shared, word)| shared.store(word, Relaxed));
     }

@@ -11,6 +11,7 @@ whitewater_vdso:
 .set .Lmonotonic_offset, .Lnow + 16
 .set .Lwall_offset, .Lnow + 24
 .set .Lresumed_at, .Lnow + 32
+.set .Lunskewed_wall_offset, .Lnow + 40
 
 # clock_gettime(edi: clock, rsi: result)
     mov %es, %eax                   # Set only in FUSE threads, which must not advance the clock.
@@ -63,7 +64,7 @@ whitewater_vdso:
 .Lfuse:
     mov .Lresumed_at(%rip), %rax
     xor %edx, %edx
-    movabs ${wall_offset}, %r8
+    mov .Lunskewed_wall_offset(%rip), %r8
     jmp .Lconvert
 
 # time(rdi: result or null)

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::Context;
-use whitewater_checker::store::run_folder::LOGS;
+use whitewater_checker::store::run_folder::{DATA, LOGS};
 use whitewater_processes::SetupError;
 use whitewater_reports::quoted;
 use whitewater_tracer::{Frozen, Moment};
@@ -40,7 +40,7 @@ pub(super) async fn offer(
             format!("stopped at {seconds:.3} s, after the same system calls as in the original run")
         }
         Some(moment) => {
-            format!("stopped at {seconds:.3} s, but the replay {}", replay.describe(moment))
+            format!("stopped at {seconds:.3} s, but the replay {}", replay.describe(moment, None))
         }
     });
     for node in (1..=replay.record.settings.nodes).map(|it| format!("n{it}")) {
@@ -71,6 +71,10 @@ pub(super) async fn offer(
     say(&format!(
         "In gdb, `thread apply all bt` prints the stacks. The logs so far are in {}",
         relative_to_cwd(&folder.join(LOGS)).display()
+    ));
+    say(&format!(
+        "The data folders have been copied to {}",
+        relative_to_cwd(&folder.join(DATA)).display()
     ));
     if !replay.writes_cores {
         say("Press Ctrl-C to end the replay.");

@@ -14,6 +14,7 @@ use whitewater_target::internal::{is_secret, variables_read};
 use whitewater_tracer::{Summary, TEMPORARY};
 
 use super::protocol::read_json;
+use super::surroundings::Surroundings;
 use crate::engine::machine::environment::digest;
 use crate::engine::run::options::Recipe;
 
@@ -30,9 +31,13 @@ const INHERITED: [&str; 10] = [
     "RUST_LOG",
     "RUST_BACKTRACE",
 ];
-/// Python would otherwise behave differently once it has cached a module.
-const FIXED: [(&str, &str); 3] =
-    [("TMPDIR", TEMPORARY), ("TZ", "UTC"), ("PYTHONDONTWRITEBYTECODE", "1")];
+/// Python would otherwise behave differently once it has cached a module. LeakSanitizer fails under ptrace.
+const FIXED: [(&str, &str); 4] = [
+    ("LSAN_OPTIONS", "detect_leaks=0"),
+    ("TMPDIR", TEMPORARY),
+    ("TZ", "UTC"),
+    ("PYTHONDONTWRITEBYTECODE", "1"),
+];
 /// Our allocator reads the clock when it returns memory. The layout of the heap would then affect virtual time.
 const NO_PURGE: (&str, &str) = ("MIMALLOC_PURGE_DELAY", "-1");
 
@@ -79,6 +84,8 @@ pub(crate) struct Execution {
     /// Digests of the properties of the machine that a process can see, by name.
     pub(super) machine: BTreeMap<String, u32>,
     #[serde(flatten)]
+    pub(super) surroundings: Surroundings,
+    #[serde(flatten)]
     pub(super) summary: Summary,
     /// The digests of the history, the logs and the other recorded files.
     pub(super) outputs: BTreeMap<String, u32>,
@@ -101,6 +108,7 @@ impl Execution {
     pub(super) fn new(
         recipe: Recipe,
         variables: Variables,
+        surroundings: Surroundings,
         summary: Summary,
         server: &BTreeMap<PathBuf, String>,
         folder: &Path,
@@ -120,6 +128,7 @@ impl Execution {
             secret_variables: BTreeMap::new(),
             programs,
             machine: machine(),
+            surroundings,
             summary,
             outputs: outputs(folder)?,
             comparison: None,

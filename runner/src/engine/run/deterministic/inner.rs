@@ -48,6 +48,7 @@ pub(crate) fn run(
         let executed = runtime.block_on(async {
             let mut context =
                 RunContext::create_in(Some(folder), &config, job.support, sink).await?;
+            Message::Origin(context.origin_ns).send();
             let driven = tokio::time::timeout(
                 limit(&config),
                 drive(&mut config, &mut context, &cancellation, certain),

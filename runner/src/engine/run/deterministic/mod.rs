@@ -10,6 +10,7 @@ mod inner;
 mod outer;
 mod protocol;
 mod replay;
+mod surroundings;
 
 pub(crate) use debugger::Stopped;
 pub(crate) use execution::Execution;

@@ -6,16 +6,22 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
-use whitewater_checker::internal::{EXECUTION, MILLISECOND, TURNS, secrets};
+use whitewater_checker::internal::{EXECUTION, MILLISECOND, STALLS, TURNS, secrets};
+use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::run::certainty::Look;
-use whitewater_checker::store::run_folder::{DATA, Environment};
+use whitewater_checker::store::run_folder::{DATA, Environment, HISTORY};
+use whitewater_history::event::Event;
+use whitewater_history::internal::free_memory;
 use whitewater_processes::SetupError;
-use whitewater_tracer::{FOLDER, Frozen, Settings, Summary};
+use whitewater_target::internal::variables_read;
+use whitewater_tracer::{FOLDER, Frozen, START_NS, Settings, Summary};
 
 use super::debugger;
 use super::execution::{Execution, Variables};
 use super::protocol::{Answer, Job, Message};
 use super::replay::Replay;
+use super::surroundings::Surroundings;
+use crate::engine::error::format_error;
 use crate::engine::machine::environment;
 use crate::engine::machine::tier::Tier;
 use crate::engine::machine::tracer::{TraceRequest, TracerEvent, TracerProcess, refusal};
@@ -51,60 +57,123 @@ pub(in crate::engine::run) fn execute(
 ) -> anyhow::Result<FinishedRun> {
     check_options(&config)?;
     let replay = Replay::from_environment(&recipe)?;
-    let variables = replay
-        .as_ref()
-        .map_or_else(|| Ok(Variables::current()), |it| it.original.variables_for_replay())?;
+    let (variables, surroundings, date_note) = inputs(&config, &recipe, replay.as_ref())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let support = runtime.block_on(check_machine(&mut config))?;
     let (started, load) = (jiff::Timestamp::now(), environment::load_average());
     let (_lock, folder) = create_folder(&config, started)?;
     let progress = Progress::new(sink);
     progress.report(RunEvent::Started { folder: &folder.path, plan: &config.plan });
-    progress.info(DESCRIPTION);
+    progress.report(RunEvent::VirtualTime(Duration::ZERO));
+    progress.info(&format!("{DESCRIPTION}; times are virtual"));
+    date_note.iter().for_each(|it| progress.info(it));
     let job = job(&config, recipe, support, &variables);
     folder.write_json(Job::FILE, &job)?;
-    let mut tracer = TracerProcess::start(&request(&job, &folder, &variables, replay.as_ref()))?;
-    let end = follow(&mut tracer, &config, &folder, &progress, cancellation);
+    let settings = settings(&job, &config, &folder, &surroundings, replay.as_ref());
+    let mut tracer = TracerProcess::start(&request(&job, settings, &variables))?;
+    let mut time_ns = (START_NS, START_NS);
+    let end = follow(&mut tracer, &config, &folder, &progress, cancellation, &mut time_ns);
     fs::remove_file(folder.join(Job::FILE))?;
-    if !matches!(end, Ok(End::Finished(..))) {
-        masking::mask_logs(&folder, |line| progress.report(RunEvent::Notice(line)));
-    }
-    let (mut executed, summary) = match end? {
-        End::Finished(executed, summary) => (*executed, summary),
-        End::Frozen(frozen) => {
-            let replay = replay.expect("only a replay has a time to stop at");
-            runtime.block_on(debugger::offer(
-                &frozen,
-                &replay,
-                &folder,
-                &progress,
-                cancellation,
-            ))?;
-            return Err(debugger::Stopped { is_exact: frozen.divergence.is_none() }.into());
-        }
-    };
-    let Environment { server_files, fault_tier, .. } = executed.environment;
-    let mut execution =
-        Execution::new(job.recipe, variables, summary, &server_files, &folder.path)?;
-    execution.comparison = replay.map(|it| it.compare(&execution));
-    folder.write_json(EXECUTION, &execution)?;
-    execution
-        .comparison
-        .iter()
-        .for_each(|it| progress.report(RunEvent::Notice(&format!("replay: {}", it.text))));
-    let (fault_tier, load_average) = (format!("{DESCRIPTION}; {fault_tier}"), (load, load));
-    executed.environment = Environment {
-        fault_tier,
-        load_average,
-        ..environment::collect(&folder.path, server_files)
-    };
     let (memory, data) = (tracer.data.take(), folder.join(DATA));
     let save_data = || {
         memory.iter().try_for_each(|it| {
             copy_folder(format!("/proc/self/fd/{}", it.as_raw_fd()).as_ref(), &data)
         })
     };
+    let warn = |line: &str| progress.report(RunEvent::Notice(line));
+    let (mut executed, summary) = match end {
+        Ok(End::Finished(executed, summary)) => (*executed, summary),
+        Ok(End::Frozen(frozen)) => {
+            save_data()?;
+            masking::mask_logs(&folder, warn);
+            masking::mask_data(&folder, warn);
+            let replay = replay.expect("only a replay has a time to stop at");
+            let offer = debugger::offer(&frozen, &replay, &folder, &progress, cancellation);
+            runtime.block_on(offer)?;
+            return Err(debugger::Stopped { is_exact: frozen.divergence.is_none() }.into());
+        }
+        Err(error) => {
+            drop(tracer);
+            let executed = record_refusal(&error, &config, &folder, time_ns);
+            // The first error is the one to report.
+            let _ =
+                runtime
+                    .block_on(conclude(config, (folder, started), executed, &progress, || Ok(())));
+            return Err(error);
+        }
+    };
+    discarded_files(&summary).iter().for_each(|it| progress.info(it));
+    let Environment { server_files, fault_tier, .. } = executed.environment;
+    let mut execution =
+        Execution::new(job.recipe, variables, surroundings, summary, &server_files, &folder.path)?;
+    execution.comparison = replay.map(|it| it.compare(&execution));
+    folder.write_json(EXECUTION, &execution)?;
+    execution.comparison.iter().for_each(|it| warn(&format!("replay: {}", it.text)));
+    let (fault_tier, load_average) = (format!("{DESCRIPTION}; {fault_tier}"), (load, load));
+    executed.environment = Environment {
+        fault_tier,
+        load_average,
+        ..environment::collect(&folder.path, server_files)
+    };
     runtime.block_on(conclude(config, (folder, started), executed, &progress, save_data))
+}
+
+/// A replay has the inputs of its original. The last result is a sentence about the date.
+fn inputs(
+    config: &RunConfig,
+    recipe: &Recipe,
+    replay: Option<&Replay>,
+) -> Result<(Variables, Surroundings, Option<String>), SetupError> {
+    if let Some(Replay { original, .. }) = replay {
+        return Ok((original.variables_for_replay()?, original.surroundings.clone(), None));
+    }
+    let (here, text) = config.target.source().unzip();
+    let mut texts =
+        if let Recipe::Command { flags, .. } = recipe { flags.clone() } else { Vec::new() };
+    texts.extend(text.map(String::from));
+    texts.extend(variables_read().into_iter().filter_map(|it| std::env::var(it).ok()));
+    let (surroundings, note) = Surroundings::find(here, &texts)?;
+    Ok((Variables::current(), surroundings, note))
+}
+
+/// Adds the reason to the history, where a later `check` looks for it.
+fn record_refusal(
+    error: &anyhow::Error,
+    config: &RunConfig,
+    folder: &RunFolder,
+    time_ns: (u64, u64),
+) -> Executed {
+    let reason = secrets::redact(&format_error(error)).to_string();
+    let append = || -> anyhow::Result<()> {
+        let mut history = fs::read(folder.join(HISTORY.to_string()))?;
+        // The inner process may have been killed in the middle of a line.
+        history.truncate(history.iter().rposition(|it| *it == b'\n').map_or(0, |it| it + 1));
+        let last = history.rsplit(|it| *it == b'\n').nth(1).unwrap_or_default();
+        let last: Event = serde_json::from_slice(last)?;
+        let fact = Fact::Environment { reason: reason.clone() };
+        serde_json::to_writer(&mut history, &Event { time_ns: last.time_ns, ..fact.event() })?;
+        history.push(b'\n');
+        Ok(fs::write(folder.join(HISTORY.to_string()), history)?)
+    };
+    // There may be no history yet. The record has the reason in any case.
+    let _ = append();
+    Executed::aborted(
+        config.plan.clone(),
+        reason,
+        environment::collect(&folder.path, Default::default()),
+        time_ns,
+    )
+}
+
+fn discarded_files(summary: &Summary) -> Option<String> {
+    let mut private = summary.written.iter().filter(|(_, is_private)| **is_private);
+    let first = private.next()?.0.display();
+    let others = if private.next().is_some() {
+        format!(" and other paths in {EXECUTION}")
+    } else {
+        String::new()
+    };
+    Some(format!("changes to {first}{others} were private to this run, and have been discarded"))
 }
 
 fn check_options(config: &RunConfig) -> Result<(), SetupError> {
@@ -138,13 +207,18 @@ fn job(config: &RunConfig, recipe: Recipe, support: MachineSupport, variables: &
     }
 }
 
-fn request(
+fn settings(
     job: &Job,
+    config: &RunConfig,
     folder: &RunFolder,
-    variables: &Variables,
+    surroundings: &Surroundings,
     replay: Option<&Replay>,
-) -> TraceRequest {
-    let settings = Settings {
+) -> Settings {
+    let home = job.environment.get("HOME").map(String::as_str);
+    // A user who writes files there wants to find them afterwards.
+    let own =
+        config.target.source().map(|it| it.0.to_owned()).into_iter().chain(std::env::current_dir());
+    Settings {
         seed: job.seed,
         stall_max_ns: job.stall_max_ms * MILLISECOND,
         spin_limit_ms: SPIN_LIMIT_MS,
@@ -154,7 +228,17 @@ fn request(
         expected_turns: replay.map(|it| it.folder.join(TURNS)),
         stop_at_ns: replay.and_then(|it| it.stop_at_ns),
         call_log: std::env::var_os(CALL_LOG).map(Into::into),
-    };
+        stalls: Some(folder.join(STALLS)),
+        date: surroundings.date,
+        file_limit: surroundings.file_limit,
+        // The servers need memory too, and so may another run.
+        memory_limit: free_memory().map(|it| it / 3),
+        private: ["/tmp", "/var/tmp"].into_iter().chain(home).map(Into::into).collect(),
+        shared: own.collect(),
+    }
+}
+
+fn request(job: &Job, settings: Settings, variables: &Variables) -> TraceRequest {
     let arguments = match &job.recipe {
         Recipe::Command { .. } => vec![Job::COMMAND],
         Recipe::Test { name, .. } => vec![
@@ -185,6 +269,7 @@ fn follow(
     folder: &RunFolder,
     progress: &Progress,
     cancellation: &Cancellation,
+    (origin_ns, now_ns): &mut (u64, u64),
 ) -> anyhow::Result<End> {
     let (mut checks, mut next_check, mut executed) =
         (InterimChecks::for_run(config, &folder.path), Duration::ZERO, None);
@@ -192,7 +277,8 @@ fn follow(
     loop {
         let mut answer = Answer { cancel: cancellation.reason(), certain: None };
         let silence_max = if answer.cancel.is_some() { SILENCE_MAX_CANCELLED } else { SILENCE_MAX };
-        let message: Message = match tracer.next()? {
+        let message: Message;
+        (*now_ns, message) = match tracer.next()? {
             None if tracer.last_event.elapsed() < silence_max => continue,
             None => return Err(refusal(format!("it made no progress for {silence_max:?}"))),
             Some(TracerEvent::Message(text)) => {
@@ -210,8 +296,10 @@ fn follow(
                 return Ok(End::Finished(executed.ok_or_else(early)?, summary));
             }
         };
+        progress.report(RunEvent::VirtualTime(Duration::from_nanos(*now_ns - *origin_ns)));
         message.as_event().into_iter().for_each(|event| progress.report(event));
         match message {
+            Message::Origin(time_ns) => *origin_ns = time_ns,
             Message::Secrets(all) => secrets::register(all),
             Message::Executed(result) => executed = Some(result),
             Message::Failed { is_usage: true, reason } => {

@@ -52,6 +52,8 @@ pub(super) fn read_json<T: DeserializeOwned>(
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Message {
+    /// The time from which the report counts.
+    Origin(u64),
     Info(String),
     Notice(String),
     Phase(String),
@@ -87,7 +89,9 @@ impl Message {
             RunEvent::FaultHealed(record) => Self::FaultHealed(record.clone()),
             RunEvent::Tick(snapshot) => Self::Tick(snapshot),
             RunEvent::Heartbeat(snapshot) => Self::Heartbeat(snapshot),
-            RunEvent::Started { .. } | RunEvent::Checking => return None,
+            RunEvent::Started { .. } | RunEvent::VirtualTime(_) | RunEvent::Checking => {
+                return None;
+            }
         })
     }
 
@@ -100,13 +104,15 @@ impl Message {
             Self::FaultHealed(record) => RunEvent::FaultHealed(record),
             Self::Tick(snapshot) => RunEvent::Tick(*snapshot),
             Self::Heartbeat(snapshot) => RunEvent::Heartbeat(*snapshot),
-            Self::Secrets(_) | Self::Executed(_) | Self::Failed { .. } => return None,
+            Self::Origin(_) | Self::Secrets(_) | Self::Executed(_) | Self::Failed { .. } => {
+                return None;
+            }
         })
     }
 
-    /// Sends the message to the outer process. If that is gone, this process is about to be killed.
+    /// Sends the time and the message to the outer process. If that is gone, this process is about to be killed.
     pub(super) fn send(&self) -> Answer {
-        let answer = serde_json::to_vec(self)
+        let answer = serde_json::to_vec(&(whitewater_processes::monotonic_ns(), self))
             .ok()
             .and_then(|it| traced::request(traced::ASK_HOST, &it).ok());
         answer.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()

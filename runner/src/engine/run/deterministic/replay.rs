@@ -26,6 +26,9 @@ pub(crate) const CORE: &str = "WHITEWATER_CORE";
 /// The runner records a crash within this time.
 const CRASH_SEEN_WITHIN_NS: u64 = 100 * MILLISECOND;
 
+/// See [`whitewater_tracer::Summary::written`].
+type Written = std::collections::BTreeMap<PathBuf, bool>;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StopAt {
     Violation,
@@ -90,15 +93,16 @@ impl Replay {
     pub(super) fn compare(&self, replay: &Execution) -> Comparison {
         let (then, now) = (&self.original.outputs, &replay.outputs);
         let file = then.keys().chain(now.keys()).find(|name| then.get(*name) != now.get(*name));
+        let written = Some(&replay.summary.written);
         let divergence = replay.summary.divergence.as_ref();
         let difference = match (divergence, file) {
-            (Some(moment), _) => Some(self.describe(moment)),
+            (Some(moment), _) => Some(self.describe(moment, written)),
             _ if replay.summary.digest != self.original.summary.digest => {
-                Some(format!("diverged in its last calls; {}", self.cause()))
+                Some(format!("diverged in its last calls; {}", self.cause(written)))
             }
             (None, Some(file)) => Some(format!(
                 "diverged: the system calls were the same, but {file} differs; {}",
-                self.cause()
+                self.cause(written)
             )),
             (None, None) => None,
         };
@@ -122,16 +126,16 @@ impl Replay {
         Duration::from_nanos(at_ns.saturating_sub(self.record.origin_ns))
     }
 
-    pub(super) fn describe(&self, divergence: &Moment) -> String {
+    pub(super) fn describe(&self, divergence: &Moment, written: Option<&Written>) -> String {
         format!(
             "diverged at {:.3} s in {}; {}",
             self.elapsed(divergence.at_ns).as_secs_f64(),
             divergence.label,
-            self.cause()
+            self.cause(written)
         )
     }
 
-    fn cause(&self) -> String {
+    fn cause(&self, written: Option<&Written>) -> String {
         let name = |file: &Path| match &self.original.recipe {
             _ if file != Path::new(OWN_PROGRAM) => file.display().to_string(),
             Recipe::Command { .. } => "whitewater".to_owned(),
@@ -156,10 +160,32 @@ impl Replay {
                 .map(|by| format!("the original run was interrupted by {by}")),
         );
         if causes.is_empty() {
+            causes.extend(file_cause(&self.original.summary.written, written));
+        }
+        if causes.is_empty() {
             causes.push("an input that is not controlled, such as a library or a file outside the data folder".into());
         }
         format!("likely cause: {}", causes.join(", and "))
     }
+}
+
+/// Names a file outside the run's folders that one run may have left for the other.
+fn file_cause(then: &Written, now: Option<&Written>) -> Option<String> {
+    let now = now.unwrap_or(then);
+    let only = |run: &str, one: &Written, other: &Written| {
+        let file = one.keys().find(|it| !other.contains_key(*it))?;
+        Some(format!("only the {run} wrote {}", file.display()))
+    };
+    let kept: Vec<_> = then
+        .iter()
+        .filter(|(_, is_private)| !**is_private)
+        .map(|it| it.0.display().to_string())
+        .take(3)
+        .collect();
+    let kept = (!kept.is_empty()).then(|| {
+        format!("the original run wrote {}, outside its data folders", kept.join(" and "))
+    });
+    kept.or_else(|| only("original run", then, now)).or_else(|| only("replay", now, then))
 }
 
 fn resolve(stop_at: StopAt, record: &RunRecord, crashes: &[Moment]) -> Result<u64, SetupError> {

@@ -12,7 +12,6 @@ use whitewater_redirect::traced::{self, CONTINUE, decode, encode};
 
 use crate::Error;
 use crate::x86_64::delays::{MILLISECOND, NEVER};
-use crate::x86_64::kernel::WALL_OFFSET;
 use crate::x86_64::poller::Watch;
 use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::thread::{Awaited, Call, Thread};
@@ -68,7 +67,7 @@ impl Tracer<'_> {
         if change == ClockChange::Right && process.clocks.get() == Default::default() {
             return Vec::new();
         }
-        let wall = self.now + WALL_OFFSET;
+        let wall = self.now + process.wall_offset;
         process.clocks.update(|clocks| clocks.after(change, wall));
         // Absolute deadlines have moved.
         self.threads

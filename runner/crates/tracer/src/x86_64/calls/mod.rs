@@ -4,6 +4,7 @@
 mod aio;
 mod control;
 mod descriptors;
+mod files;
 mod futex;
 mod machine;
 mod signalfd;
@@ -15,6 +16,7 @@ mod transfers;
 
 use libc::*;
 
+use super::filter::FILE_CALLS;
 use super::kernel::LOAD_FAILED;
 use super::procfs;
 use super::state::{Handled, Step, Tracer};
@@ -27,13 +29,25 @@ const SOCKET_CALLS: [i64; 13] = [
     SYS_getsockopt, SYS_setsockopt, SYS_ioctl, SYS_sendto, SYS_sendmsg,
 ];
 const READS: [i64; 5] = [SYS_read, SYS_readv, SYS_recvfrom, SYS_recvmsg, SYS_recvmmsg];
+/// A thread that makes this many file calls in a row may be waiting for a file, so it is paused.
+const FREE_CALLS_MAX: u32 = 10_000;
+const FILE_POLL_PAUSE_NS: i64 = 10 * super::delays::MILLISECOND;
 
 impl Tracer<'_> {
-    /// Whether a new call takes virtual time and can end a turn. Reads of files do not, so an execution does not depend
+    /// Whether a new call takes virtual time and can end a turn. File calls do not, so an execution does not depend
     /// on the length of a file such as `/etc/hosts`. Nor does `execve`, which is tried in each folder of `PATH`.
     pub(super) fn is_scheduling_point(&mut self, thread: &mut Thread) -> bool {
         self.identify_descriptor(thread);
-        thread.call.file.is_empty() && thread.number() != SYS_execve
+        let is_about_files = !thread.call.file.is_empty()
+            || thread.number() == SYS_execve
+            || FILE_CALLS.contains(&thread.number());
+        let is_free =
+            is_about_files && !thread.call.is_supervised && thread.free_calls < FREE_CALLS_MAX;
+        thread.free_calls = if is_free { thread.free_calls + 1 } else { 0 };
+        if is_about_files && !is_free && !thread.call.is_supervised {
+            thread.due = self.now + FILE_POLL_PAUSE_NS;
+        }
+        !is_free
     }
 
     fn identify_descriptor(&mut self, thread: &mut Thread) {
@@ -61,6 +75,9 @@ impl Tracer<'_> {
         if thread.call.socket.is_some() && thread.call.watched.is_empty() && thread.call.has_yielded
         {
             self.identify_descriptor(thread);
+        }
+        if !thread.call.is_repeated {
+            self.note_write(thread)?;
         }
         let handled = self.dispatch(thread);
         if let Ok(Step::Wait(_) | Step::Execute) = handled
@@ -127,6 +144,9 @@ impl Tracer<'_> {
             SYS_signalfd | SYS_signalfd4 | SYS_fcntl | SYS_rt_sigaction => {
                 signals::note_setup(thread)
             }
+            SYS_stat | SYS_fstat | SYS_lstat | SYS_newfstatat | SYS_statx => self.stat(thread),
+            SYS_utimensat => self.set_file_times(thread),
+            SYS_execve | SYS_execveat => self.filter_file_calls(thread),
             SYS_socket => self.create_socket(thread),
             number if SOCKET_CALLS.contains(&number) => self.socket_call(thread),
             SYS_kill => self.kill(thread),

@@ -1,11 +1,11 @@
 //! Signals, and waiting for children. The kernel queues and delivers signals; the tracer wakes a thread that can take them.
 
 use libc::*;
-use nix::poll::PollFlags;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::{self, Pid};
 
 use crate::x86_64::delays::NEVER;
+use crate::x86_64::poller::is_blocking;
 use crate::x86_64::procfs::SignalSets;
 use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::thread::{Awaited, Process, Thread};
@@ -160,11 +160,16 @@ impl Tracer<'_> {
             _ if thread.number() == SYS_wait4 => first,
             P_PID => second,
             P_PGID => second.wrapping_neg(),
-            P_PIDFD if options & WNOHANG != 0 => return Ok(Step::Execute),
-            P_PIDFD => {
-                thread.watch(second as u64, PollFlags::POLLIN)?;
-                return Ok(if thread.is_ready()? { Step::Execute } else { Step::Wait(NEVER) });
-            }
+            P_PIDFD => match thread
+                .process
+                .descriptor_info(second as u64, "Pid:")
+                .concat()
+                .concat()
+                .parse()
+            {
+                Ok(id @ 1..) if is_blocking(thread.process.duplicate(second as u64)?)? => id,
+                _ => return Ok(Step::Execute),
+            },
             _ => -1,
         };
         let is_awaited =

@@ -9,10 +9,10 @@ use nix::poll::PollFlags;
 use nix::sys::socket::{self, Shutdown, SockaddrStorage};
 
 use super::signals::is_interrupted;
-use super::transfers::is_blocking;
 use crate::Error;
 use crate::x86_64::kernel;
 use crate::x86_64::network::{Options, SocketId, State};
+use crate::x86_64::poller::is_blocking;
 use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::thread::Thread;
 

@@ -15,7 +15,7 @@ use super::signals::is_interrupted;
 use crate::Error;
 use crate::x86_64::delays::{MICROSECOND, MILLISECOND, NEVER};
 use crate::x86_64::network::{SocketId, State};
-use crate::x86_64::poller::Watch;
+use crate::x86_64::poller::{Watch, is_blocking};
 use crate::x86_64::procfs;
 use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::stops::WRITES;
@@ -23,10 +23,6 @@ use crate::x86_64::thread::Thread;
 
 /// The pause before a call is tried again, if the tracer does not know what it waits for.
 const RETRY_NS: i64 = 10 * MILLISECOND;
-
-pub(super) fn is_blocking(descriptor: impl AsFd) -> nix::Result<bool> {
-    fcntl::fcntl(descriptor, FcntlArg::F_GETFL).map(|it| it & O_NONBLOCK == 0)
-}
 
 fn without_blocking<T>(descriptor: &Watch, call: impl FnOnce() -> T) -> nix::Result<T> {
     let before = OFlag::from_bits_retain(fcntl::fcntl(descriptor, FcntlArg::F_GETFL)?);
@@ -53,7 +49,9 @@ impl Tracer<'_> {
                 // `/proc` has a folder for each thread too.
                 let is_paused =
                     |id| self.threads.iter().any(|it| it.id == id && it.process.is_paused.get());
-                let Some(text) = procfs::contents(path, self.now, is_paused) else {
+                let Some(text) =
+                    procfs::contents(path, self.now, self.settings.wall_offset(), is_paused)
+                else {
                     return Ok(Step::Execute);
                 };
                 let mut file = File::from(thread.process.duplicate(descriptor)?);
@@ -184,7 +182,7 @@ impl Tracer<'_> {
     /// Makes a write fail with its socket's pending error. While a process has one, it stops at all its calls.
     pub(in crate::x86_64) fn on_any_call(&mut self, thread: &Thread) -> Result<(), Error> {
         let (descriptor, is_entry) =
-            (thread.arguments()[0], thread.registers.rax as i64 == (-ENOSYS).into());
+            (thread.arguments()[0], thread.registers.rax as i64 == -i64::from(ENOSYS));
         if is_entry
             && (WRITES.contains(&thread.number()) || thread.number() == SYS_sendfile)
             && let Some(id) = self.network.find(&thread.process.describe(descriptor))
@@ -254,7 +252,7 @@ impl Tracer<'_> {
                 self.execute_before(thread, SYS_sendfile, &arguments)
             })?? {
                 sent @ 1.. => thread.call.done += sent as usize,
-                result => return Ok(self.continue_transfer(thread, result != (-EAGAIN).into())),
+                result => return Ok(self.continue_transfer(thread, result != -i64::from(EAGAIN))),
             }
         }
     }
