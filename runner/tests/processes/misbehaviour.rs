@@ -378,7 +378,8 @@ fn run_case(bench: &Bench, case: &Case) -> Result<(), String> {
     }
     let Outcome { exit, stdout, stderr, .. } = outcome;
     let (folder, unmet) = (folder.display(), unmet.join("; "));
-    Err(format!("\n{folder}: {unmet}\nexit code {exit}\n{stdout}\n{stderr}"))
+    // The most useful part comes last, because logs are often cut at the front.
+    Err(format!("\n{stderr}\n{stdout}\nexit code {exit}\n{folder}: {unmet}"))
 }
 
 fn unmet_expectations(case: &Case, restart: &str, outcome: &Outcome) -> Vec<String> {
