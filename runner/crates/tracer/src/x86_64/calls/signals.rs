@@ -30,7 +30,8 @@ pub(super) fn is_interrupted(thread: &mut Thread) -> bool {
 pub(super) fn note_setup(thread: &mut Thread) -> Handled {
     let (process, action) = (&thread.process, thread.arguments()[1]);
     match thread.number() {
-        SYS_fcntl => process.has_async_io.set(true),
+        // The root only uses this to have its children killed with it.
+        SYS_fcntl => process.has_async_io.set(!process.is_root()),
         SYS_rt_sigaction if action == 0 => {}
         SYS_rt_sigaction => process
             .segv_action
