@@ -29,8 +29,10 @@ const CONNECTIONS_MAX: usize = 512;
 const PAUSE: Duration = Duration::from_millis(10);
 /// The listen backlog while there is no block. This is the standard library's default.
 const BACKLOG: u16 = 1024;
-/// How often the count of dropped connection attempts is read.
-const DROP_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The first and the longest pause between two reads of the count of dropped connection attempts. It
+/// doubles, because only a short block needs its evidence quickly.
+const DROP_POLL_INTERVAL: (Duration, Duration) =
+    (Duration::from_millis(10), Duration::from_millis(160));
 /// Connecting over loopback is immediate, unless another connection has already filled the backlog.
 const FILL_TIMEOUT: Duration = Duration::from_millis(20);
 /// How often the listening sockets are polled. One poll takes about 50 µs.
@@ -192,14 +194,15 @@ pub(super) async fn drop_syns_until_healed(listener: &TcpListener, path: &Path) 
     set_backlog(listener, 0);
     let filler = fill(listener).await;
     let mut dropped = connections_dropped(listener).unwrap_or_default();
-    let mut polls = tokio::time::interval(DROP_POLL_INTERVAL);
+    let mut pause = DROP_POLL_INTERVAL.0;
     let mut is_healed = false;
     while !is_healed {
         let blocked = path.blocking();
         is_healed = tokio::select! {
             () = path.healed() => true,
-            _ = polls.tick() => false,
+            () = sleep(pause) => false,
         };
+        pause = DROP_POLL_INTERVAL.1.min(2 * pause);
         let now = connections_dropped(listener).unwrap_or(dropped);
         let lost = now.wrapping_sub(dropped);
         if let Some(blocked) = blocked.filter(|_| lost > 0) {
