@@ -98,11 +98,11 @@ impl Replay {
         let difference = match (divergence, file) {
             (Some(moment), _) => Some(self.describe(moment, written)),
             _ if replay.summary.digest != self.original.summary.digest => {
-                Some(format!("diverged in its last calls; {}", self.cause(written)))
+                Some(format!("diverged in its last calls; {}", self.cause(None, written)))
             }
             (None, Some(file)) => Some(format!(
                 "diverged: the system calls were the same, but {file} differs; {}",
-                self.cause(written)
+                self.cause(None, written)
             )),
             (None, None) => None,
         };
@@ -131,11 +131,11 @@ impl Replay {
             "diverged at {:.3} s in {}; {}",
             self.elapsed(divergence.at_ns).as_secs_f64(),
             divergence.label,
-            self.cause(written)
+            self.cause(Some(self.elapsed(divergence.at_ns)), written)
         )
     }
 
-    fn cause(&self, written: Option<&Written>) -> String {
+    fn cause(&self, at: Option<Duration>, written: Option<&Written>) -> String {
         let name = |file: &Path| match &self.original.recipe {
             _ if file != Path::new(OWN_PROGRAM) => file.display().to_string(),
             Recipe::Command { .. } => "whitewater".to_owned(),
@@ -153,12 +153,10 @@ impl Replay {
             programs.map(|(file, _)| format!("{} has changed", name(file))).collect();
         causes.extend(self.original.changed_variables());
         causes.extend(properties.map(|(name, _)| format!("the {name} is different")));
-        causes.extend(
-            self.record
-                .interrupted
-                .iter()
-                .map(|by| format!("the original run was interrupted by {by}")),
-        );
+        // An interruption ends a run soon, so it does not explain an early divergence.
+        let is_late = at.is_none_or(|it| 2 * it.as_millis() >= self.record.duration_ms.into());
+        let signal = self.record.interrupted.iter().filter(|_| is_late);
+        causes.extend(signal.map(|by| format!("the original run was interrupted by {by}")));
         if causes.is_empty() {
             causes.extend(file_cause(&self.original.summary.written, written));
         }
