@@ -128,6 +128,30 @@ pub(super) fn confine(filter: &[libc::sock_filter]) -> nix::Result<()> {
         .map(drop)
 }
 
+/// Traps `rdtsc` in the tracer too. Otherwise each switch to or from a traced thread writes a control register, which
+/// is slow in a virtual machine. If the tracer does read the clock, as its allocator may, the trap is lifted until the
+/// next call of this.
+pub(super) fn trap_own_clock() -> nix::Result<()> {
+    static IS_TRAPPED: AtomicBool = AtomicBool::new(false);
+    fn set_mode(mode: c_int) {
+        IS_TRAPPED.store(mode == libc::PR_TSC_SIGSEGV, Relaxed);
+        // SAFETY: the call takes no pointers.
+        unsafe { libc::prctl(libc::PR_SET_TSC, c_long::from(mode)) };
+    }
+    extern "C" fn lift(_: c_int) {
+        set_mode(libc::PR_TSC_ENABLE);
+    }
+    if !IS_TRAPPED.load(Relaxed) {
+        // The handler runs once, so any other fault is fatal when its instruction is repeated.
+        let action =
+            SigAction::new(SigHandler::Handler(lift), SaFlags::SA_RESETHAND, SigSet::empty());
+        // SAFETY: the handler only stores an atomic and makes a system call.
+        unsafe { sigaction(Signal::SIGSEGV, &action) }?;
+        set_mode(libc::PR_TSC_SIGSEGV);
+    }
+    Ok(())
+}
+
 pub(super) fn open_process(pid: Pid) -> nix::Result<OwnedFd> {
     // SAFETY: the call takes no pointers.
     let new = Errno::result(unsafe { libc::syscall(libc::SYS_pidfd_open, pid.as_raw(), 0) })?;

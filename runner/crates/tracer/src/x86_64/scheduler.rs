@@ -58,6 +58,7 @@ impl Tracer<'_> {
             if kernel::HAS_TICKED.swap(false, Relaxed) {
                 self.check_memory()?;
             }
+            kernel::trap_own_clock()?;
             let thread = self.threads.remove(index);
             self.take_turn(thread)?;
         }
