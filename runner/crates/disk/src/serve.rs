@@ -96,7 +96,10 @@ impl Served {
     }
 
     fn sync(&self, caller: u32, handle: FileHandle) -> Result<()> {
-        thread::sleep(SYNC_LATENCY);
+        // The tracer has delayed the call already.
+        if !traced::is_traced() {
+            thread::sleep(SYNC_LATENCY);
+        }
         let mut folder = self.folder();
         if folder.is_unresponsive() && traced::is_traced() {
             // In a deterministic run, the thread that is to kill the caller cannot run during this call.

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
+use whitewater_redirect::traced::read_untraced;
 
 pub(crate) const MARK: &str = "WHITEWATER_KIN";
 /// The number of consecutive empty scans required, because one scan can miss a process that is
@@ -44,7 +45,10 @@ struct Stat {
 
 impl Stat {
     fn read(pid: u32) -> Option<Self> {
-        Self::parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+        // One read returns the whole line, and each is a stop in a deterministic run.
+        let mut line = [0; 1024];
+        let length = fs::File::open(format!("/proc/{pid}/stat")).ok()?.read(&mut line).ok()?;
+        Self::parse(&String::from_utf8_lossy(&line[..length]))
     }
 
     /// The command name may contain spaces and parentheses, so split at the last `)`.
@@ -204,7 +208,7 @@ fn processes() -> BTreeMap<u32, Stat> {
 /// Whether a process has a matching marker. Other users' environments are unreadable, so their
 /// processes never match.
 fn carries(pid: u32, is_such: impl Fn(&[u8]) -> bool) -> bool {
-    let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+    let environment = read_untraced(format!("/proc/{pid}/environ")).unwrap_or_default();
     let mut variables = environment.split(|byte| *byte == 0);
     let prefix = [MARK.as_bytes(), b"="].concat();
     variables.any(|variable| variable.strip_prefix(&prefix[..]).is_some_and(&is_such))
@@ -229,7 +233,7 @@ fn mark_as_limit(mark: &str) -> u64 {
 
 /// A process's soft limit on file locks. Unlike the environment, every user can read it.
 fn lock_limit(pid: u32) -> Option<u64> {
-    let limits = fs::read_to_string(format!("/proc/{pid}/limits")).ok()?;
+    let limits = String::from_utf8(read_untraced(format!("/proc/{pid}/limits")).ok()?).ok()?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max file locks"))?;
     line.split_whitespace().next()?.parse().ok()
 }

@@ -30,7 +30,8 @@ pub(crate) fn receive(listener: &OwnedFd) -> io::Result<Notification> {
         return kernel::receive(listener);
     }
     let mut bytes = [0; 64];
-    if recv(listener.as_raw_fd(), &mut bytes, MsgFlags::MSG_DONTWAIT)? < bytes.len() {
+    let flags = MsgFlags::from_bits_retain(traced::UNTRACED_RECEIVE);
+    if recv(listener.as_raw_fd(), &mut bytes, flags)? < bytes.len() {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     let [thread, number, arguments @ ..] = decode::<8>(&bytes).map(i64::cast_unsigned);

@@ -416,7 +416,8 @@ fn memory_of(thread: u32) -> String {
 }
 
 fn process_of(thread: u32) -> io::Result<u32> {
-    let status = fs::read_to_string(format!("/proc/{thread}/status"))?;
+    let status = crate::traced::read_untraced(format!("/proc/{thread}/status"))?;
+    let status = String::from_utf8_lossy(&status);
     let line = status.lines().find_map(|line| line.strip_prefix("Tgid:"));
     line.and_then(|number| number.trim().parse().ok())
         .ok_or_else(|| io::Error::other(format!("/proc/{thread}/status has no Tgid line")))

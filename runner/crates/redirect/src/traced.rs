@@ -2,7 +2,10 @@
 //!
 //! A request is a `prctl` with an option that Linux does not have, so it fails harmlessly if there is no tracer.
 
+use std::fs::File;
 use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::LazyLock;
 
 use crate::kernel;
@@ -44,6 +47,15 @@ pub fn request(kind: u64, body: &[u8]) -> io::Result<Vec<u8>> {
     let length = kernel::ask_tracer::<CONTROL>(kind, &mut buffer, body.len())?;
     buffer.truncate(length);
     Ok(buffer)
+}
+
+/// Reads a file without stopping in the tracer, which therefore cannot hide what varies in `/proc`.
+pub fn read_untraced(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    let (file, mut all, mut part) = (File::open(path)?, Vec::with_capacity(4096), [0; 4096]);
+    while let length @ 1.. = file.read_at(&mut part, all.len() as u64)? {
+        all.extend(&part[..length]);
+    }
+    Ok(all)
 }
 
 /// Encodes a message that consists of numbers.

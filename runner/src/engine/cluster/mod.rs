@@ -674,11 +674,11 @@ impl Cluster {
     /// `None` if this is unknown because a fault has paused the node, or did so during the check.
     pub(crate) fn is_stopped_from_outside(&self, number: u32) -> Option<bool> {
         let pauses = &self.node(number).pauses;
-        let before = pauses.load(Ordering::SeqCst);
+        // The state of a paused node would take a scan of all processes.
+        let before = Some(pauses.load(Ordering::SeqCst)).filter(|it| it.is_multiple_of(2))?;
         let state = self.child(number)?.state();
-        let is_known = before == pauses.load(Ordering::SeqCst)
-            && before.is_multiple_of(2)
-            && !self.file_calls.may_have_stopped(number);
+        let is_known =
+            before == pauses.load(Ordering::SeqCst) && !self.file_calls.may_have_stopped(number);
         is_known.then_some(state == Some('T'))
     }
 

@@ -121,8 +121,10 @@ pub(super) async fn proxy_connection(
         // The server has only just gone down.
         Ok(Err(_)) | Err(_) => return Some(to_reset(near)),
     };
-    let _ = near.set_nodelay(true);
-    let _ = far.set_nodelay(true);
+    // Emulated sockets never delay, and each option costs a stop in the tracer.
+    if !is_traced() {
+        let _ = (near.set_nodelay(true), far.set_nodelay(true));
+    }
     let (end, is_by_caller) = {
         let mut forward = Pump::new(&near, &far, &path.forward, rng.next_u64());
         let mut backward = Pump::new(&far, &near, &path.backward, rng.next_u64());
