@@ -4,6 +4,7 @@
 //! Overwritten data tears between sectors. Appended data and data in unused pages tears between pages, because ext4 makes a
 //! block visible only after all of it is written.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use whitewater_disk::SECTOR_BYTES;
@@ -43,7 +44,7 @@ impl Image {
 
     /// Loses the second half of the unsynced data if `is_torn`, and all of it otherwise.
     pub(super) fn crash(&self, now: &[u8], is_torn: bool) -> Crashed {
-        let mut bytes = self.resized(now);
+        let mut bytes = self.resized(now).into_owned();
         let writes = atomic_writes(&bytes, now);
         let kept = &writes[..if is_torn { writes.len() / 2 } else { 0 }];
         for write in kept {
@@ -54,18 +55,20 @@ impl Image {
     }
 
     /// The durable contents with the requested length applied. The result is never longer than `now`.
-    fn resized(&self, now: &[u8]) -> Vec<u8> {
-        let mut bytes = self.bytes.clone();
+    fn resized<'a>(&'a self, now: &'a [u8]) -> Cow<'a, [u8]> {
+        let mut bytes = Cow::from(&self.bytes);
         // The request was seen before it was executed, so only the contents show whether it succeeded.
         match self.requested_length {
             Some(length) if length < bytes.len() && !now.starts_with(&bytes) => {
-                bytes.truncate(length);
+                bytes.to_mut().truncate(length);
             }
-            Some(length) if length > bytes.len() && length <= now.len() => bytes.resize(length, 0),
+            Some(length) if length > bytes.len() && length <= now.len() => {
+                bytes.to_mut().resize(length, 0)
+            }
             _ => {}
         }
         // After a truncation that we missed, no older state is known to be valid.
-        if bytes.len() > now.len() { now.to_vec() } else { bytes }
+        if bytes.len() > now.len() { now.into() } else { bytes }
     }
 }
 
@@ -74,6 +77,10 @@ fn atomic_writes(durable: &[u8], now: &[u8]) -> Vec<Range<usize>> {
     let mut writes = Vec::new();
     for page in pieces(0..now.len(), PAGE_BYTES) {
         let old = page.start.min(durable.len())..page.end.min(durable.len());
+        // A preallocated log is large, and almost all of it is unchanged.
+        if durable[old.clone()] == now[page.clone()] {
+            continue;
+        }
         let is_unused = durable[old.clone()].iter().all(|byte| *byte == 0);
         let overwrites = pieces(old, if is_unused { PAGE_BYTES } else { SECTOR_BYTES });
         writes.extend(overwrites.filter(|range| durable[range.clone()] != now[range.clone()]));
