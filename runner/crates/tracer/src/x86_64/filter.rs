@@ -39,6 +39,9 @@ const CONDITIONAL: &[(i64, u32, Test)] = &[
     (SYS_ioctl, 1, Test::Is(SIOCGIFADDR as i32)),
     (SYS_ioctl, 1, Test::Is(SIOCGIFBRDADDR as i32)),
     (SYS_ioctl, 1, Test::Is(SIOCGIFNETMASK as i32)),
+    // These can make a socket blocking.
+    (SYS_ioctl, 1, Test::Is(FIONBIO as i32)),
+    (SYS_fcntl, 1, Test::Is(F_SETFL)),
     // These choose the process that gets SIGIO. The second is `F_SETOWN_EX`.
     (SYS_fcntl, 1, Test::Is(F_SETOWN)),
     (SYS_fcntl, 1, Test::Is(15)),

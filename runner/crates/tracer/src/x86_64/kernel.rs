@@ -187,6 +187,28 @@ pub(super) fn is_same_file(ours: BorrowedFd<'_>, process: Pid, theirs: RawFd) ->
     unsafe { libc::syscall(libc::SYS_kcmp, TRACER, process.as_raw(), KCMP_FILE, ours, theirs) == 0 }
 }
 
+/// Like [`is_same_file`], for the file that was added to our `epoll` as the descriptor `added`.
+pub(super) fn is_watched_file(
+    epoll: BorrowedFd<'_>,
+    added: RawFd,
+    process: Pid,
+    theirs: RawFd,
+) -> bool {
+    const KCMP_EPOLL_TFD: c_int = 7;
+    let (slot, theirs) = ([epoll.as_raw_fd(), added, 0], c_long::from(theirs));
+    // SAFETY: the call reads a `kcmp_epoll_slot`, which is three integers.
+    unsafe {
+        libc::syscall(
+            libc::SYS_kcmp,
+            process.as_raw(),
+            TRACER,
+            KCMP_EPOLL_TFD,
+            theirs,
+            &raw const slot,
+        ) == 0
+    }
+}
+
 /// Replaces the set of signals that a stopped thread blocks, and returns the former one.
 pub(super) fn change_signal_mask(thread: Pid, change: impl FnOnce(u64) -> u64) -> nix::Result<u64> {
     const GET: c_long = 0x420a;

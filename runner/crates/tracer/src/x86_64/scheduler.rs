@@ -145,7 +145,10 @@ impl Tracer<'_> {
             self.digest.end_turn(|| process.moment(self.now))?;
         }
         match end {
-            TurnEnd::Stopped => self.threads.push(thread),
+            TurnEnd::Stopped => {
+                self.wake_monitor(&thread);
+                self.threads.push(thread);
+            }
             TurnEnd::AwaitsRequest => self.add_fuse_thread(thread)?,
             TurnEnd::ThreadExited => self.after_thread_exit(&process)?,
             TurnEnd::ProcessDied => {

@@ -52,6 +52,8 @@ pub(super) struct Process {
     pub(super) supervisor: RefCell<Option<Rc<Watch>>>,
     /// Its epoll instances, by descriptor. They stay registered between waits, because that is expensive for them.
     pub(super) epolls: RefCell<BTreeMap<RawFd, Rc<Watch>>>,
+    /// The emulated socket that each descriptor last referred to. Verifying that is cheaper than looking it up.
+    pub(super) sockets: RefCell<BTreeMap<RawFd, SocketId>>,
 }
 
 impl Process {
@@ -63,6 +65,7 @@ impl Process {
             descriptors: File::open(format!("/proc/{id}/fd"))?,
             label: parent.map_or_else(|| RefCell::new("the runner".into()), |it| it.label.clone()),
             epolls: RefCell::default(),
+            sockets: RefCell::default(),
             is_paused: Cell::default(),
             unreported_status: Cell::default(),
             has_signalfd: parent.map(|it| it.has_signalfd.clone()).unwrap_or_default(),
@@ -170,6 +173,8 @@ pub(super) struct Call {
     pub(super) has_yielded: bool,
     /// Whether the supervisor has yet to see the call.
     pub(super) is_supervised: bool,
+    /// Whether it is a pause of Go's monitor thread that the tracer has made longer.
+    pub(super) is_idle_monitor: bool,
     /// For a read of a file: its path.
     pub(super) file: String,
     /// The emulated socket in its first argument.

@@ -40,6 +40,7 @@ impl Tracer<'_> {
         self.identify_descriptor(thread);
         let is_about_files = !thread.call.file.is_empty()
             || thread.number() == SYS_execve
+            || sets_flags(thread)
             || FILE_CALLS.contains(&thread.number());
         let is_free =
             is_about_files && !thread.call.is_supervised && thread.free_calls < FREE_CALLS_MAX;
@@ -52,11 +53,19 @@ impl Tracer<'_> {
 
     fn identify_descriptor(&mut self, thread: &mut Thread) {
         let (number, descriptor) = (thread.number(), thread.arguments()[0]);
-        if !READS.contains(&number) && !SOCKET_CALLS.contains(&number) {
+        if !READS.contains(&number) && !SOCKET_CALLS.contains(&number) && number != SYS_fcntl {
             return;
         }
-        let file = thread.process.describe(descriptor);
-        thread.call.socket = self.network.find(&file);
+        let (process, mut sockets) = (thread.process.id, thread.process.sockets.borrow_mut());
+        let known = sockets.get(&(descriptor as i32)).copied();
+        thread.call.socket =
+            known.filter(|it| self.network.is_open_as(*it, process, descriptor as i32));
+        let mut file = String::new();
+        if thread.call.socket.is_none() {
+            file = thread.process.describe(descriptor);
+            thread.call.socket = self.network.find(&file);
+            sockets.extend(thread.call.socket.map(|it| (descriptor as i32, it)));
+        }
         if let Some(id) = thread.call.socket.filter(|_| !thread.process.is_root()) {
             self.network.socket(id).user = Some(thread.process.id);
         } else if READS.contains(&number)
@@ -130,6 +139,14 @@ impl Tracer<'_> {
             SYS_futex => self.futex(thread),
             _ if !thread.call.file.is_empty() => self.read_file(thread),
             number if READS.contains(&number) => self.receive(thread),
+            _ if sets_flags(thread) => {
+                thread
+                    .call
+                    .socket
+                    .into_iter()
+                    .for_each(|it| self.network.socket(it).is_non_blocking = false);
+                Ok(Step::Execute)
+            }
             SYS_sendfile => self.sendfile(thread),
             SYS_epoll_wait | SYS_epoll_pwait | SYS_epoll_pwait2 => self.epoll(thread),
             SYS_poll | SYS_ppoll => self.poll(thread),
@@ -161,4 +178,10 @@ impl Tracer<'_> {
             _ => machine::answer(thread, self.now),
         }
     }
+}
+
+/// Whether a call sets the flags of an open file, such as `O_NONBLOCK`.
+fn sets_flags(thread: &Thread) -> bool {
+    let call = (thread.number(), thread.arguments()[1] as i32);
+    call == (SYS_fcntl, F_SETFL) || call == (SYS_ioctl, FIONBIO as i32)
 }

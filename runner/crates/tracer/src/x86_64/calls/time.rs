@@ -3,12 +3,16 @@
 use libc::*;
 
 use super::signals::is_interrupted;
-use crate::x86_64::delays::CALL_NS;
+use crate::x86_64::delays::{CALL_NS, MICROSECOND, MILLISECOND, TIMER_SLACK_NS};
 use crate::x86_64::state::{Handled, Step, Tracer};
 use crate::x86_64::thread::Thread;
 
 /// The root keeps its turn for this many yields in a row, because it may hold a lock that a FUSE thread needs.
 const ROOT_YIELDS: i64 = 32;
+
+/// The shortest and the longest pause of the monitor thread in Go's runtime. It polls at the first whenever the
+/// program is active, which would be a quarter of all calls. But it has work only if another thread is held up in a call.
+const MONITOR_PAUSE_NS: (i64, i64) = (20 * MICROSECOND, 10 * MILLISECOND);
 
 impl Tracer<'_> {
     pub(super) fn sleep(&self, thread: &mut Thread) -> Handled {
@@ -25,7 +29,27 @@ impl Tracer<'_> {
             thread.write_time(remaining, deadline - self.now, 1)?;
             return Ok(Step::fail(EINTR));
         }
-        Ok(Step::Wait(deadline))
+        let mut siblings = self.threads.iter().filter(|it| it.process.id == thread.process.id);
+        thread.call.is_idle_monitor = thread.number() == SYS_nanosleep
+            && deadline - thread.call.started == MONITOR_PAUSE_NS.0
+            && !siblings.any(|it| self.is_held_up(it));
+        let extension = if thread.call.is_idle_monitor { MONITOR_PAUSE_NS.1 } else { 0 };
+        Ok(Step::Wait(deadline + extension))
+    }
+
+    /// Ends the long pause of a process's monitor thread, if this thread needs it.
+    pub(in crate::x86_64) fn wake_monitor(&mut self, thread: &Thread) {
+        if self.is_held_up(thread) {
+            let siblings = self.threads.iter_mut().filter(|it| it.process.id == thread.process.id);
+            for monitor in siblings.filter(|it| it.call.is_idle_monitor) {
+                monitor.due = monitor.due.min(self.now + TIMER_SLACK_NS);
+            }
+        }
+    }
+
+    /// Whether a thread cannot go on, although it is not idle.
+    fn is_held_up(&self, thread: &Thread) -> bool {
+        thread.due > self.now && !matches!(thread.number(), SYS_futex | SYS_epoll_pwait)
     }
 
     /// A thread that keeps yielding waits longer each time, so that it does not use up the machine.

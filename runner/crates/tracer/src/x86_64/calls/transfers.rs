@@ -79,7 +79,9 @@ impl Tracer<'_> {
 
     /// Reads and accepts, which wait only on a blocking descriptor.
     pub(super) fn receive(&mut self, thread: &mut Thread) -> Handled {
-        if thread.number() == SYS_read && thread.arguments()[2] == 0 {
+        if thread.number() == SYS_read && thread.arguments()[2] == 0
+            || self.is_plain_read(thread)?
+        {
             return Ok(Step::Execute);
         }
         let (ours, options) = (thread.watch_first_argument(PollFlags::POLLIN)?, options(thread));
@@ -93,6 +95,20 @@ impl Tracer<'_> {
             thread.write(at, &[0; 4])?;
         }
         Ok(step)
+    }
+
+    /// Whether the kernel can be left to answer. This is the most frequent call of all, so it must be cheap.
+    fn is_plain_read(&mut self, thread: &mut Thread) -> nix::Result<bool> {
+        let Some(socket) = thread.call.socket.map(|it| self.network.socket(it)) else {
+            return Ok(false);
+        };
+        if !socket.is_non_blocking {
+            socket.is_non_blocking = !is_blocking(thread.watch_first_argument(PollFlags::POLLIN)?)?;
+        }
+        Ok(socket.is_non_blocking
+            && (socket.state, socket.error) == (State::Connected, None)
+            && options(thread) == 0
+            && address_length_at(thread).is_none())
     }
 
     fn receive_from(&mut self, thread: &mut Thread, ours: &Watch, options: i32) -> Handled {

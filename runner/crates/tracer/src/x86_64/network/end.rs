@@ -6,13 +6,14 @@
 
 use std::io;
 use std::net::Shutdown;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 
 use nix::poll::PollTimeout;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use nix::sys::socket::{MsgFlags, UnixAddr, connect, recv, send, setsockopt, sockopt};
+use nix::unistd::Pid;
 
 use crate::x86_64::kernel;
 
@@ -24,12 +25,18 @@ const PEEKS_MAX: u32 = 32;
 const NOW: MsgFlags = MsgFlags::MSG_DONTWAIT.union(MsgFlags::MSG_NOSIGNAL);
 
 /// A reference to a program's socket that does not keep it open.
-pub(super) struct WeakSocket(Epoll);
+pub(super) struct WeakSocket(Epoll, RawFd);
 
 impl WeakSocket {
     pub(super) fn new(theirs: BorrowedFd<'_>) -> nix::Result<Self> {
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
-        epoll.add(theirs, EpollEvent::new(EpollFlags::EPOLLOUT, 0)).map(|()| Self(epoll))
+        epoll
+            .add(theirs, EpollEvent::new(EpollFlags::EPOLLOUT, 0))
+            .map(|()| Self(epoll, theirs.as_raw_fd()))
+    }
+
+    pub(super) fn is_open_as(&self, process: Pid, descriptor: RawFd) -> bool {
+        kernel::is_watched_file(self.0.0.as_fd(), self.1, process, descriptor)
     }
 
     /// Whether the socket still exists, and is writable or has hung up.

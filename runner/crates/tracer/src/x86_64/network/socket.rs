@@ -42,6 +42,8 @@ pub(in crate::x86_64) struct Socket {
     pub(in crate::x86_64) is_disconnecting: bool,
     /// Whether the Unix socket has been connected to the tracer, which is possible only once.
     pub(in crate::x86_64) is_used: bool,
+    /// Whether it was non-blocking at its last read, and no call may have changed that since.
+    pub(in crate::x86_64) is_non_blocking: bool,
     /// The process that last made a call on it, not counting the root.
     pub(in crate::x86_64) user: Option<Pid>,
     /// The number of SYNs dropped because the queue was full.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{BorrowedFd, RawFd};
 use std::rc::Rc;
 
 use nix::sys::epoll::EpollFlags;
@@ -120,6 +120,17 @@ impl Network {
             self.by_inode.remove(&socket.inode);
         }
         self.failed.retain(|(_, id)| self.sockets.contains_key(id));
+    }
+
+    /// Whether a descriptor is known to refer to this socket.
+    pub(in crate::x86_64) fn is_open_as(
+        &self,
+        id: SocketId,
+        process: Pid,
+        descriptor: RawFd,
+    ) -> bool {
+        let theirs = self.sockets.get(&id).and_then(|it| it.theirs.as_ref());
+        theirs.is_some_and(|it| it.is_open_as(process, descriptor))
     }
 
     /// Looks up a description such as `socket:[7]`.
