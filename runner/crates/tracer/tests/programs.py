@@ -365,6 +365,13 @@ def full_backlog():
     print(listener.accept()[0].recv(99))
 
 
+def hardware_random():
+    """Runs the test's executable, once mapped by the kernel and once like a library."""
+    program = os.readlink("/proc/1/exe")
+    for command in [program], ["/lib64/ld-linux-x86-64.so.2", program]:
+        subprocess.run(command, env={"TRACER_TEST_JOB": "rdrand"}, check=True)
+
+
 def chance():
     print(os.urandom(8))
     print(os.read(os.open("/dev/urandom", os.O_RDONLY), 8))

@@ -68,6 +68,7 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         file_times,
         private_folders,
         memory,
+        random_instructions: Default::default(),
         vdso,
         delays: Delays::new(settings.seed, settings.stall_max_ns as i64),
         digest,

@@ -58,6 +58,7 @@ impl Tracer<'_> {
                 self.uncontrolled(&process, "started a program that is not built for x86-64")
             );
         }
+        self.random_instructions.trap(thread.id)?;
         self.vdso.install(thread)
     }
 

@@ -5,6 +5,7 @@ mod delays;
 mod digest;
 mod file_times;
 mod filter;
+mod hardware_random;
 mod injection;
 mod instructions;
 mod kernel;

@@ -10,6 +10,7 @@ use whitewater_redirect::WaitEvent;
 use super::delays::Delays;
 use super::digest::Digest;
 use super::file_times::FileTimes;
+use super::hardware_random::RandomInstructions;
 use super::network::Network;
 use super::poller::{Poller, Source};
 use super::private_folders::PrivateFolders;
@@ -44,6 +45,7 @@ pub(super) struct Tracer<'a> {
     pub(super) private_folders: PrivateFolders,
     /// The file systems in memory.
     pub(super) memory: Vec<File>,
+    pub(super) random_instructions: RandomInstructions,
     pub(super) vdso: Vdso,
     pub(super) delays: Delays,
     pub(super) digest: Digest,

@@ -41,6 +41,15 @@ impl Tracer<'_> {
         }
     }
 
+    pub(super) fn map_code(&mut self, thread: &Thread) -> Handled {
+        if thread.arguments()[3] as i32 & (MAP_ANONYMOUS | MAP_SHARED) != 0 {
+            return Ok(Step::Execute);
+        }
+        let result = self.execute(thread)?;
+        self.random_instructions.trap(thread.id)?;
+        Ok(Step::Return(result))
+    }
+
     /// Only a file's modification time can be set, so it also stands for the times of its last change and its birth.
     pub(super) fn stat(&mut self, thread: &Thread) -> Handled {
         let [first, second, third, _, fifth, _] = thread.arguments();

@@ -39,7 +39,7 @@ impl Tracer<'_> {
     pub(super) fn is_scheduling_point(&mut self, thread: &mut Thread) -> bool {
         self.identify_descriptor(thread);
         let is_about_files = !thread.call.file.is_empty()
-            || thread.number() == SYS_execve
+            || matches!(thread.number(), SYS_execve | SYS_mmap)
             || sets_flags(thread)
             || FILE_CALLS.contains(&thread.number());
         let is_free =
@@ -162,6 +162,7 @@ impl Tracer<'_> {
                 signals::note_setup(thread)
             }
             SYS_stat | SYS_fstat | SYS_lstat | SYS_newfstatat | SYS_statx => self.stat(thread),
+            SYS_mmap => self.map_code(thread),
             SYS_utimensat => self.set_file_times(thread),
             SYS_execve | SYS_execveat => self.filter_file_calls(thread),
             SYS_socket => self.create_socket(thread),
