@@ -68,8 +68,11 @@ impl Delays {
     }
 
     /// The time from the arrival of data until the thread that waits for it runs.
-    pub(super) fn wake(&mut self) -> i64 {
-        self.random.below(self.wake_ns)
+    ///
+    /// Data from its own process has crossed no network. Erlang passes every file operation between two threads in that
+    /// way, tens of thousands of times while RabbitMQ starts.
+    pub(super) fn wake(&mut self, is_from_own_process: bool) -> i64 {
+        self.random.below(if is_from_own_process { self.wake_ns / 10 } else { self.wake_ns })
     }
 
     pub(super) fn preemption(&mut self, may_stall: bool) -> Option<Preemption> {

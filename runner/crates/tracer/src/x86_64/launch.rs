@@ -62,6 +62,7 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         early_events: BTreeMap::new(),
         poller: poller.clone(),
         ready: Vec::new(),
+        running: root,
         has_interrupted: false,
         timers: BTreeMap::new(),
         network: Network::new(poller)?,

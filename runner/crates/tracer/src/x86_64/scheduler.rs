@@ -112,16 +112,19 @@ impl Tracer<'_> {
         if self.ready.is_empty() {
             return Ok(());
         }
-        let is_ready = |watch: &Rc<Watch>| watch.id().is_some_and(|id| self.ready.contains(&id));
+        let waker =
+            |watch: &Rc<Watch>| Some(self.ready.iter().find(|it| Some(it.0) == watch.id())?.1);
         let mut has_answer = false;
         for thread in &mut self.threads {
             if thread.awaits == Some(Awaited::Supervisor) {
-                has_answer |= thread.process.supervisor.borrow().iter().any(is_ready);
+                has_answer |= thread.process.supervisor.borrow().iter().find_map(waker).is_some();
             } else if thread.is_waiting
                 && thread.awaits.is_none()
-                && thread.call.watched.iter().any(is_ready)
+                && let Some(waker) = thread.call.watched.iter().find_map(waker)
             {
-                let delay = if thread.process.is_root() { 0 } else { self.delays.wake() };
+                let process = &thread.process;
+                let delay =
+                    if process.is_root() { 0 } else { self.delays.wake(waker == process.id) };
                 (thread.due, thread.is_waiting) = (thread.due.min(self.now + delay), false);
             }
         }
@@ -136,6 +139,7 @@ impl Tracer<'_> {
         (thread.due, thread.is_waiting, thread.is_urgent) = (0, false, false);
         thread.call.has_yielded = thread.is_in_call;
         let process = thread.process.clone();
+        self.running = process.id;
         let end = match self.run_thread(&mut thread) {
             Err(error) if error.errno() == Some(libc::ESRCH) => TurnEnd::ProcessDied,
             end => end?,
@@ -203,7 +207,7 @@ impl Tracer<'_> {
                 for watch in &thread.call.watched {
                     watch.register(&self.poller)?;
                     // The handler has just seen that it is not ready any more.
-                    self.ready.retain(|id| Some(*id) != watch.id());
+                    self.ready.retain(|(id, _)| Some(*id) != watch.id());
                 }
                 (thread.due, thread.is_waiting) =
                     (until.saturating_add((-until).rem_euclid(TIMER_SLACK_NS)), true);

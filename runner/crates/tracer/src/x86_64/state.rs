@@ -37,8 +37,10 @@ pub(super) struct Tracer<'a> {
     /// Whether the tracer has interrupted the running thread, because it blocked in the kernel.
     pub(super) has_interrupted: bool,
     pub(super) poller: Rc<Poller>,
-    /// The watches that have become ready since threads were last woken.
-    pub(super) ready: Vec<u64>,
+    /// The watches that have become ready since threads were last woken, each with the process that ran then.
+    pub(super) ready: Vec<(u64, Pid)>,
+    /// The process that has the current or the latest turn.
+    pub(super) running: Pid,
     pub(super) timers: BTreeMap<TimerId, Timer>,
     pub(super) network: Network,
     pub(super) file_times: FileTimes,
@@ -84,7 +86,7 @@ impl Tracer<'_> {
         let mut has_relayed = false;
         for (source, events) in self.poller.changes()? {
             match source {
-                Source::Watch(id) => self.ready.push(id),
+                Source::Watch(id) => self.ready.push((id, self.running)),
                 Source::Files => self.file_times.update(self.now + self.settings.wall_offset()),
                 Source::Socket(id) => {
                     self.network.on_change(id, events)?;
