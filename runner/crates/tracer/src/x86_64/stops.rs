@@ -148,6 +148,8 @@ impl Tracer<'_> {
     }
 
     pub(super) fn add_fuse_thread(&mut self, mut thread: Thread) -> Result<(), Error> {
+        // It runs at no fixed point, so it must not take a signal such as SIGCHLD away from the other threads.
+        kernel::change_signal_mask(thread.id, |_| !procfs::SignalSets::bit(libc::SIGSEGV))?;
         thread.registers.es = FUSE_MARK;
         thread.store_registers()?;
         kernel::interrupt_on_input(thread.call.watched[0].as_fd())?;
