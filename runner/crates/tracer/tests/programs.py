@@ -372,6 +372,19 @@ def hardware_random():
         subprocess.run(command, env={"TRACER_TEST_JOB": "rdrand"}, check=True)
 
 
+def file_race():
+    """Polls a file that another process replaces in two steps."""
+    path, seen = "/dev/shm/run/data/value", set()
+    open(path, "w").close()
+    writer = subprocess.Popen(["sh", "-c", f"for i in $(seq 30); do echo $i > {path}; sleep 0.001; done"])
+    while not os.path.getsize(path):
+        time.sleep(0.0001)
+    while writer.poll() is None:
+        seen.add(os.path.getsize(path))
+        time.sleep(0.0001)
+    print(0 in seen)
+
+
 def chance():
     print(os.urandom(8))
     print(os.read(os.open("/dev/urandom", os.O_RDONLY), 8))

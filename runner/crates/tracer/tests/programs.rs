@@ -154,6 +154,12 @@ fn the_seed_decides_the_random_numbers_of_the_cpu() {
 }
 
 #[test]
+fn other_threads_see_a_file_between_its_truncation_and_its_write() {
+    let Some(output) = repeated("file_race", 1) else { return };
+    assert_eq!(output, "True\ndone\n");
+}
+
+#[test]
 fn a_divergence_has_its_time_and_process() {
     let Some(folder) = folder() else { return };
     traced(folder.path(), "outside_input", 1).unwrap();

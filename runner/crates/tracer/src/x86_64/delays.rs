@@ -67,6 +67,11 @@ impl Delays {
         self.sync_ns / 2 + self.random.below(self.sync_ns)
     }
 
+    /// The time from a visible change of a folder, or from a truncation, until its call returns.
+    pub(super) fn file_change(&mut self) -> i64 {
+        if self.random.below(4) == 0 { self.sync() } else { 0 }
+    }
+
     /// The time from the arrival of data until the thread that waits for it runs.
     ///
     /// Data from its own process has crossed no network. Erlang passes every file operation between two threads in that

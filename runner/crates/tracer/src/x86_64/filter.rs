@@ -50,8 +50,9 @@ const CONDITIONAL: &[(i64, u32, Test)] = &[
     (SYS_prctl, 0, Test::Is(CONTROL)),
 ];
 #[rustfmt::skip]
-pub(super) const FILE_CALLS: [i64; 11] = [
+pub(super) const FILE_CALLS: [i64; 16] = [
     SYS_open, SYS_openat, SYS_creat, SYS_mkdir, SYS_mkdirat,
+    SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2,
     SYS_stat, SYS_fstat, SYS_lstat, SYS_newfstatat, SYS_statx, SYS_utimensat,
 ];
 /// Newer calls for which programs have a fallback.

@@ -115,7 +115,12 @@ impl Tracer<'_> {
         self.vdso.publish(self.now, &thread.process);
         match answer {
             CONTINUE if thread.number() == libc::SYS_connect => return Ok(()),
-            CONTINUE => drop(self.execute(thread)?),
+            CONTINUE => {
+                if super::files::changes_data(thread) {
+                    thread.due = self.now + self.delays.file_change();
+                }
+                self.execute(thread)?;
+            }
             errno => thread.set_result(-errno)?,
         }
         (thread.is_in_call, *thread.call) = (false, Call::default());

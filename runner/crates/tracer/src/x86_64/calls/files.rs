@@ -1,4 +1,4 @@
-//! File calls that would show real time, or that write outside the execution's folders. They take no virtual time.
+//! File calls that would show real time, or that write outside the execution's folders. Most take no virtual time.
 
 use std::fs;
 use std::mem::offset_of;
@@ -39,6 +39,18 @@ impl Tracer<'_> {
                 std::io::Error::from_raw_os_error(-error as i32),
             )),
         }
+    }
+
+    /// Other threads run before such a call returns. They could otherwise never see a file that is missing or empty for
+    /// a moment.
+    pub(super) fn change_file(&mut self, thread: &mut Thread) -> Handled {
+        if thread.call.is_repeated {
+            return Ok(Step::Return(thread.registers.rax as i64));
+        } else if !changes_data(thread) {
+            return Ok(Step::Execute);
+        }
+        thread.registers.rax = self.execute(thread)? as u64;
+        Ok(Step::Delay(self.now + self.delays.file_change()))
     }
 
     pub(super) fn map_code(&mut self, thread: &Thread) -> Handled {
@@ -114,6 +126,19 @@ impl Tracer<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether a call may create, truncate, rename or remove a file in the execution's folder.
+pub(super) fn changes_data(thread: &Thread) -> bool {
+    let [first, second, third, ..] = thread.arguments();
+    let path = match thread.number() {
+        SYS_open if second as i32 & (O_CREAT | O_TRUNC) == 0 => return false,
+        SYS_openat if third as i32 & (O_CREAT | O_TRUNC) == 0 => return false,
+        SYS_open | SYS_creat | SYS_unlink | SYS_rename => resolve(thread, AT_FDCWD as u64, first),
+        SYS_openat | SYS_unlinkat | SYS_renameat | SYS_renameat2 => resolve(thread, first, second),
+        _ => return false,
+    };
+    path.starts_with(crate::FOLDER)
 }
 
 /// The path in a call's arguments. It does not follow links.

@@ -164,6 +164,7 @@ impl Tracer<'_> {
             SYS_stat | SYS_fstat | SYS_lstat | SYS_newfstatat | SYS_statx => self.stat(thread),
             SYS_mmap => self.map_code(thread),
             SYS_utimensat => self.set_file_times(thread),
+            number if FILE_CALLS.contains(&number) => self.change_file(thread),
             SYS_execve | SYS_execveat => self.filter_file_calls(thread),
             SYS_socket => self.create_socket(thread),
             number if SOCKET_CALLS.contains(&number) => self.socket_call(thread),
