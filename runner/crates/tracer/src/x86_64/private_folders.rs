@@ -69,10 +69,18 @@ fn overlay(original: &str, path: &Path, memory: &Path) -> io::Result<()> {
     fs::set_permissions(&upper, metadata.permissions())?;
     // A user namespace has only one user.
     let _ = chown(&upper, Some(metadata.uid()), Some(metadata.gid()));
-    let options = format!(
-        "lowerdir={original},upperdir={},workdir={},userxattr",
-        upper.display(),
-        work.display()
-    );
-    Ok(mount(Some("overlay"), path, Some("overlay"), MsFlags::empty(), Some(&*options))?)
+    let options =
+        format!("lowerdir={original},upperdir={},workdir={}", upper.display(), work.display());
+    let with = |last| {
+        mount(
+            Some("overlay"),
+            path,
+            Some("overlay"),
+            MsFlags::empty(),
+            Some(&*format!("{options},{last}")),
+        )
+    };
+    // Renaming a folder that was there before needs the first option, which only the real root can use.
+    let is_root = fs::read_to_string("/proc/self/uid_map")?.trim().ends_with("4294967295");
+    Ok(with(if is_root { "redirect_dir=on" } else { "userxattr" })?)
 }

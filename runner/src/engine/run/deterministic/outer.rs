@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use whitewater_checker::internal::{EXECUTION, MILLISECOND, STALLS, TURNS, secrets};
@@ -20,7 +20,7 @@ use super::debugger;
 use super::execution::{Execution, Variables};
 use super::protocol::{Answer, Job, Message};
 use super::replay::Replay;
-use super::surroundings::Surroundings;
+use super::surroundings::{Surroundings, foreign_folders};
 use crate::engine::error::format_error;
 use crate::engine::machine::environment;
 use crate::engine::machine::tier::Tier;
@@ -215,6 +215,8 @@ fn settings(
     replay: Option<&Replay>,
 ) -> Settings {
     let home = job.environment.get("HOME").map(String::as_str);
+    let private: Vec<PathBuf> =
+        ["/tmp", "/var/tmp"].into_iter().chain(home).map(Into::into).collect();
     // A user who writes files there wants to find them afterwards.
     let own =
         config.target.source().map(|it| it.0.to_owned()).into_iter().chain(std::env::current_dir());
@@ -233,8 +235,8 @@ fn settings(
         file_limit: surroundings.file_limit,
         // The servers need memory too, and so may another run.
         memory_limit: free_memory().map(|it| it / 3),
-        private: ["/tmp", "/var/tmp"].into_iter().chain(home).map(Into::into).collect(),
-        shared: own.collect(),
+        shared: own.chain(foreign_folders(&private)).collect(),
+        private,
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a deterministic run takes from the machine: its date and its file limit.
+//! What a deterministic run takes from the machine: its date, its file limit, and the folders that stay shared.
 //!
 //! The date must be the same in every run, so that a seed repeats. But the user's certificates must be valid on it. One
 //! that is valid today has been valid since its file was written, so the date is just after the newest of those files.
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use nix::sys::resource::{Resource, getrlimit};
+use nix::unistd::{getegid, geteuid};
 use serde::{Deserialize, Serialize};
 use whitewater_checker::store::run_folder::PLAN;
 use whitewater_processes::SetupError;
@@ -52,6 +53,16 @@ impl Surroundings {
             getrlimit(Resource::RLIMIT_NOFILE).ok().map(|(_, hard)| hard.min(FILE_LIMIT_MAX));
         Ok((Self { date: chosen.map(|it| it.0), file_limit }, note))
     }
+}
+
+/// The folders in `parents` that have another owner or group. Without root, an overlay cannot copy those, and so it
+/// would fail every write below them.
+pub(super) fn foreign_folders(parents: &[PathBuf]) -> Vec<PathBuf> {
+    let own = (geteuid().as_raw(), getegid().as_raw());
+    let entries =
+        parents.iter().filter(|_| !geteuid().is_root()).flat_map(fs::read_dir).flatten().flatten();
+    let is_foreign = |it: fs::Metadata| it.is_dir() && (it.uid(), it.gid()) != own;
+    entries.filter(|it| it.metadata().is_ok_and(is_foreign)).map(|it| it.path()).collect()
 }
 
 fn parse_date(text: &str) -> Result<i64, SetupError> {
