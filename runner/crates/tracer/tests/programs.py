@@ -240,6 +240,8 @@ def aio():
         threading.Timer(0.01, LIBC.syscall, submit).start()
         print(LIBC.syscall(208, context, one, one, events, None), events.raw[16])
         print(os.eventfd_read(done), os.pread(file, 9, 0))
+    threading.Timer(0.01, LIBC.syscall, [207, context]).start()
+    print(LIBC.syscall(208, context, one, one, events, None))
 
 
 def job_control():

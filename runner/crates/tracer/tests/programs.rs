@@ -175,7 +175,7 @@ fn what_cannot_be_controlled_is_an_error() {
     let cases = [
         ("spin", "began to spin"),
         ("urgent_data", "MSG_OOB"),
-        ("fifo", "unsupported system call 257"),
+        ("fifo", "opening a FIFO"),
         ("large_file", "limit of 64 MiB"),
         ("deadlock", "wait for each other"),
     ];

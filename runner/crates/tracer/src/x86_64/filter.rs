@@ -21,7 +21,7 @@ const INTERCEPTED: &[i64] = &[
     SYS_getcpu, SYS_sched_getaffinity, SYS_sched_setaffinity,
     SYS_timerfd_settime, SYS_timerfd_gettime, SYS_alarm, SYS_setitimer, SYS_getitimer,
     SYS_timer_create, SYS_timer_settime, SYS_timer_gettime, SYS_timer_getoverrun, SYS_timer_delete,
-    SYS_io_submit, SYS_io_getevents, SYS_adjtimex, SYS_clock_adjtime,
+    SYS_io_submit, SYS_io_getevents, SYS_io_destroy, SYS_adjtimex, SYS_clock_adjtime,
     SYS_semtimedop, SYS_mq_timedsend, SYS_mq_timedreceive, SYS_ptrace,
     LOAD_FAILED,
 ];
@@ -50,9 +50,9 @@ const CONDITIONAL: &[(i64, u32, Test)] = &[
     (SYS_prctl, 0, Test::Is(CONTROL)),
 ];
 #[rustfmt::skip]
-pub(super) const FILE_CALLS: [i64; 16] = [
+pub(super) const FILE_CALLS: [i64; 19] = [
     SYS_open, SYS_openat, SYS_creat, SYS_mkdir, SYS_mkdirat,
-    SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2,
+    SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2, SYS_access, SYS_faccessat, SYS_faccessat2,
     SYS_stat, SYS_fstat, SYS_lstat, SYS_newfstatat, SYS_statx, SYS_utimensat,
 ];
 /// Newer calls for which programs have a fallback.

@@ -144,7 +144,12 @@ impl Tracer<'_> {
         if Duration::from_micros(watchdog.ticks_asleep * TICK_MICROSECONDS as u64) < limit {
             return Ok(());
         }
-        Err(self.uncontrolled(process, format!("blocked in the unsupported system call {number}")))
+        let call = match number {
+            libc::SYS_open | libc::SYS_openat => "opening a FIFO or a device".to_owned(),
+            libc::SYS_read => format!("reading {}", process.describe(descriptor)),
+            _ => format!("the unsupported system call {number}"),
+        };
+        Err(self.uncontrolled(process, format!("blocked in {call}")))
     }
 
     pub(super) fn add_fuse_thread(&mut self, mut thread: Thread) -> Result<(), Error> {

@@ -51,6 +51,12 @@ impl Tracer<'_> {
         Ok(Step::Return(result))
     }
 
+    /// The threads that wait for the context then find it gone. MariaDB ends its I/O thread in this way.
+    pub(super) fn destroy_io(&mut self, thread: &Thread) -> Handled {
+        self.wake_all(Awaited::Io(thread.arguments()[0]));
+        Ok(Step::Execute)
+    }
+
     pub(super) fn await_io(&mut self, thread: &mut Thread) -> Handled {
         let [context, least, most, _, timeout, _] = thread.arguments();
         let deadline = thread.call.started.saturating_add(thread.time(timeout, 1)?);

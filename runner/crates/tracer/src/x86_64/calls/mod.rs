@@ -157,6 +157,7 @@ impl Tracer<'_> {
             SYS_alarm | SYS_setitimer | SYS_getitimer => self.alarm(thread),
             SYS_timer_create..=SYS_timer_delete => self.posix_timer(thread),
             SYS_io_submit => self.submit_io(thread),
+            SYS_io_destroy => self.destroy_io(thread),
             SYS_io_getevents => self.await_io(thread),
             SYS_signalfd | SYS_signalfd4 | SYS_fcntl | SYS_rt_sigaction => {
                 signals::note_setup(thread)
