@@ -368,10 +368,20 @@ def full_backlog():
 
 
 def hardware_random():
-    """Runs the test's executable, once mapped by the kernel and once like a library."""
-    program = os.readlink("/proc/1/exe")
+    """Uses each operand size. The constant has the opcode among its bytes, and must stay as it is."""
+    source = r"""#include <stdio.h>
+    int main(void) {
+        unsigned long word = -1, whole, constant;
+        register unsigned long half asm("r9") = -1;
+        asm("rdrand %%cx; rdrand %%r9d; 1: clc; rdseed %%rax; jnc 1b; mov $0xf0c70f, %%edx"
+            : "+c"(word), "+r"(half), "=a"(whole), "=d"(constant));
+        return ~word >> 16 || half >> 32 || printf("%lx %lx %lx %lx\n", word, half, whole, constant) < 0;
+    }"""
+    program = os.environ["TMPDIR"] + "/random"
+    subprocess.run(["cc", "-xc", "-", "-o", program], input=source, text=True, check=True)
+    # The kernel maps it first, and then the loader does, like a library.
     for command in [program], ["/lib64/ld-linux-x86-64.so.2", program]:
-        subprocess.run(command, env={"TRACER_TEST_JOB": "rdrand"}, check=True)
+        subprocess.run(command, check=True)
 
 
 def file_race():

@@ -41,31 +41,11 @@ fn command(program: &str) -> Command {
 
 fn become_tracer() {
     let Ok(job) = std::env::var(JOB) else { return };
-    if job == "rdrand" {
-        print_hardware_random();
-    }
     let (settings, program): (Settings, String) = serde_json::from_str(&job).unwrap();
     let mut command = command(&program);
     command.env("TMPDIR", whitewater_tracer::TEMPORARY);
     let result = trace(&settings, command, &mut NoHost).map_err(|it| it.to_string());
     eprint!("{}", serde_json::to_string(&result).unwrap());
-    std::process::exit(0);
-}
-
-/// Uses each operand size. The last number has the opcode among its bytes, and must stay as it is.
-#[expect(unsafe_code, reason = "the test is about these instructions")]
-fn print_hardware_random() -> ! {
-    let (mut short, mut half, whole, constant): (u64, u64, u64, u64);
-    (short, half) = (!0, !0);
-    // SAFETY: the instructions only write these registers and the flags.
-    unsafe {
-        std::arch::asm!(
-            "rdrand cx", "rdrand r9d", "2: clc", "rdseed rax", "jnc 2b", "mov edx, 0xf0c70f",
-            inout("rcx") short, inout("r9") half, out("rax") whole, out("rdx") constant,
-        );
-    }
-    assert_eq!((!short >> 16, half >> 32, constant.to_string()), (0, 0, "15779599".into()));
-    eprintln!("{short:x} {half:x} {whole:x}");
     std::process::exit(0);
 }
 
@@ -151,6 +131,7 @@ fn the_seed_decides_random_bytes_and_the_order_of_threads() {
 fn the_seed_decides_the_random_numbers_of_the_cpu() {
     let [Some(one), Some(other)] = [1, 2].map(|it| repeated("hardware_random", it)) else { return };
     assert_eq!(one.lines().zip(other.lines()).filter(|(one, other)| one != other).count(), 2);
+    assert_eq!(one.matches(" f0c70f\n").count(), 2, "{one}");
 }
 
 #[test]
