@@ -26,6 +26,11 @@ pub(crate) fn bench() -> Option<Bench> {
     None
 }
 
+/// The flags for real time and, if the machine supports it, for deterministic mode.
+pub(crate) fn modes() -> impl Iterator<Item = &'static str> {
+    std::iter::once("").chain(bench().map(|_| "--deterministic"))
+}
+
 fn recording(run: &Path) -> [String; 4] {
     ["history.jsonl", "faults.jsonl", "logs/n1.log", "logs/whitewater.log"]
         .map(|name| text(&run.join(name)).unwrap())
@@ -47,6 +52,8 @@ fn a_seed_repeats_every_kind_of_fault_in_another_folder_and_environment() {
     .expect(0);
     assert!(recording(&one.latest()) == recording(&other.latest()));
     assert!(!other.read("execution.json").contains("hunter2"));
+    let stalls = lines(&one.latest().join("stalls.jsonl"));
+    assert!(stalls.iter().any(|it| it["process"] == "n1" && it["duration_ns"] != 0));
     let faults = lines(&one.latest().join("faults.jsonl"));
     for family in families {
         assert!(
@@ -167,10 +174,42 @@ fn what_cannot_be_controlled_is_refused_without_a_verdict() {
                 .contains("remove it or --deterministic")
         );
     }
-    let server = bench.script("while :; do :; done");
+    let server = bench.script("i=0; while :; do i=$((i + 1)); done");
     let refused =
         bench.call(&format!("{RUN} --faults kill --server {}", server.display())).expect(4);
     assert!(refused.stderr.contains("began to spin") && refused.stdout.is_empty(), "{refused:?}");
+    let checked = bench.call(&format!("check --json {}", bench.latest().display())).expect(4);
+    assert!(checked.stdout.contains("began to spin"), "{checked:?}");
+    assert!(bench.read("report.html").contains("began to spin"));
+}
+
+#[test]
+fn writes_to_the_home_folder_are_private_so_that_a_first_run_replays() {
+    let Some(bench) = bench() else { return };
+    let home = tempfile::tempdir().unwrap();
+    let first_start = "test -e ~/.cache || { mkdir -p ~/.cache && echo first start; }";
+    let server = bench.script(&format!("{first_start}\nexec {WHITEWATER} \"$@\""));
+    let line = format!("{RUN} --time 3s --faults none --server {}", server.display());
+    let run = finish(bench.command(&line).env("HOME", home.path()).spawn().unwrap(), &line);
+    if home.path().join(".cache").exists() {
+        // The kernel allows no overlay here, so the divergence must name the file.
+        let replayed = bench.call("replay latest").expect(3);
+        assert!(replayed.stderr.contains(".cache"), "{replayed:?}");
+        return;
+    }
+    assert!(run.stderr.contains(".cache were private"), "{run:?}");
+    bench.call("replay latest").expect(0);
+}
+
+#[test]
+fn a_replay_has_the_date_of_its_original() {
+    let Some(bench) = bench() else { return };
+    let server = bench.script(&format!("date -u +%F\nexec {WHITEWATER} \"$@\""));
+    let line = format!("{RUN} --time 3s --faults none --server {}", server.display());
+    let run = bench.command(&line).env("WHITEWATER_DATE", "2041-05-06T12:00:00Z").spawn();
+    finish(run.unwrap(), &line).expect(0);
+    assert!(bench.read("logs/n1.log").contains("2041-05-06"));
+    bench.call("replay latest").expect(0);
 }
 
 #[test]

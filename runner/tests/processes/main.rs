@@ -5,6 +5,7 @@
 mod bench;
 mod builtin_targets;
 mod campaign;
+mod catalogue;
 mod ci_jobs;
 mod cli;
 mod comparison;

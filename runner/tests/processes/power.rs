@@ -1,6 +1,7 @@
 //! A server that skips its syncs loses acknowledged writes in a power loss, but not when it is only
 //! killed.
 
+use crate::deterministic::modes;
 use crate::harness::Bench;
 
 const RUN: &str = "--time 8s --nodes 3 --rate 400 --seed 1 --faults";
@@ -13,9 +14,13 @@ fn only_a_power_loss_shows_that_nothing_is_synced() {
     if !power.contains(r#""lacking":null"#) {
         return eprintln!("skipped: {power}");
     }
-    bench.run_decided(&format!("{RUN} power")).expect(0);
-    let faults = bench.read("faults.jsonl");
-    assert!(faults.contains("(power loss: lost "), "{faults}");
-    bench.run_decided(&format!("{RUN} kill --mutant fsync-skipped")).expect(0);
-    bench.run_decided(&format!("{RUN} power --mutant fsync-skipped --fail-fast")).expect(1);
+    for mode in modes() {
+        bench.run_decided(&format!("{mode} {RUN} power")).expect(0);
+        let faults = bench.read("faults.jsonl");
+        assert!(faults.contains("(power loss: lost "), "{faults}");
+        bench.run_decided(&format!("{mode} {RUN} kill --mutant fsync-skipped")).expect(0);
+        bench
+            .run_decided(&format!("{mode} {RUN} power --mutant fsync-skipped --fail-fast"))
+            .expect(1);
+    }
 }

@@ -1,9 +1,10 @@
-//! Staged faults on real processes: each has its effect, and the correct server survives it.
+//! Staged faults on real processes, in both modes: each has its effect, and the correct server survives it.
 
 use std::fs;
 
 use serde_json::{Value, json};
 
+use crate::deterministic::modes;
 use crate::harness::{Bench, Outcome, lines};
 
 /// Snapshot intervals in entries. A run reaches the first many times, and never reaches the second.
@@ -44,6 +45,10 @@ fn coverage(bench: &Bench) -> Value {
 
 #[test]
 fn crashes_land_in_snapshots_and_the_report_lists_their_steps() {
+    modes().for_each(crash_in_snapshots);
+}
+
+fn crash_in_snapshots(mode: &str) {
     let bench = Bench::new();
     let at_step =
         json!({"duration_ms": 50, "trigger": {"on": "step", "after_ms": 0, "within_ms": 8_000}});
@@ -51,7 +56,13 @@ fn crashes_land_in_snapshots_and_the_report_lists_their_steps() {
         let stage = json!({"number": number, "after_ms": 700, "roles": ["followers"]});
         staged("kill-random", stage, at_step.clone())
     };
-    run(&bench, (0..4).map(crash).collect(), FREQUENT_SNAPSHOTS, "--target black-box").expect(0);
+    run(
+        &bench,
+        (0..4).map(crash).collect(),
+        FREQUENT_SNAPSHOTS,
+        &format!("--target black-box {mode}"),
+    )
+    .expect(0);
     let coverage = coverage(&bench);
     let steps = coverage["steps"].as_array().unwrap();
     let mut hit = steps.iter().filter(|it| it["before"] != 0 || it["after"] != 0);
@@ -65,11 +76,11 @@ fn crashes_land_in_snapshots_and_the_report_lists_their_steps() {
 fn a_held_leader_gets_a_long_tail_and_its_messages_arrive_later() {
     let bench = Bench::new();
     let has_namespaces = bench.call("doctor --namespaces").exit == 0;
-    for tier in ["auto"].into_iter().chain(has_namespaces.then_some("namespaces")) {
+    for flags in modes().chain(has_namespaces.then_some("--tier namespaces")) {
         let fields = json!({"duration_ms": 0, "burst": true, "until_failover": {"after_ms": 100, "within_ms": 15_000}});
         let hold = staged("partition-hold", json!({"number": 0, "roles": ["leader"]}), fields);
         // A snapshot from the new leader could replace the tail without truncating it.
-        run(&bench, vec![hold], NO_SNAPSHOTS, &format!("--tier {tier}")).expect(0);
+        run(&bench, vec![hold], NO_SNAPSHOTS, flags).expect(0);
         let fault = &lines(&bench.latest().join("faults.jsonl"))[0];
         assert!(
             fault["effective"] == true && fault["effects"].to_string().contains("held"),
@@ -79,18 +90,22 @@ fn a_held_leader_gets_a_long_tail_and_its_messages_arrive_later() {
         let history = lines(&bench.latest().join("history.jsonl"));
         assert!(
             history.iter().any(|it| it["process"] == FIRST_BURST_CLIENT && it["node"] == leader),
-            "{tier}: {leader} got no burst during {fault}"
+            "{flags}: {leader} got no burst during {fault}"
         );
         let trace = lines(&bench.latest().join(format!("trace/{leader}.jsonl")));
         assert!(
             trace.iter().any(|it| it["event"] == "truncate"),
-            "{tier}: {leader} did not truncate its log after {fault}"
+            "{flags}: {leader} did not truncate its log after {fault}"
         );
     }
 }
 
 #[test]
 fn a_sequence_changes_the_load_and_crashes_a_node_at_each_step_of_its_catch_up() {
+    modes().for_each(crash_in_catch_up);
+}
+
+fn crash_in_catch_up(mode: &str) {
     let bench = Bench::new();
     let kill = |number: u32, load: &str, fields: Value| {
         let stage =
@@ -104,7 +119,7 @@ fn a_sequence_changes_the_load_and_crashes_a_node_at_each_step_of_its_catch_up()
         kill(2, "usual", at_next),
         kill(3, "read-only", json!({"duration_ms": 500})),
     ];
-    run(&bench, faults, FREQUENT_SNAPSHOTS, "--target black-box").expect(0);
+    run(&bench, faults, FREQUENT_SNAPSHOTS, &format!("--target black-box {mode}")).expect(0);
     let steps = coverage(&bench)["steps"].as_array().unwrap().clone();
     assert_eq!(steps.iter().filter(|it| it["after"] == 1).count(), 2, "{steps:?}");
     let history = lines(&bench.latest().join("history.jsonl"));

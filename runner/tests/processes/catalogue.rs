@@ -1,0 +1,118 @@
+//! Every fault has its effect and every trigger fires, in real time and in deterministic mode. The
+//! correct server survives them all.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::deterministic;
+use crate::harness::{Bench, WHITEWATER, lines};
+
+/// The minimum duration of a fault. It allows for several heartbeats and syncs.
+const FAULT_MS: u64 = 400;
+
+/// Executes each list of faults as a sequence, so that the cluster recovers in between. A fault
+/// whose trigger does not fire is skipped, and so has no effect.
+fn execute(sequences: &[Vec<Value>], nodes: u32, flags: &str) {
+    let mut faults = Vec::new();
+    for (sequence, number) in sequences.iter().zip(1..) {
+        for mut fault in sequence.iter().cloned() {
+            (fault["stage"]["sequence"], fault["pick"]) = (json!(number), json!(number));
+            (fault["id"], fault["at_ms"]) = (json!(faults.len() + 1), json!(number * FAULT_MS));
+            faults.push(fault);
+        }
+    }
+    // A required family must hit the leader and spare it, but this one is never an extra.
+    let (required, extras): (BTreeSet<_>, BTreeSet<_>) = faults
+        .iter()
+        .filter_map(|it| it["fault"].as_str()?.split('-').next())
+        .partition(|it| *it == "corruption");
+    let plan = json!({
+        "schema_version": 2, "seed": 1, "nodes": nodes, "snapshot_entries": 40,
+        "time_ms": (sequences.len() as u64 + 10) * FAULT_MS,
+        "workload": {
+            "name": "append", "clients": 6, "keys": 4, "rate": 100, "operation_deadline_ms": 1_000,
+            "operations_per_key": 300, "unknown_per_key": 20,
+        },
+        "families": required, "extras": extras, "faults": faults,
+        "requirements": {"operations_ok_min": {}, "fault_kinds": []},
+    });
+    let bench = Bench::new();
+    let path = bench.path("plan.json");
+    fs::write(&path, plan.to_string()).unwrap();
+    bench.run_decided(&format!("--plan {} {flags}", path.display())).expect(0);
+    let records = lines(&bench.latest().join("faults.jsonl"));
+    for fault in &faults {
+        let tries = faults
+            .iter()
+            .filter(|it| (&it["fault"], &it["trigger"]) == (&fault["fault"], &fault["trigger"]));
+        let own: Vec<_> =
+            tries.filter_map(|it| records.iter().find(|record| record["id"] == it["id"])).collect();
+        assert!(own.iter().any(|it| it["effective"] == true), "{fault}: {own:?}");
+    }
+}
+
+fn fault(name: &str, duration_ms: u64) -> Value {
+    json!({"fault": name, "duration_ms": duration_ms, "stage": {"number": 0}})
+}
+
+/// Leaves out the families that the bundled server or the machine cannot have.
+fn inject_every_fault(mode: &str) {
+    let listed = Bench::new().call("faults --json").expect(0).stdout;
+    let families = listed.lines().map(|it| serde_json::from_str::<Value>(it).unwrap());
+    let families: Vec<_> = families.filter(|it| it["lacking"].is_null()).collect();
+    assert!(families.len() >= 8, "{listed}");
+    for family in families {
+        let names =
+            family["faults"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
+        // No Raft server promises to survive the silent loss of its synced data.
+        let names = names.filter(|it| *it != "corruption-cut-random");
+        let other = (family["family"] == "swap").then(|| format!("--other-server {WHITEWATER}"));
+        // A bridge blocks nothing if it is the leader, so it is tried with several nodes.
+        let names = names.flat_map(|it| vec![it; if it == "partition-bridge" { 4 } else { 1 }]);
+        let sequences: Vec<_> = names.map(|it| vec![fault(it, FAULT_MS)]).collect();
+        execute(&sequences, 5, &format!("{mode} {}", other.unwrap_or_default()));
+    }
+}
+
+fn fire_every_trigger(mode: &str) {
+    let mut deaf = fault("partition-hold-incoming", 4_000);
+    deaf["stage"]["roles"] = json!(["chosen"]);
+    let causes = [
+        (None, "append new-file renamed-file removed-file step sync"),
+        (Some(fault("kill-leader", 1_500)), "new-leader election vote"),
+        (Some(fault("kill-follower", 2_000)), "snapshot-sent restart served-again next-step"),
+        (Some(deaf), "behind catch-up"),
+    ];
+    for (cause, triggers) in causes {
+        let sequence = |on| {
+            let mut kill = fault("kill-random", 50);
+            kill["trigger"] =
+                json!({"on": on, "within_ms": 20_000, "entries": (on == "behind").then_some(5)});
+            cause.iter().cloned().chain([kill]).collect()
+        };
+        execute(&triggers.split(' ').map(sequence).collect::<Vec<_>>(), 3, mode);
+    }
+}
+
+#[test]
+fn every_fault_has_an_effect_in_deterministic_mode() {
+    if deterministic::bench().is_some() {
+        inject_every_fault("--deterministic");
+    }
+}
+
+#[test]
+fn every_trigger_fires_in_deterministic_mode() {
+    if deterministic::bench().is_some() {
+        fire_every_trigger("--deterministic");
+    }
+}
+
+#[test]
+#[ignore = "a short fault may have no effect on a busy machine, so .ci/acceptance runs this"]
+fn every_fault_and_trigger_works_in_real_time() {
+    inject_every_fault("");
+    fire_every_trigger("");
+}
