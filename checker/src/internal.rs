@@ -23,7 +23,9 @@ pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::advice::RunAdvice;
-pub use crate::store::run_folder::coverage::{DurabilityStep, FaultCoverage, StepCoverage};
+pub use crate::store::run_folder::coverage::{
+    DurabilityStep, FaultCoverage, SHRUNK_PROGRAM, StepCoverage,
+};
 pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, STALLS, TURNS};
 pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};
 pub use crate::store::statistics::key_times::KeyTimes;

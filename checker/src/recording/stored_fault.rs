@@ -24,6 +24,12 @@ pub struct StoredFault {
     /// The id of the planned fault that this one repeats.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats: Option<u32>,
+    /// Whether the wait for its trigger or for a write ended without one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub timed_out: bool,
+    /// Whether a run can pass although it has skipped this fault.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub optional: bool,
 }
 
 impl StoredFault {

@@ -1,6 +1,7 @@
 //! The sections "Reproduce" and "Environment".
 
 use std::path::Path;
+use whitewater_checker::internal::SHRUNK_PROGRAM;
 use whitewater_checker::store::run_folder::{
     COORDINATION, FAULTS, HISTORY, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
 };
@@ -27,7 +28,15 @@ pub(super) fn reproduce(run: &Run, story: &Story<'_>, has_folder: bool) -> Html 
         titled("Files", "p.files", files.collect()),
         titled("Remarks on the recording", "ul.remarks", remarks.collect()),
     ];
-    let again = [heading("Reproduce", ""), commands.collect(), some("p.muted", repetition(run))];
+    let program =
+        std::fs::read_to_string(run.folder.join(SHRUNK_PROGRAM)).ok().filter(|it| !it.is_empty());
+    let program = titled(
+        "The faults of the smallest plan, for --program",
+        "pre.program",
+        program.as_deref().map(text).into(),
+    );
+    let again =
+        [heading("Reproduce", ""), program, commands.collect(), some("p.muted", repetition(run))];
     let environment = (!run.is_history()).then(|| tag("div#environment.card", environment));
     let parts = [tag("div.card", again), environment.into()];
     tag("section#reproduce.two", parts)

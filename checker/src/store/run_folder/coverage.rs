@@ -6,10 +6,13 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use whitewater_history::CheckError;
 
+/// The faults of a run's smallest failing plan, as a program.
+pub const SHRUNK_PROGRAM: &str = "shrunk/program.faults";
+
 /// The content of `coverage.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultCoverage {
-    /// Each sequence that the target can have, and how often all its faults had an effect.
+    /// Each sequence that the target can have, and how often all its faults had an effect without a wait timing out.
     pub sequences: BTreeMap<String, u64>,
     /// The durability steps that the nodes took.
     pub steps: Vec<StepCoverage>,

@@ -414,6 +414,7 @@ fn skipped(required: &Requirements, faults: &[StoredFault]) -> Option<Problem> {
             Some(SkipCause::OutOfTime) => continue,
             _ if fault.repeats.is_some() || fault.was_injected_in(faults) => continue,
             Some(SkipCause::NotRecovered { nodes }) => depends_on.extend(nodes),
+            _ if fault.optional => continue,
             _ => {}
         }
         let text = format!("{} ({reason})", fault.name);
