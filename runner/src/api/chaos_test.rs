@@ -22,6 +22,7 @@ use super::scenario::Cluster;
 use super::server::Server;
 use crate::engine::machine::tier::Tier;
 use crate::engine::phases::CancelReason;
+use crate::engine::plan::ProgramFile;
 use crate::engine::plan::for_target::PlanOptions;
 use crate::engine::run::Cancellation;
 
@@ -70,6 +71,7 @@ impl ChaosTest {
             operation_deadline: Duration::from_secs(1),
             tier: Tier::Auto,
             has_server_arguments: false,
+            program: None,
             objectives: Vec::new(),
             known: Vec::new(),
         };
@@ -301,6 +303,15 @@ impl ChaosTest {
     pub fn faults<'a>(mut self, families: impl IntoIterator<Item = &'a str>) -> Self {
         self.0.plan.faults = families.into_iter().map(Into::into).collect();
         self
+    }
+
+    /// Injects the faults of a program instead of generated ones, as in
+    /// `program(include_str!("lost-write.faults"))`. `docs/programs.md` teaches the language.
+    /// The fault phase ends with the program, unless a later call sets a longer [`time`](Self::time).
+    pub fn program(mut self, text: &str) -> Self {
+        self.0.plan.program =
+            Some(ProgramFile { name: "the program".into(), text: text.to_owned() });
+        self.time(Duration::from_secs(1))
     }
 
     /// Selects the workload of a [`KeyValue`] client or a target file. The default is `register`,

@@ -8,7 +8,7 @@ use whitewater_reports::quoted;
 
 use super::error::Error;
 use super::test_runs::TestRuns;
-use crate::engine::plan::timing::parse_duration;
+use crate::engine::timing::parse_duration;
 
 const SEED: &str = "WHITEWATER_SEED";
 const TIME: &str = "WHITEWATER_TIME";

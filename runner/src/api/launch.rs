@@ -25,12 +25,12 @@ use crate::engine::nemesis::{Requirement, family_names};
 use crate::engine::plan::for_target::{
     NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed, script_plan,
 };
-use crate::engine::plan::timing::LONGEST;
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan, snapshot_interval};
 use crate::engine::run::deterministic::{self, Job};
 use crate::engine::run::{
     self, ExtraCheck, KeepData, RunConfig, RunEvent, RunOptions, relative_to_cwd,
 };
+use crate::engine::timing::LONGEST;
 use crate::engine::workload::catalogue;
 
 pub(super) type HistoryCheck = Box<dyn FnOnce(&[Call]) -> CheckResult + Send + Sync>;

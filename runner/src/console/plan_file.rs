@@ -1,4 +1,4 @@
-//! Reads a plan file that the user has named, and explains what is wrong with it.
+//! Reads a plan or a program that the user has named, and explains what is wrong with it.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -10,7 +10,8 @@ use whitewater_checker::store::run_folder::{LATEST, PLAN};
 use crate::console::exit::SetupError;
 use crate::console::invocation;
 use crate::engine::error::failed;
-use crate::engine::plan::Plan;
+use crate::engine::plan::{Plan, ProgramFile};
+use crate::engine::program::BYTES_MAX;
 use crate::engine::workload::catalogue;
 
 /// Reads and validates a plan file.
@@ -34,4 +35,18 @@ pub(crate) fn read_plan(path: &Path) -> anyhow::Result<Plan> {
         return Err(SetupError::Usage(text).into());
     }
     Ok(plan.with_family_requirements().map_err(|error| wrong(&error))?)
+}
+
+pub(crate) fn read_program(path: &Path) -> Result<ProgramFile, SetupError> {
+    let name = path.display().to_string();
+    // A pipe could not be read again by a deterministic run, and a device may never end.
+    if path.metadata().is_ok_and(|it| !it.is_file() || it.len() > BYTES_MAX as u64) {
+        return Err(SetupError::Usage(format!(
+            "--program {name}: expected a regular file of at most {BYTES_MAX} bytes"
+        )));
+    }
+    match text_of(path) {
+        Ok(text) => Ok(ProgramFile { name, text }),
+        Err(error) => Err(SetupError::Usage(failed(&format!("read the program {name}"), &error))),
+    }
 }

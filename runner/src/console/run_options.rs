@@ -17,7 +17,7 @@ use crate::console::flags::{
     self, ExplicitFlags, NO_FAULTS, PLAN_FLAGS, RunArguments, SERVER_FLAGS,
 };
 use crate::console::invocation::program;
-use crate::console::plan_file::read_plan;
+use crate::console::plan_file::{read_plan, read_program};
 use crate::console::progress::print_error;
 use crate::engine::error::reason;
 use crate::engine::nemesis::{Requirement, family};
@@ -29,7 +29,7 @@ use crate::engine::run::{Recipe, RunConfig, relative_to_cwd};
 use crate::sim::search;
 
 /// The flags whose files are part of a [`Recipe`].
-const FILE_FLAGS: [&str; 2] = ["plan", "covered"];
+const FILE_FLAGS: [&str; 3] = ["plan", "covered", "program"];
 
 /// Validates the arguments of a run without starting it, for runs that will later execute
 /// unattended.
@@ -114,6 +114,7 @@ pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<d
     let build = ServerBuild { program, ..ServerBuild::default() };
     let target = load_target(&arguments.target, &build)?;
     let mut options = arguments.plan_options();
+    options.program = arguments.program.as_deref().map(read_program).transpose()?;
     if let Some(path) = &arguments.covered {
         let read =
             FaultCoverage::read(path).map_err(|error| usage(format!("--covered: {error}")))?;
@@ -193,12 +194,14 @@ fn repeating_flags(arguments: &RunArguments, plan: &Plan) -> ExplicitFlags {
         let path = file.canonicalize().unwrap_or_else(|_| file.clone());
         given.set("plan", relative_to_cwd(&path).display());
     } else {
-        given.fill_defaults(&flags::RUN, &PLAN_FLAGS);
+        let filled =
+            PLAN_FLAGS.into_iter().filter(|key| *key != "time" || !arguments.ends_with_program());
+        given.fill_defaults(&flags::RUN, &Vec::from_iter(filled));
         given.set("seed", plan.seed);
         given.set("rate", arguments.rate);
         given.set("workload", &plan.workload.name);
         // Omit --faults unless it was given, because the default also injects extra families.
-        if !arguments.faults.is_empty() {
+        if !arguments.faults.is_empty() && arguments.program.is_none() {
             let families = plan.families.join(",");
             given.set("faults", if families.is_empty() { NO_FAULTS } else { &families });
         }
@@ -223,7 +226,8 @@ fn recipe(arguments: &RunArguments, plan: &Plan) -> io::Result<Recipe> {
     };
     let flags =
         repeating_flags(arguments, plan).with_paths(absolute_path).to_args(&flags::RUN, is_kept);
-    let paths = FILE_FLAGS.into_iter().zip([&arguments.plan, &arguments.covered]);
+    let paths =
+        FILE_FLAGS.into_iter().zip([&arguments.plan, &arguments.covered, &arguments.program]);
     let files = paths.filter_map(|(flag, path)| {
         Some(text_of(path.as_ref()?).map(|text| (flag.to_owned(), text)))
     });

@@ -1,10 +1,31 @@
 //! The runner's only source of randomness: a ChaCha stream derived from the plan's seed.
 //!
-//! A seed must produce the same plan in every release. A ChaCha stream never changes, but the ranges
+//! A stored plan's `pick` must choose the same nodes in every release. A ChaCha stream never changes, but the ranges
 //! and shuffles of `rand` may, so those are implemented here.
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
+
+/// The choices that a run's seed makes. Each has a stream of its own, so that none determines another.
+/// The clients' streams begin at 1,000.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Stream {
+    Schedule = 1,
+    Proxies,
+    ServerSettings,
+    Search,
+    Opening,
+    Latency,
+    Probing,
+    Mix,
+    CustomFaults,
+}
+
+impl Stream {
+    pub(crate) fn of(self, seed: u64) -> SeededRng {
+        SeededRng::new(seed, self as u64)
+    }
+}
 
 /// A deterministic random number generator.
 #[derive(Debug)]
@@ -47,6 +68,17 @@ impl SeededRng {
     /// True with probability `1 / times`.
     pub(crate) fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
+    }
+
+    /// One of the items, which must not be empty.
+    pub(crate) fn choose<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.index(items.len())]
+    }
+
+    /// An index with a probability in proportion to its weight, or `None` if all weights are 0.
+    pub(crate) fn weighted(&mut self, weights: impl Iterator<Item = u64> + Clone) -> Option<usize> {
+        let mut left = self.below(weights.clone().sum::<u64>().max(1));
+        { weights }.position(|weight| left.checked_sub(weight).map(|rest| left = rest).is_none())
     }
 
     pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {

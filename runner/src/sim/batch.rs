@@ -17,11 +17,11 @@ use whitewater_server::AnyMutant;
 use whitewater_target::{BUNDLED, ServerBuild, by_name};
 
 use super::conditions::Conditions;
-use super::{check, simulate, triggered};
+use super::{check, simulate};
 use crate::engine::machine::environment::cores;
 use crate::engine::nemesis::{CUSTOM, FAMILIES, Family, Requirement};
-use crate::engine::plan::timing::Timing;
 use crate::engine::plan::{Plan, PlanError, PlanSettings, WorkloadPlan};
+use crate::engine::timing::Timing;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Batch {
@@ -111,19 +111,14 @@ impl Batch {
                 snapshot_entries: None,
             })?,
         };
-        if self.fixed_plan.is_none() && !self.is_calm {
-            triggered::add_to_plan(&mut plan);
-        }
-        // Simulated time is free, so no fault is left out when the schedule runs late.
-        plan.faults.iter_mut().for_each(|fault| fault.optional = false);
         plan.requirements.faults.clear();
-        // A triggered fault may take down the node that another fault was aimed at. To keep such a
+        // A background fault may take down the node that a planned one was aimed at. To keep such a
         // seed from being undecided, require a hit on the leader and a spared leader from the run
         // as a whole, not from each fault family.
         let families = std::mem::take(&mut plan.requirements.families);
         plan.requirements.leader_hit = families.values().any(|it| it.leader_hit);
         plan.requirements.leader_spared = families.values().any(|it| it.leader_spared);
-        // Triggered and background faults also cost throughput. Halve the minimum number of
+        // Background faults also cost throughput. Halve the minimum number of
         // successful operations, so that the seed still gets a verdict.
         for minimum in plan.requirements.operations_ok_min.values_mut() {
             minimum.during /= 2;

@@ -17,7 +17,6 @@ mod network;
 mod record;
 mod rng;
 pub(crate) mod search;
-mod triggered;
 mod volume;
 mod world;
 

@@ -12,7 +12,7 @@ use rayon::prelude::*;
 
 use crate::engine::nemesis::{PlannedFault, Requirement, family, find};
 use crate::engine::plan::Plan;
-use crate::engine::rng::SeededRng;
+use crate::engine::rng::Stream;
 use crate::sim;
 
 /// The number of candidate plans. More would add little, because all come from the same
@@ -22,15 +22,13 @@ pub(crate) const CANDIDATES: u64 = 12;
 const SIMULATED_MS: u64 = 60_000;
 /// The maximum operations per second in the simulation.
 const SIMULATED_RATE: u32 = 200;
-/// The RNG stream, distinct from those that generate a plan.
-const PURPOSE: u64 = 4;
 /// Seeds stay below this, so that they are easy to type.
 const SEED_END: u64 = 100_000_000;
 
 /// The candidate seeds: `seed` itself and others derived from it. Consecutive seeds get different
 /// candidates.
 pub(crate) fn candidates(seed: u64) -> impl Iterator<Item = u64> {
-    let mut rng = SeededRng::new(seed, PURPOSE);
+    let mut rng = Stream::Search.of(seed);
     std::iter::once(seed).chain((1..CANDIDATES).map(move |_| rng.below(SEED_END)))
 }
 
@@ -78,8 +76,8 @@ fn simulated_prefix(plan: &Plan) -> Plan {
 mod tests {
     use super::*;
     use crate::engine::nemesis::default_families;
-    use crate::engine::plan::timing::Timing;
     use crate::engine::plan::{PlanSettings, WorkloadPlan};
+    use crate::engine::timing::Timing;
 
     fn plan(families: Vec<String>) -> Plan {
         let settings = PlanSettings {

@@ -256,14 +256,13 @@ fn a_module_with_files_of_its_own_begins_in_its_folder() {
 }
 
 /// The files that define the names of faults, workloads and built-in targets.
-const SPECS: [&str; 6] = [
+const SPECS: [&str; 5] = [
     "runner/src/engine/nemesis/",
     "runner/src/engine/workload/",
     "runner/crates/targets/src/catalogue.rs",
     // The faults that are scheduled by name.
     "runner/src/engine/plan/opening.rs",
-    "runner/src/engine/plan/sequences/",
-    "runner/src/sim/triggered.rs",
+    "runner/src/engine/plan/generator/",
 ];
 /// Places where such a name has another meaning.
 const OTHER_MEANINGS: [(&str, &str); 6] = [

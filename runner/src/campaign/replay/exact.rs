@@ -21,9 +21,9 @@ use crate::console::progress::Verbosity;
 use crate::console::run_options::{absolute_path, recipe_arguments};
 use crate::console::stored_runs::record_or_reconstruction;
 use crate::engine::plan::Plan;
-use crate::engine::plan::timing::LONGEST;
 use crate::engine::run::deterministic::{CORE, Execution, REPLAY, STOP_AT};
 use crate::engine::run::{Recipe, relative_to_cwd};
+use crate::engine::timing::LONGEST;
 
 /// Executes a deterministic run again, and reports whether it was identical.
 pub(super) async fn replay(

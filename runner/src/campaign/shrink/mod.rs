@@ -15,6 +15,7 @@ use anyhow::Context;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use whitewater_checker::internal::SHRUNK_PROGRAM;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{
     LAST_FAILED, Part, REPORT, RunRecord, SHRINK_CANDIDATE, SHRINK_RUNS, SHRINK_STEPS, SHRUNK,
@@ -31,6 +32,7 @@ use crate::console::invocation::command;
 use crate::console::progress::Verbosity;
 use crate::engine::machine::environment::cores;
 use crate::engine::plan::{Plan, Size};
+use crate::engine::program;
 use crate::engine::run::relative_to_cwd;
 use crate::engine::store::{RunFolder, Store};
 use crate::sim::{self, Origin};
@@ -426,6 +428,9 @@ impl Search<'_> {
         let plan = self.with_failing_seed(*plan)?;
         self.original.folder.write_json(SHRINK_STEPS, &self.steps)?;
         self.original.folder.write_json(SHRUNK_PLAN, &plan)?;
+        let (program, path) =
+            (program::print(&plan.faults), self.original.folder.join(SHRUNK_PROGRAM));
+        std::fs::write(&path, &program).with_context(|| format!("write {}", path.display()))?;
         let after = plan.size();
         let shrunk = Shrunk {
             faults_before: before.faults as u64,
@@ -453,6 +458,9 @@ impl Search<'_> {
         if self.original.is_deterministic() {
             self.verbosity
                 .info(&format!("  seed     {}, which is in the plan, fails every time", plan.seed));
+        }
+        if !program.is_empty() {
+            self.verbosity.info(&format!("  program  {}", relative_to_cwd(&path).display()));
         }
         self.verbosity.info(&format!("  repeat   {}", self.again()));
         if let Some(newest) = &self.steps.newest {

@@ -21,8 +21,8 @@ use crate::console::flags::duration;
 use crate::console::progress::print_error;
 use crate::console::signals::Signals;
 use crate::engine::error as error_message;
-use crate::engine::plan::timing::DurationError;
 use crate::engine::plan::{ELECTIONS, Elections, SEGMENT_BYTES};
+use crate::engine::timing::DurationError;
 
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = mutants_help())]

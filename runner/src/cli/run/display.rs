@@ -107,7 +107,7 @@ fn to_json(event: &RunEvent<'_>) -> Option<Value> {
     Some(match event {
         RunEvent::Started { folder, plan } => json!({
             "event": "start", "run": folder, "seed": plan.seed,
-            "nodes": plan.nodes, "faults_planned": plan.faults.len(),
+            "nodes": plan.nodes, "faults_planned": plan.size().faults,
         }),
         RunEvent::Phase(name) => json!({"event": "phase", "phase": name}),
         RunEvent::FaultInjected(record) => fault("fault", record),

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 pub(crate) use crate::engine::plan::for_target::NO_FAULTS;
-pub(crate) use crate::engine::plan::timing::parse_duration as duration;
 pub(crate) use crate::engine::run::CANARY;
 use crate::engine::store::Store;
+pub(crate) use crate::engine::timing::parse_duration as duration;
 pub(crate) use explicit::{Arity, ExplicitFlags, Flag};
 pub(crate) use from_toml::{configurable, find};
 pub(crate) use run::{

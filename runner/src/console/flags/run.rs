@@ -22,10 +22,10 @@ use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis;
 use crate::engine::plan::for_target::NO_FAULTS;
 use crate::engine::plan::for_target::PlanOptions;
-use crate::engine::plan::timing::{DurationError, parse_duration as duration};
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX};
 use crate::engine::run::{ANY, CANARY};
 use crate::engine::run::{KeepData, RunOptions};
+use crate::engine::timing::{DurationError, parse_duration as duration};
 use crate::engine::workload;
 
 #[derive(Debug, Args)]
@@ -66,6 +66,10 @@ pub(crate) struct RunArguments {
     /// the target supports and claims to survive]
     #[arg(long, env = "WHITEWATER_FAULTS", value_delimiter = ',', value_parser = PossibleValuesParser::new(fault_names()), value_name = "FAMILIES", help_heading = "Faults")]
     pub(crate) faults: Vec<String>,
+    /// Inject the faults of this program (see docs/programs.md) instead of generated ones. The fault
+    /// phase ends with it, unless a longer --time is given
+    #[arg(long, conflicts_with_all = ["search", "covered"], value_name = "FILE", help_heading = "Faults")]
+    pub(crate) program: Option<PathBuf>,
     /// Number of concurrent clients. Every second client is pinned to one node
     #[arg(long, env = "WHITEWATER_CLIENTS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=CLIENTS_MAX as i64), help_heading = "Workload")]
     pub(crate) clients: u32,
@@ -194,11 +198,16 @@ impl RunArguments {
         Verbosity { json: self.json, quiet: self.quiet }
     }
 
+    pub(crate) fn ends_with_program(&self) -> bool {
+        self.program.is_some() && self.given.get("time").is_none()
+    }
+
     pub(crate) fn plan_options(&self) -> PlanOptions {
         PlanOptions {
             started_by: StartedBy::Flags,
             nodes: self.nodes,
-            time: self.time,
+            time: if self.ends_with_program() { Duration::ZERO } else { self.time },
+            program: None,
             workload: Some(self.workload.join(",")).filter(|names| !names.is_empty()),
             covered: Default::default(),
             consistency: self.consistency.as_deref().and_then(|name| name.parse().ok()),
@@ -290,12 +299,13 @@ fn shrink_time(text: &str) -> Result<Duration, DurationError> {
 }
 
 /// The flags from which a plan is generated. They conflict with `--plan`.
-pub(crate) const PLAN_FLAGS: [&str; 10] = [
+pub(crate) const PLAN_FLAGS: [&str; 11] = [
     "seed",
     "nodes",
     "time",
     "workload",
     "faults",
+    "program",
     "clients",
     "keys",
     "rate",

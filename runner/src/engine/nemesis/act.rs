@@ -61,6 +61,19 @@ impl Act {
         matches!(self, Act::Admin(_))
     }
 
+    /// Whether the two acts would undo each other, or leave a state that neither of them models.
+    pub(super) fn conflicts_with(&self, other: &Act) -> bool {
+        match (self, other) {
+            (Act::Disk(one, _), Act::Disk(two, _)) | (Act::Custom(one, _), Act::Custom(two, _)) => {
+                one == two
+            }
+            // Each would roll the files back in its own way.
+            (Act::Disk(one, fault), Act::CutPower(two, _))
+            | (Act::CutPower(two, _), Act::Disk(one, fault)) => one == two && fault.ends_node(),
+            _ => self.member().is_some() && self.member() == other.member(),
+        }
+    }
+
     /// The node whose membership this act may change.
     pub(crate) fn member(&self) -> Option<u32> {
         match self {

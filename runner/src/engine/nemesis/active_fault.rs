@@ -3,6 +3,7 @@
 
 use serde_json::json;
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
+use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
 
@@ -11,8 +12,8 @@ use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
 use super::trigger::{PlannedFault, UntilFailover};
-use crate::engine::plan::timing::Samples;
 use crate::engine::record::Recorder;
+use crate::engine::timing::Samples;
 use crate::engine::workload::{Burst, Load};
 
 /// How often link counters are polled until they show an effect.
@@ -45,6 +46,8 @@ pub(super) struct ActiveFault {
     failover_ns: Option<u64>,
     /// Whether the wait for the failover has run its course.
     has_waited: bool,
+    /// Whether the wait for its trigger or for a write ended without one.
+    pub(super) has_timed_out: bool,
     /// The latest end according to the plan.
     pub(super) plan_end_ms: u64,
     /// Kill immediately, instead of at the node's next disk write.
@@ -90,11 +93,12 @@ impl ActiveFault {
             awaited: planned.until_failover,
             failover_ns: None,
             has_waited: false,
+            has_timed_out: false,
             plan_end_ms: planned.end_ms(),
             at_once: planned.at_once,
-            kept_until: planned.stage.as_ref().and_then(|stage| stage.until),
+            kept_until: planned.kept_until(),
             is_prolonged: false,
-            is_noted: false,
+            is_noted: planned.is_wait(),
         }
     }
 
@@ -104,6 +108,20 @@ impl ActiveFault {
 
     pub(super) fn is_installing(&self) -> bool {
         self.state == State::Installing
+    }
+
+    /// Whether a new fault with these acts must not begin during this one.
+    pub(super) fn excludes(&self, planned: &PlannedFault, acts: &[Act]) -> bool {
+        // A sequence is planned around a joining or a corrupted node, but a background fault is not.
+        let is_delicate = |act: &Act| match act {
+            Act::Disk(_, fault) => fault.is_corruption(),
+            Act::Custom(..) => true,
+            _ => act.member().is_some() && !self.planned.is_background(),
+        };
+        self.acts.iter().any(|own| {
+            planned.is_background() && is_delicate(own)
+                || acts.iter().any(|act| act.conflicts_with(own))
+        })
     }
 
     /// The links to which the fault applies a rule.
@@ -136,6 +154,7 @@ impl ActiveFault {
     /// Ends the fault as soon as it has been injected.
     pub(super) fn end_soon(&mut self) {
         if matches!(self.state, State::Installing | State::Active) {
+            self.has_timed_out |= self.awaited.is_some();
             (self.until_ns, self.awaited, self.kept_until) = (0, None, None);
         }
     }
@@ -163,7 +182,9 @@ impl ActiveFault {
             let election_ns = elected.map_or(served_ns, |it| served_ns.min(it * 3 / 2));
             samples.elections_ms.push(election_ns / MILLISECOND);
         }
-        if self.acts.iter().all(|act| matches!(act, Act::Kill(_) | Act::CutPower(..))) {
+        if !self.planned.is_wait()
+            && self.acts.iter().all(|act| matches!(act, Act::Kill(_) | Act::CutPower(..)))
+        {
             samples.restarts_ms.push(healed_ns.saturating_sub(self.until_ns) / MILLISECOND);
         }
     }
@@ -303,6 +324,7 @@ impl ActiveFault {
         };
         self.record.effects.push(effect);
         (self.awaited, self.has_waited) = (None, true);
+        self.has_timed_out |= self.failover_ns.is_none();
         false
     }
 
@@ -362,11 +384,16 @@ impl ActiveFault {
         self.record.healed_at_ns = is_healed.then(|| backend.now_ns());
         self.note_leaders(backend);
         self.state = State::Over;
+        if self.planned.is_wait() {
+            return;
+        }
         // In a sequence, the wait only paces the stages, and no majority may be left.
         let is_test = self.has_waited && self.planned.stage.is_none();
         let failed_over = is_test.then_some(self.failover_ns.is_some());
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,
+            timed_out: self.has_timed_out,
+            optional: self.planned.optional,
             repeats: self.planned.repeats,
             ..self.record.clone().into()
         }));
@@ -408,6 +435,8 @@ pub(crate) enum FaultUpdate {
     Outage(Option<(u64, u64)>),
     /// A progress message that explains why the schedule departs from the plan.
     Info(String),
+    /// A wait has missed its event, so the run is not the test that was asked for.
+    Incomplete(String),
 }
 
 impl FaultUpdate {
@@ -423,6 +452,7 @@ impl FaultUpdate {
             FaultUpdate::Burst(_)
             | FaultUpdate::Load(_)
             | FaultUpdate::Outage(_)
+            | FaultUpdate::Incomplete(_)
             | FaultUpdate::Info(_) => {}
         }
     }
@@ -431,6 +461,9 @@ impl FaultUpdate {
         let (f, record) = match self {
             FaultUpdate::Load(load) => {
                 return Some(Event::new(Process::Nemesis, EventType::Info, "load", json!(load)));
+            }
+            FaultUpdate::Incomplete(reason) => {
+                return Some(Fact::Incomplete { reason: reason.clone() }.event());
             }
             FaultUpdate::Begins(record) => ("start", record),
             FaultUpdate::Over(it) if it.started_at_ns.is_some() => ("heal", &it.record),

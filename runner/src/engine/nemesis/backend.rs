@@ -12,8 +12,8 @@ use whitewater_disk::LossKind;
 use super::act::{Act, DirectedLink, DiskFault, ProcessState};
 use crate::engine::cluster::{ControlError, DiskEffect, NoDiskEffect};
 use crate::engine::observe::{ClusterView, LeaderChange};
-use crate::engine::plan::timing::Timing;
 use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
+use crate::engine::timing::Timing;
 use whitewater_processes::{ClockChange, ClockReading};
 use whitewater_target::{AdminRequest, CustomFault, Members, Rejoin};
 

@@ -20,8 +20,8 @@ use super::sequencer::Sequencer;
 use super::trigger::{PlannedFault, TriggerKind};
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::cluster::node_name;
-use crate::engine::plan::timing::Samples;
 use crate::engine::rng::SeededRng;
+use crate::engine::timing::Samples;
 use crate::engine::workload::Load;
 
 const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
@@ -165,11 +165,16 @@ impl Injector {
             let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;
             let has_role =
                 || self.named_nodes(&it.planned).is_none_or(|it| it.contains(&trigger_event.node));
-            trigger
-                .is_some_and(|it| it.is_fired_by(trigger_event) && (!it.on.is_step() || has_role()))
-                && (trigger_event.kind != TriggerEventKind::Served || is_again())
+            // Other faults hit their nodes at the event of any node.
+            let is_about_own_nodes = it.planned.awaits_step() || it.planned.is_wait();
+            trigger.is_some_and(|it| {
+                it.is_fired_by(trigger_event) && (!is_about_own_nodes || has_role())
+            }) && (trigger_event.kind != TriggerEventKind::Served || is_again())
         };
-        let met = self.waiting.iter().position(is_met);
+        // An event fires one trigger, and a sequence needs it more than a background fault does.
+        let met = (0..self.waiting.len())
+            .filter(|at| is_met(&self.waiting[*at]))
+            .min_by_key(|at| self.waiting[*at].planned.is_background());
         met.map(|at| self.waiting[at].fired = Some((now_ns, trigger_event.clone()))).is_some()
     }
 
@@ -430,7 +435,7 @@ impl Injector {
             }
         }
         let is_aimed =
-            find(&planned.fault).is_none_or(|(_, fault)| fault.victims.aim == Targeting::ByRole);
+            find(&planned.fault).is_some_and(|(_, fault)| fault.victims.aim == Targeting::ByRole);
         let is_led = || !is_aimed || self.leader(backend).is_some();
         // Wait for a leader, because a skipped fault prevents a pass.
         let leaderless_ns = now_ns - it.leaderless_since_ns.unwrap_or(now_ns);
@@ -445,39 +450,33 @@ impl Injector {
     /// Whether a fault that was planned to end before this one starts is still pending or active.
     fn is_blocked(&self, planned: &PlannedFault) -> bool {
         let begins_ms = planned.at_ms;
-        let mut waiting = self.waiting.iter().map(|other| other.planned.end_ms());
+        let others = self.waiting.iter().map(|it| &it.planned);
+        let mut waiting = others
+            .filter(|it| !it.is_background() || it.trigger.is_none())
+            .map(PlannedFault::end_ms);
         let mut live = self.live.iter().map(|live| live.plan_end_ms);
         waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
     }
 
     fn inject(&mut self, waiting: &PendingFault, backend: &dyn FaultBackend) {
         let planned = &waiting.planned;
-        let Some((_, fault)) = find(&planned.fault) else {
-            return self.skip(waiting, &SkipReason::UnknownFault);
-        };
         let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
         let mut roster = self.roster(trigger_event, backend);
+        self.sequencer.move_roles(roster.leader.map(|it| it.0), None);
         if planned.hits_same_node {
             roster.subject = self.last_hit.or(roster.subject);
         }
         roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
-        let rng = &mut SeededRng::new(planned.pick, 0);
-        let resolved = match self.named_nodes(planned) {
-            None => fault.resolve(&roster, rng),
-            // Only the node that has reached the step is hit.
-            Some(nodes) if planned.awaits_step() && !nodes.is_empty() => {
-                let node = trigger_event.map_or(nodes[rng.index(nodes.len())], |it| it.node);
-                fault.resolve_on(vec![node], &roster, rng)
-            }
-            Some(nodes) => fault.resolve_on(nodes, &roster, rng),
-        };
-        let resolved = match resolved.and_then(|resolved| self.if_recoverable(resolved, backend)) {
+        let resolved = match self.resolve(waiting, &roster, backend) {
             Ok(resolved) => resolved,
             Err(reason) => return self.skip(waiting, &reason),
         };
-        self.last_hit = resolved.nodes.first().copied();
+        if !planned.is_background() {
+            self.last_hit = resolved.nodes.first().copied().or(roster.subject).or(self.last_hit);
+        }
+        self.sequencer.move_roles(None, self.last_hit.filter(|_| planned.stage.is_some()));
         let now_ns = backend.now_ns();
-        let record = FaultRecord {
+        let mut record = FaultRecord {
             nodes: resolved.nodes.iter().copied().map(node_name).collect(),
             detail: resolved.detail.clone(),
             leader_hit: resolved.leader_hit,
@@ -485,7 +484,10 @@ impl Injector {
             effects: waiting.trigger_description(now_ns).into_iter().collect(),
             ..self.record(waiting)
         };
-        self.notes.push(FaultUpdate::Begins(record.clone()));
+        match planned.is_wait() {
+            true => record.effective_at_ns = Some(now_ns),
+            false => self.notes.push(FaultUpdate::Begins(record.clone())),
+        }
         self.injected += 1;
         let mut active = ActiveFault::new(self.injected, planned, resolved, record, backend);
         // The node is already writing its files.
@@ -495,7 +497,36 @@ impl Injector {
                 TriggerEventKind::FileChanged(..) | TriggerEventKind::Halted(_)
             )
         });
+        active.has_timed_out = planned.trigger.is_some() && trigger_event.is_none();
         self.live.push(active);
+    }
+
+    /// Chooses the nodes and the acts of a fault.
+    fn resolve(
+        &self,
+        waiting: &PendingFault,
+        roster: &Roster,
+        backend: &dyn FaultBackend,
+    ) -> Result<ResolvedFault, SkipReason> {
+        let planned = &waiting.planned;
+        if planned.is_wait() {
+            return Ok(ResolvedFault::default());
+        }
+        let (_, fault) = find(&planned.fault).ok_or(SkipReason::UnknownFault)?;
+        let rng = &mut SeededRng::new(planned.pick, 0);
+        let resolved = match self.named_nodes(planned) {
+            None => fault.resolve(roster, rng),
+            // Only the node that has reached the step is hit.
+            Some(nodes) if planned.awaits_step() && !nodes.is_empty() => {
+                let node = waiting.fired.as_ref().map_or(rng.choose(&nodes), |it| it.1.node);
+                fault.resolve_on(vec![node], roster, rng)
+            }
+            Some(nodes) => fault.resolve_on(nodes, roster, rng),
+        }?;
+        if let Some(other) = self.live.iter().find(|it| it.excludes(planned, &resolved.acts)) {
+            return Err(SkipReason::Overlap(other.planned.id));
+        }
+        self.if_recoverable(resolved, backend)
     }
 
     /// Skips a fault if all its nodes have twice failed to recover, because it would only wait for
@@ -573,11 +604,21 @@ impl Injector {
     }
 
     fn skip(&mut self, waiting: &PendingFault, reason: &SkipReason) {
+        if waiting.planned.is_wait() {
+            if let (SkipReason::NoTrigger(missed), false) = (reason, waiting.planned.optional) {
+                self.notes.push(FaultUpdate::Incomplete(format!(
+                    "a `wait` of the plan timed out: {missed}"
+                )));
+            }
+            return;
+        }
         let status = FaultStatus::Skipped { reason: reason.to_string() };
         let record = FaultRecord { status, ..self.record(waiting) };
         self.notes.push(FaultUpdate::Over(StoredFault {
             repeats: waiting.planned.repeats,
             skip: Some(reason.cause()),
+            // That is like a fault on a node that is already down: it counts as having had no effect.
+            optional: waiting.planned.optional || matches!(reason, SkipReason::Overlap(_)),
             ..record.into()
         }));
     }

@@ -36,7 +36,7 @@ pub(crate) use catalogue::MEMBERSHIP;
 pub(crate) use catalogue::{
     AdminSupport, CUSTOM, DISK, FAMILIES, Family, Fault, KILL, LINK, PARTITION, POWER_STRICT,
     REPLACE, Requirement, SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families,
-    families_by_default, family, family_names, find, replacement_omitted_reason,
+    effects, families_by_default, family, family_names, find, replacement_omitted_reason,
     signal_only_argument, slugs, unsupported_reason, without_replacements,
 };
 pub(crate) use durability::{CrashPoint, DurabilitySteps, Side, StepWait, file_pattern};
@@ -45,5 +45,7 @@ pub(crate) use injector::Injector;
 pub(crate) use outage_wait::LivenessDemand;
 pub(crate) use real::RealBackend;
 pub(crate) use roles::Role;
-pub(crate) use trigger::{PlannedFault, Stage, Trigger, TriggerError, TriggerKind, UntilFailover};
+pub(crate) use trigger::{
+    PICK_END, PlannedFault, Stage, Trigger, TriggerError, TriggerKind, UntilFailover, WAIT,
+};
 pub(crate) use trigger_event::{BurstDetector, TriggerEvent, TriggerEventKind};

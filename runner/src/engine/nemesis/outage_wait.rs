@@ -167,7 +167,8 @@ impl Situation<'_> {
             !Routing::for_client(client, 1).only_reads()
                 && !nodes.iter().any(|to| is_cut(Endpoint::Client(client), to))
         };
-        let can_serve = self.faults.iter().all(frees_them) && (0..self.clients).any(can_write);
+        let can_serve = self.faults.iter().filter(|it| !it.planned.is_wait()).all(frees_them)
+            && (0..self.clients).any(can_write);
         if can_serve { nodes } else { Vec::new() }
     }
 
@@ -206,7 +207,7 @@ mod tests {
     ) -> Vec<(u64, u64)> {
         let mut injector = Injector::new(faults, clients, 0);
         injector.demand(demand);
-        let (_, records) = execute_with(backend, injector, &[]);
+        let (_, records) = execute_with(backend, &mut injector, &[]);
         records.iter().map(times).map(|(from, to)| (from / 1_000, to / 1_000)).collect()
     }
 

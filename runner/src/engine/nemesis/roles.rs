@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::rng::SeededRng;
 
-/// A part of the cluster, as it was when a sequence began.
+/// A part of the cluster, as it was when a sequence began. Only the last two roles move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Role {
@@ -18,9 +18,35 @@ pub(crate) enum Role {
     Others,
     /// All nodes except the leader.
     Followers,
+    All,
+    /// The latest known leader at the time of the fault.
+    CurrentLeader,
+    /// The first node that the previous fault hit, or the node of the event that the previous wait saw.
+    Previous,
 }
 
 impl Role {
+    pub(crate) const ALL: [Role; 8] = [
+        Role::Leader,
+        Role::Chosen,
+        Role::Minority,
+        Role::Others,
+        Role::Followers,
+        Role::All,
+        Role::CurrentLeader,
+        Role::Previous,
+    ];
+
+    /// The most nodes that have any of these roles in a cluster of this size.
+    pub(crate) fn count(roles: &[Role], nodes: u32) -> usize {
+        let unrelated = Roles {
+            voters: (1..=nodes).collect(),
+            current_leader: Some(0),
+            previous: Some(nodes + 1),
+        };
+        unrelated.nodes(roles).len()
+    }
+
     /// Describes the nodes with any of these roles.
     pub(super) fn describe(roles: &[Role]) -> &'static str {
         match roles {
@@ -30,15 +56,21 @@ impl Role {
             [Role::Followers] => "all followers",
             [Role::Leader, Role::Others] => "the original leader's minority",
             [Role::Chosen, Role::Others] => "the chosen follower's minority",
-            [Role::Leader, Role::Followers] => "every node",
+            [Role::Leader, Role::Followers] | [Role::All] => "every node",
+            [Role::CurrentLeader] => "the latest leader",
+            [Role::Previous] => "the same node",
             _ => "several nodes",
         }
     }
 }
 
-/// The voters in the order of their roles: the leader, the chosen follower, the minority and the others.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Roles(Vec<u32>);
+pub(super) struct Roles {
+    /// The voters in the order of their roles: the leader, the chosen follower, the minority and the others.
+    voters: Vec<u32>,
+    pub(super) current_leader: Option<u32>,
+    pub(super) previous: Option<u32>,
+}
 
 impl Roles {
     /// If the leader is unknown, a random node gets its role. `chosen` gets that role if it is a follower.
@@ -53,21 +85,23 @@ impl Roles {
         let leader = leader.filter(|leader| voters.contains(leader));
         let leader = leader.or(nodes.iter().copied().find(|node| Some(*node) != chosen));
         nodes.sort_by_key(|node| (Some(*node) != leader, Some(*node) != chosen));
-        Self(nodes)
+        Self { current_leader: leader, previous: nodes.get(1).copied().or(leader), voters: nodes }
     }
 
     /// The nodes with any of these roles, in ascending order.
     pub(super) fn nodes(&self, roles: &[Role]) -> Vec<u32> {
-        let minority = self.0.len().saturating_sub(1) / 2;
-        let positions = |role: &Role| match role {
-            Role::Leader => 0..1,
-            Role::Chosen => 1..2,
-            Role::Minority => 2..2 + minority,
-            Role::Others => 2 + minority..1 + 2 * minority,
-            Role::Followers => 1..self.0.len(),
+        let (voters, minority) = (&self.voters, self.voters.len().saturating_sub(1) / 2);
+        let with_role = |role: &Role| match role {
+            Role::Leader => voters.get(0..1),
+            Role::Chosen => voters.get(1..2),
+            Role::Minority => voters.get(2..2 + minority),
+            Role::Others => voters.get(2 + minority..1 + 2 * minority),
+            Role::Followers => voters.get(1..),
+            Role::All => voters.get(..),
+            Role::CurrentLeader => Some(self.current_leader.as_slice()),
+            Role::Previous => Some(self.previous.as_slice()),
         };
-        let mut nodes: Vec<u32> =
-            roles.iter().flat_map(positions).filter_map(|at| self.0.get(at).copied()).collect();
+        let mut nodes: Vec<u32> = roles.iter().filter_map(with_role).flatten().copied().collect();
         nodes.sort_unstable();
         nodes.dedup();
         nodes

@@ -19,7 +19,7 @@ pub(super) struct Sequencer {
     /// The faults of each sequence that has not begun.
     queued: VecDeque<Vec<PlannedFault>>,
     running: Option<RunningSequence>,
-    /// For each name, the number of sequences in which every fault had an effect.
+    /// For each name, the number of sequences in which every fault had an effect and no wait timed out.
     pub(super) completed: BTreeMap<String, u64>,
 }
 
@@ -66,6 +66,13 @@ impl Sequencer {
         self.running.as_ref().map(|running| &running.roles)
     }
 
+    /// Moves the roles that follow the cluster, as far as their new nodes are known.
+    pub(super) fn move_roles(&mut self, leader: Option<u32>, previous: Option<u32>) {
+        let Some(RunningSequence { roles, .. }) = &mut self.running else { return };
+        roles.current_leader = leader.or(roles.current_leader);
+        roles.previous = previous.or(roles.previous);
+    }
+
     pub(super) fn load(&self) -> Load {
         self.running.as_ref().map_or(Load::Usual, |running| running.load)
     }
@@ -90,7 +97,7 @@ impl Sequencer {
         let Some((running, stage)) = self.running.as_mut().zip(fault.planned.stage.as_ref()) else {
             return;
         };
-        running.unproven -= usize::from(fault.record.effective);
+        running.unproven -= usize::from(fault.record.effective && !fault.has_timed_out);
         running.resumes_ns = running.resumes_ns.max(now_ns + stage.wait_ms * MILLISECOND);
     }
 
@@ -164,6 +171,8 @@ mod tests {
         CrashPoint, Role, Side, Stage, TriggerEvent, TriggerEventKind, TriggerKind, UntilFailover,
     };
     use super::*;
+    use crate::engine::nemesis::tests::execute_with;
+    use crate::engine::nemesis::{Injector, Trigger, WAIT};
 
     fn staged(
         id: u32,
@@ -255,6 +264,42 @@ mod tests {
             let events = [(10, halted(1)), (20, halted(node))];
             let (backend, _) = execute_on(serving_from(0), &[crash.clone(), next.clone()], &events);
             assert_eq!(backend.starts, [(120, node), (221, node)]);
+        }
+    }
+
+    #[test]
+    fn a_sequence_is_covered_only_if_no_wait_has_timed_out() {
+        for (has_event, has_write) in [(true, true), (false, true), (true, false)] {
+            let trigger =
+                Some(Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::Vote, 100) });
+            let until_failover = Some(UntilFailover::usual(50, 0));
+            let mut fault = PlannedFault {
+                trigger,
+                until_failover,
+                ..staged(1, "kill-random", Role::Chosen, (0, None))
+            };
+            fault.stage_mut().name = Some("it".into());
+            let mut backend = serving_from(0);
+            backend.outage_ms = 1..if has_write { 1 } else { 9_000 };
+            let vote = has_event.then(|| (10, TriggerEvent::new(0, 2, TriggerEventKind::Voted)));
+            let mut injector = Injector::new(&[fault], 4, 0);
+            execute_with(backend, &mut injector, vote.as_slice());
+            assert_eq!(injector.completed_sequences()["it"], u64::from(has_event && has_write));
+        }
+    }
+
+    #[test]
+    fn a_wait_takes_an_event_of_its_own_nodes_and_passes_that_node_on() {
+        let wait = PlannedFault {
+            trigger: Some(waits_for(TriggerKind::Vote, 1_000)),
+            ..staged(1, WAIT, Role::Followers, (0, None))
+        };
+        let faults = [wait, staged(2, "kill-random", Role::Previous, (1, None))];
+        for node in [2, 3] {
+            let votes = [(10, 1), (20, node)]
+                .map(|(ms, node)| (ms, TriggerEvent::new(0, node, TriggerEventKind::Voted)));
+            let (backend, records) = execute_on(serving_from(0), &faults, &votes);
+            assert_eq!((backend.starts, records.len()), (vec![(220, node)], 1));
         }
     }
 }

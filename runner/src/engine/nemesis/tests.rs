@@ -255,12 +255,12 @@ pub(super) fn execute_on(
     faults: &[PlannedFault],
     trigger_events: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
-    execute_with(backend, Injector::new(faults, 4, 0), trigger_events)
+    execute_with(backend, &mut Injector::new(faults, 4, 0), trigger_events)
 }
 
 pub(super) fn execute_with(
     mut backend: FakeBackend,
-    mut injector: Injector,
+    injector: &mut Injector,
     trigger_events: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
     let mut active_acts = ActiveActs::default();

@@ -5,7 +5,15 @@ use serde::{Deserialize, Serialize};
 use super::roles::Role;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::cluster::FileChange;
+use crate::engine::rng::SeededRng;
 use crate::engine::workload::Load;
+
+/// The slug of a statement that has no effect. It only takes time, waits for its trigger or changes the load.
+pub(crate) const WAIT: &str = "wait";
+/// Generated picks stay below this, so that they are easy to read.
+pub(crate) const PICK_END: u64 = 1_000;
+/// The usual limit of a wait for a failover, in elections.
+const FAILOVER_ELECTIONS: u64 = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -32,7 +40,7 @@ pub(crate) struct PlannedFault {
     /// Makes the fault last beyond `duration_ms` until the cluster has failed over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) until_failover: Option<UntilFailover>,
-    /// The fault is left out if the schedule is running late and its time is up.
+    /// A pass does not depend on the fault. It is left out if the schedule is running late.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) optional: bool,
     /// For the `custom` family: the fault's name in the target file.
@@ -92,7 +100,44 @@ pub(crate) struct UntilFailover {
     pub(crate) within_ms: u64,
 }
 
+impl UntilFailover {
+    pub(crate) fn usual(election_ms: u64, after_ms: u64) -> Self {
+        Self { after_ms, within_ms: FAILOVER_ELECTIONS * election_ms }
+    }
+}
+
 impl PlannedFault {
+    /// A fault in the first stage of a sequence. Without roles it selects its own nodes.
+    pub(crate) fn staged(slug: &str, roles: &[Role], rng: &mut SeededRng) -> Self {
+        let stage = Some(Stage { roles: roles.to_vec(), ..Stage::default() });
+        Self { fault: slug.into(), pick: rng.below(PICK_END), stage, ..Self::default() }
+    }
+
+    pub(crate) fn is_wait(&self) -> bool {
+        self.fault == WAIT
+    }
+
+    /// Whether it runs beside the sequences, and must give way to them.
+    pub(crate) fn is_background(&self) -> bool {
+        self.optional && self.stage.is_none()
+    }
+
+    pub(crate) fn stage_mut(&mut self) -> &mut Stage {
+        self.stage.get_or_insert_default()
+    }
+
+    pub(crate) fn stage_number(&self) -> u32 {
+        self.stage.as_ref().map_or(0, |stage| stage.number)
+    }
+
+    pub(crate) fn kept_until(&self) -> Option<u32> {
+        self.stage.as_ref()?.until
+    }
+
+    pub(crate) fn load(&self) -> Option<Load> {
+        self.stage.as_ref()?.load
+    }
+
     pub(crate) fn roles(&self) -> &[Role] {
         self.stage.as_ref().map_or(&[], |stage| &stage.roles)
     }
@@ -171,6 +216,24 @@ pub(crate) enum TriggerKind {
 }
 
 impl TriggerKind {
+    pub(crate) const ALL: [Self; 15] = [
+        Self::NewLeader,
+        Self::SnapshotSent,
+        Self::Behind,
+        Self::Append,
+        Self::Election,
+        Self::Vote,
+        Self::Restart,
+        Self::CatchUp,
+        Self::ServedAgain,
+        Self::NewFile,
+        Self::RenamedFile,
+        Self::RemovedFile,
+        Self::Step,
+        Self::NextStep,
+        Self::Sync,
+    ];
+
     pub(crate) fn is_step(self) -> bool {
         matches!(self, TriggerKind::Step | TriggerKind::NextStep | TriggerKind::Sync)
     }

@@ -17,8 +17,8 @@ use whitewater_checker::store::run_folder::FinalStatus;
 
 use crate::engine::observe::ClusterView;
 use crate::engine::plan::Plan;
-use crate::engine::plan::timing::Timing;
 use crate::engine::record::HistoryWriter;
+use crate::engine::timing::Timing;
 use crate::engine::workload::{Operation, SharedWorkload, Tally, Work, kinds};
 use whitewater_target::{NodeStatus, StatusFields};
 

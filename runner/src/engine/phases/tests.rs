@@ -4,8 +4,8 @@ use serde_json::Value;
 use whitewater_history::event::Event;
 
 use super::*;
-use crate::engine::plan::timing::Timing;
 use crate::engine::plan::{PlanSettings, WorkloadPlan};
+use crate::engine::timing::Timing;
 use crate::engine::workload::Outcome;
 
 /// The cluster's scripted behaviour, and the commands it received.

@@ -14,10 +14,11 @@ use whitewater_processes::SetupError;
 use whitewater_target::{Level, Target};
 
 use super::latency::Latency;
-use super::timing::Timing;
-use super::{Plan, PlanSettings, ServerSettings, TargetFeatures, WorkloadPlan};
+use super::pools::ClusterTraits;
+use super::{Plan, PlanSettings, ProgramFile, ServerSettings, TargetFeatures, WorkloadPlan};
 use crate::engine::machine::tier::Tier;
-use crate::engine::nemesis::{self, AdminSupport, DISK, LINK, family};
+use crate::engine::nemesis::{self, AdminSupport, DISK, Family, LINK, family};
+use crate::engine::timing::Timing;
 use crate::engine::workload;
 
 /// The name that selects no fault family.
@@ -34,6 +35,8 @@ pub(crate) struct PlanOptions {
     pub(crate) consistency: Option<Level>,
     /// The fault families, or nothing for the target's default.
     pub(crate) faults: Vec<String>,
+    /// The faults to inject instead of a generated schedule. `time` is then only the shortest length.
+    pub(crate) program: Option<ProgramFile>,
     pub(crate) clients: u32,
     pub(crate) keys: u32,
     pub(crate) rate: u32,
@@ -82,6 +85,9 @@ pub(crate) fn generate_plan(
     target: &dyn Target,
     seed: u64,
 ) -> Result<Plan, SetupError> {
+    if let Some(program) = &options.program {
+        return program_plan(program, options, target, seed);
+    }
     let with = |workload| generate_with_workload(options, target, seed, workload);
     let mut plan = match &options.workload {
         Some(workload) => with(workload)?,
@@ -105,12 +111,53 @@ pub(crate) fn generate_plan(
     Ok(plan)
 }
 
+/// The plan with a program's faults. The seed chooses everything else as it does without one.
+fn program_plan(
+    program: &ProgramFile,
+    options: &PlanOptions,
+    target: &dyn Target,
+    seed: u64,
+) -> Result<Plan, SetupError> {
+    let usual = PlanOptions { program: None, time: Duration::from_mins(1), ..options.clone() };
+    // The usual faults may need more nodes or time than the program does.
+    let calm = PlanOptions { faults: vec![NO_FAULTS.into()], ..usual.clone() };
+    let mut plan =
+        generate_plan(&usual, target, seed).or_else(|_| generate_plan(&calm, target, seed))?;
+    plan.time_ms = options.time.as_millis() as u64;
+    let timing = Timing::for_target(target);
+    let cluster = ClusterTraits {
+        reports_leader: target.profile().tells.leads,
+        admin: AdminSupport::for_target(target),
+        timing: plan.server_settings.map_or(timing, |own| own.adjust_timing(timing)),
+        ..plan.cluster()
+    };
+    let lacking_reason = |family: &Family| {
+        let unsupported = nemesis::unsupported_reason(family.name, target, options.tier);
+        let is_requested = options.faults.iter().any(|name| name == family.name);
+        let omitted = family.omitted_reason(target, options.started_by).filter(|_| !is_requested);
+        let reason = unsupported.map(|why| format!("`{}` {why}", target.name())).or(omitted)?;
+        Some(format!("the fault family `{}`: {reason}", family.name))
+    };
+    let custom: Vec<String> = target.custom_faults().into_iter().map(|fault| fault.name).collect();
+    match plan.with_program(&program.text, cluster, &custom, lacking_reason) {
+        Err(error) => Err(usage_error(error.describe(&program.name, &program.text))),
+        Ok(plan) if plan.faults.is_empty() => Err(usage_error(format!(
+            "{} has no statements; add one, such as `kill leader for 1s`",
+            program.name
+        ))),
+        Ok(plan) => Ok(plan),
+    }
+}
+
 /// Generates the complete plan of a run whose faults a script injects.
 pub(crate) fn script_plan(
     options: &PlanOptions,
     target: &dyn Target,
     seed: u64,
 ) -> Result<Plan, SetupError> {
+    if options.program.is_some() {
+        return Err(usage_error("a script injects its own faults; remove the call to `program`"));
+    }
     // With several workloads, the name of a key would select its model.
     let first = workload::catalogue::default_for(&target.profile().offers).split(',').next();
     let workload = options.workload.clone().or(first.map(Into::into));
@@ -363,6 +410,7 @@ mod tests {
             operation_deadline: Duration::from_secs(1),
             tier: Tier::Auto,
             has_server_arguments: false,
+            program: None,
             objectives: Vec::new(),
             known: Vec::new(),
         }

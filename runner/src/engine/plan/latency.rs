@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::rng::SeededRng;
+use crate::engine::rng::Stream;
 
-/// The RNG stream for latencies.
-const PURPOSE: u64 = 6;
 /// From a local SSD to network storage.
 const SYNCS_MS: [u64; 4] = [0, 1, 2, 5];
 /// From one rack to several availability zones, in each direction.
@@ -25,7 +23,7 @@ pub(crate) struct Latency {
 
 impl Latency {
     pub(super) fn from_seed(seed: u64) -> Self {
-        let mut rng = SeededRng::new(seed, PURPOSE);
+        let mut rng = Stream::Latency.of(seed);
         let [sync_ms, link_ms] = [SYNCS_MS, LINKS_MS].map(|all| all[rng.index(all.len())]);
         Self { sync_ms, link_ms }
     }

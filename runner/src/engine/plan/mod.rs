@@ -10,6 +10,8 @@
 
 mod error;
 pub(crate) mod for_target;
+mod from_program;
+mod generator;
 mod latency;
 mod opening;
 mod pools;
@@ -17,11 +19,9 @@ mod repeats;
 pub(crate) mod requirements;
 mod schedule;
 mod scripted;
-mod sequences;
 mod server_settings;
 #[cfg(test)]
 mod tests;
-pub(crate) mod timing;
 
 use std::fmt;
 
@@ -38,11 +38,14 @@ use whitewater_history::Newer;
 
 use crate::engine::nemesis::{
     AdminSupport, CUSTOM, Family, KILL, LivenessDemand, PlannedFault, Requirement, SWAP, SWAP_NEXT,
-    family, find,
+    effects, family, find, slugs,
 };
-use crate::engine::plan::timing::Timing;
+use crate::engine::program::Timeline;
+use crate::engine::timing::Timing;
 pub(crate) use crate::engine::workload::WorkloadPlan;
 pub(crate) use error::{PlanError, PlanFormatError};
+pub(crate) use from_program::ProgramFile;
+use generator::Generator;
 use latency::Latency;
 use pools::ClusterTraits;
 pub(crate) use repeats::REPEATS_MAX;
@@ -179,11 +182,18 @@ impl Plan {
         let restarts = self.faults.iter().filter_map(scope).filter(|scope| is_down(*scope)).count();
         let failovers = self.faults.iter().filter_map(|it| it.until_failover);
         let failovers_ms: u64 = failovers.map(|it| it.within_ms + it.after_ms).sum();
+        let triggers_ms: u64 = self
+            .faults
+            .iter()
+            .filter(|it| !it.optional)
+            .filter_map(|it| Some(it.trigger?.within_ms))
+            .sum();
         let elections_ms = timing.election_ms * self.faults.len() as u64;
         let outages_ms = OUTAGES_AWAITED * self.liveness_demand().wait_max_ms();
         20_000
             + self.extension_ms()
             + failovers_ms
+            + triggers_ms
             + elections_ms
             + outages_ms
             + timing.restart_ms * restarts as u64
@@ -300,17 +310,29 @@ impl Plan {
             let in_opening = usize::from(self.families.iter().any(|it| it == name));
             new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
         }
-        let earlier = std::mem::take(&mut self.covered.sequences);
-        let schedule = Schedule::new(self.seed, cluster, &pools, &earlier);
-        let count = |name: &str| (name.to_owned(), earlier.get(name).copied().unwrap_or(0));
-        self.covered.sequences = schedule.names().into_iter().map(count).collect();
+        let generator = Generator::new(self.seed, cluster, &pools, &self.covered);
+        let names = generator.names();
+        if !pools.is_empty() {
+            let shared_ms = pools
+                .iter()
+                .filter(|_| self.extras.is_empty())
+                .map(|pool| (pool[0].0.name, 0))
+                .collect();
+            let timeline = Timeline::starting_at(from_ms);
+            let schedule = Schedule {
+                generator,
+                timing: cluster.timing,
+                timeline,
+                missing: new_families,
+                shared_ms,
+            };
+            self.faults.extend(schedule.fill(self.time_ms));
+        }
+        let count =
+            |name: String| (name.clone(), self.covered.sequences.get(&name).copied().unwrap_or(0));
+        self.covered.sequences = names.into_iter().map(count).collect();
         // The counts of a long campaign could exceed what a plan file allows.
         self.covered.steps.iter_mut().for_each(|step| step.seen = 0);
-        self.faults.extend(schedule.fill(
-            (from_ms, self.time_ms),
-            new_families,
-            self.extras.is_empty(),
-        ));
         self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
         schedule::name_custom_faults(&mut self.faults, custom_faults, self.seed);
         if self.has_steady_load {
@@ -395,7 +417,10 @@ impl Plan {
     /// Lowers the requirements to those that this plan's faults and clients can meet, so that a
     /// shrunk plan passes on a correct server.
     pub(crate) fn with_attainable_requirements(mut self) -> Self {
-        self.faults.iter_mut().for_each(|fault| fault.optional = false);
+        // A wait for a rare event may time out, which must not prevent a pass.
+        let may_be_skipped =
+            |it: &PlannedFault| it.trigger.is_some_and(|it| !it.injects_on_timeout);
+        self.faults.iter_mut().for_each(|fault| fault.optional &= may_be_skipped(fault));
         let requirements = requirements::attainable(&self);
         Self { requirements, ..self }
     }
@@ -411,10 +436,10 @@ impl Plan {
         for fault in self
             .faults
             .iter_mut()
-            .filter(|it| it.stage.is_some() && it.fault == sequences::POWER_LOSS)
+            .filter(|it| it.stage.is_some() && it.fault == effects::POWER_LOSS)
         {
             if has_kills && dropped.iter().any(|name| is_of(fault, name)) {
-                fault.fault = sequences::PLAIN_KILL.into();
+                fault.fault = slugs::PLAIN_KILL.into();
             }
         }
         self.faults.retain(|fault| !dropped.iter().any(|name| is_of(fault, name)));
@@ -477,7 +502,9 @@ impl Plan {
     pub(crate) fn rolling(mut self, times: u32) -> Self {
         let mut own = std::mem::take(&mut self.faults);
         // These only prepare for a later stage of their sequence.
-        own.retain(|fault| fault.duration_ms > 0);
+        own.retain(|fault| fault.duration_ms > 0 && !fault.is_wait());
+        // These only accompany the sequences.
+        own.retain(|fault| !fault.is_background());
         let swaps = u64::from(self.nodes * times);
         let swap = PlannedFault {
             fault: SWAP_NEXT.to_owned(),
@@ -513,7 +540,7 @@ impl Plan {
 
     pub(crate) fn size(&self) -> Size {
         Size {
-            faults: self.faults.len(),
+            faults: self.faults.iter().filter(|it| !it.is_wait()).count(),
             nodes: self.nodes,
             clients: self.workload.clients,
             keys: self.workload.keys,
@@ -608,6 +635,23 @@ impl Plan {
         index: usize,
         planned: &PlannedFault,
     ) -> Result<(), PlanError> {
+        let is_wrong = |node: &&u32| {
+            !(1..=self.nodes).contains(node)
+                || planned.nodes.iter().filter(|it| it == node).count() > 1
+        };
+        if let Some(&node) = planned.nodes.iter().find(is_wrong) {
+            return Err(PlanError::FaultNode { index, node, nodes: self.nodes });
+        }
+        if let Some(trigger) = &planned.trigger {
+            trigger.validate().map_err(|error| PlanError::Trigger { index, error })?;
+        }
+        if planned.stage.as_ref().is_some_and(|it| it.until.is_some_and(|until| until <= it.number))
+        {
+            return Err(PlanError::StageEndsEarly { index });
+        }
+        if planned.is_wait() {
+            return Ok(());
+        }
         let Some((family, fault)) = find(&planned.fault) else {
             return Err(PlanError::UnknownFault { index, slug: planned.fault.clone() });
         };
@@ -616,22 +660,8 @@ impl Plan {
         if needed > self.nodes {
             return Err(PlanError::FaultNeedsNodes { index, slug, needed, nodes: self.nodes });
         }
-        let is_wrong = |node: &&u32| {
-            !(1..=self.nodes).contains(node)
-                || planned.nodes.iter().filter(|it| it == node).count() > 1
-        };
-        if let Some(&node) = planned.nodes.iter().find(is_wrong) {
-            return Err(PlanError::FaultNode { index, node, nodes: self.nodes });
-        }
         if !planned.nodes.is_empty() && !fault.accepts_nodes(planned.nodes.len()) {
             return Err(PlanError::FaultChoosesNodes { index, slug });
-        }
-        if let Some(trigger) = &planned.trigger {
-            trigger.validate().map_err(|error| PlanError::Trigger { index, error })?;
-        }
-        if planned.stage.as_ref().is_some_and(|it| it.until.is_some_and(|until| until <= it.number))
-        {
-            return Err(PlanError::StageEndsEarly { index });
         }
         if family.name == CUSTOM.name && planned.name.is_none() {
             return Err(PlanError::UnnamedCustomFault { index, slug });

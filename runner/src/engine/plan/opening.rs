@@ -9,10 +9,8 @@ use whitewater_checker::run::strength::RequiredFault;
 
 use super::pools::{CatalogueEntry, ClusterTraits, named, with_role};
 use crate::engine::nemesis::{PlannedFault, UntilFailover};
-use crate::engine::rng::SeededRng;
+use crate::engine::rng::{SeededRng, Stream};
 
-/// The RNG stream for the opening.
-const PURPOSE: u64 = 5;
 /// The range for the start of the first fault.
 const FIRST_MS: (u64, u64) = (100, 400);
 /// With fewer clients, all writers would be cut off together with the leader.
@@ -32,7 +30,7 @@ pub(super) fn faults(
     pools: &[Vec<CatalogueEntry>],
     within_ms: u64,
 ) -> (Vec<PlannedFault>, u64) {
-    let mut rng = SeededRng::new(seed, PURPOSE);
+    let mut rng = Stream::Opening.of(seed);
     let mut entries = by_role(cluster, pools, &mut rng);
     entries.extend(majority_kill(pools));
     let mut at_ms = rng.between(FIRST_MS.0, FIRST_MS.1);
@@ -110,7 +108,7 @@ pub(super) fn required(
 /// with one election. If the opening needs longer, the fault phase is extended.
 pub(super) fn least_ms(cluster: ClusterTraits, pools: &[Vec<CatalogueEntry>]) -> u64 {
     // The result is the same for every seed.
-    let count = by_role(cluster, pools, &mut SeededRng::new(0, PURPOSE)).len() as u64;
+    let count = by_role(cluster, pools, &mut Stream::Opening.of(0)).len() as u64;
     let Some(gaps) = count.checked_sub(1) else { return 0 };
     let election_ms = match pools.iter().flatten().any(|entry| cluster.may_depose(*entry)) {
         true => cluster.timing.election_ms.saturating_sub(cluster.observable_ms()),

@@ -1,10 +1,14 @@
 //! Selects the faults of the catalogue that a cluster can have, and the durations that suit it.
 
+use std::collections::BTreeSet;
+
 use whitewater_checker::recording::fault::Scope;
 
 use super::error::PlanError;
-use crate::engine::nemesis::{AdminSupport, Family, Fault, Targeting, family};
-use crate::engine::plan::timing::Timing;
+use crate::engine::nemesis::{
+    AdminSupport, Family, Fault, PlannedFault, Role, Targeting, family, find,
+};
+use crate::engine::timing::Timing;
 
 // These durations suit an election time of 700 ms. They shrink for faster servers, but do not grow
 // for slower ones, because they do not involve an election.
@@ -49,6 +53,39 @@ impl ClusterTraits {
     pub(super) fn may_depose(self, entry @ (_, fault): CatalogueEntry) -> bool {
         let may_hit_leader = fault.victims.has_leader != Some(false);
         takes_nodes_away(entry) && may_hit_leader && fault.victims.keeps_quorum && self.nodes >= 3
+    }
+
+    /// Why a statement cannot be executed on this cluster, even if the run has its family.
+    pub(super) fn unusable_reason(self, planned: &PlannedFault) -> Option<String> {
+        let nodes = self.nodes;
+        let named = planned.nodes.len().max(Role::count(planned.roles(), nodes));
+        let distinct: BTreeSet<_> =
+            planned.nodes.iter().filter(|it| (1..=nodes).contains(it)).collect();
+        if distinct.len() < planned.nodes.len() {
+            return Some(format!(
+                "expected different nodes from n1 to n{nodes}; change them, or the number of nodes"
+            ));
+        } else if named == 0 && !planned.roles().is_empty() {
+            return Some(format!("no node has this role in a cluster of {nodes}; use more nodes"));
+        }
+        let (_, fault) = find(&planned.fault)?;
+        if fault.nodes_min() > nodes {
+            Some(format!("this fault needs {} nodes, but the run has {nodes}", fault.nodes_min()))
+        } else if !fault.accepts_nodes(named) {
+            Some(format!(
+                "this fault cannot hit these nodes; name {}",
+                if fault.accepts_nodes(1) { "only one" } else { "none" }
+            ))
+        } else if fault.victims.aim == Targeting::ByRole && !self.reports_leader {
+            Some(
+                "this fault needs to know the leader; add a status request to the target file"
+                    .into(),
+            )
+        } else {
+            (!self.admin.allows(fault)).then(|| {
+                "the target does not allow this admin request; see `whitewater faults`".into()
+            })
+        }
     }
 
     /// The usable faults of each family.

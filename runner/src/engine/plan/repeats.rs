@@ -44,7 +44,12 @@ impl Plan {
         let chosen = self.faults.iter().filter(|it| {
             lacking.contains(&it.id) || sequence(it).is_some_and(|own| sequences.contains(&own))
         });
-        let last_id = outcomes.iter().map(|it| it.id).max().unwrap_or(0);
+        let last_id = outcomes
+            .iter()
+            .map(|it| it.id)
+            .chain(self.faults.iter().map(|it| it.id))
+            .max()
+            .unwrap_or(0);
         let mut repeats: Vec<PlannedFault> = Vec::new();
         for (fault, id) in chosen.zip(last_id + 1..) {
             let longer_ms = (fault.duration_ms.max(DURATION_MS.0) << round).min(DURATION_MS.1);
@@ -102,6 +107,7 @@ impl Plan {
         let missed = outcomes.iter().filter(|it| {
             matches!(it.skip, Some(SkipCause::NoLeader | SkipCause::NoTrigger))
                 && required.fault_kinds.contains(&it.kind)
+                && !it.optional
                 && !it.was_injected_in(outcomes)
         });
         lacking.extend(missed.map(StoredFault::planned_id));

@@ -12,7 +12,7 @@ use super::error::{PlanError, WorkloadTooSmall};
 use super::pools::{ClusterTraits, with_role};
 use super::{CLIENTS_MAX, KEYS_MAX, Plan, WorkloadPlan, opening};
 use crate::engine::nemesis::find;
-use crate::engine::plan::timing::Timing;
+use crate::engine::timing::Timing;
 use crate::engine::workload::{self, Routing};
 
 /// The successful operations of each kind required before the first fault and after the last. This
@@ -98,10 +98,9 @@ pub(super) fn attainable(plan: &Plan) -> PassCriteria {
     };
     let kinds = workload::kinds(workload).into_iter();
     let mut families: BTreeMap<String, FamilyMinimum> = BTreeMap::new();
-    let injected = plan
-        .faults
-        .iter()
-        .filter_map(|planned| Some((find(&planned.fault)?, planned.nodes.is_empty())));
+    let injected = plan.faults.iter().filter(|planned| !planned.optional).filter_map(|planned| {
+        Some((find(&planned.fault)?, planned.nodes.is_empty() && planned.roles().is_empty()))
+    });
     let is_extra = |name: &str| plan.extras.iter().any(|extra| extra == name);
     for ((family, fault), selects) in injected.filter(|((family, _), _)| !is_extra(family.name)) {
         let own = families.entry(family.name.to_owned()).or_default();

@@ -7,11 +7,8 @@ use serde::{Deserialize, Serialize};
 use whitewater_checker::recording::bounds::LivenessBounds;
 
 use super::error::PlanError;
-use crate::engine::plan::timing::Timing;
-use crate::engine::rng::SeededRng;
-
-/// The RNG stream for server settings.
-const PURPOSE: u64 = 3;
+use crate::engine::rng::Stream;
+use crate::engine::timing::Timing;
 
 /// The server settings generated from a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,7 +80,7 @@ const TIMEOUT_MIN_MS: u64 = 150;
 /// The value of `{snapshot_entries}` in a target file. It is small, so that a node that was down needs
 /// a snapshot.
 pub(crate) fn snapshot_interval(seed: u64) -> u64 {
-    100 << SeededRng::new(seed, PURPOSE).below(4)
+    100 << Stream::ServerSettings.of(seed).below(4)
 }
 
 const fn once() -> u64 {
@@ -109,7 +106,7 @@ impl ServerSettings {
     /// Generates settings from a seed. Elections take half the default time, so twice as much
     /// happens in a run.
     pub(crate) fn from_seed(seed: u64) -> Self {
-        let mut rng = SeededRng::new(seed, PURPOSE);
+        let mut rng = Stream::ServerSettings.of(seed);
         Self {
             snapshot_entries: 50 << rng.below(3),
             snapshot_entries_times: 4,

@@ -117,8 +117,8 @@ fn unused_families(
 mod tests {
     use super::*;
     use crate::engine::nemesis::{KILL, MEMBERSHIP, SWAP};
-    use crate::engine::plan::timing::Timing;
     use crate::engine::plan::{PlanSettings, WorkloadPlan};
+    use crate::engine::timing::Timing;
 
     #[test]
     fn unused_families_are_listed_with_a_reason() {

@@ -14,10 +14,10 @@ use whitewater_target::Target;
 
 use super::setup::{Measured, RunContext};
 use crate::engine::nemesis::{FaultUpdate, Injector, LivenessDemand, PlannedFault, RealBackend};
-use crate::engine::plan::timing::{Samples, Timing};
 use crate::engine::plan::{Plan, REPEATS_MAX};
 use crate::engine::proxy::DialStats;
 use crate::engine::record::Recorder;
+use crate::engine::timing::{Samples, Timing};
 
 pub(super) struct FaultPhase {
     plan: Plan,

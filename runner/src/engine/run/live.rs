@@ -23,8 +23,8 @@ use crate::engine::nemesis::FaultUpdate;
 use crate::engine::observe::ClusterView;
 use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, PhaseStep, Phases};
 use crate::engine::plan::Plan;
-use crate::engine::plan::timing::Timing;
 use crate::engine::record::HistoryWriter;
+use crate::engine::timing::Timing;
 use crate::engine::workload::ClientPool;
 
 /// The polling interval while waiting for a condition.
@@ -265,6 +265,7 @@ impl Run<'_> {
                 FaultUpdate::Begins(_)
                 | FaultUpdate::Injected(_)
                 | FaultUpdate::Over(_)
+                | FaultUpdate::Incomplete(_)
                 | FaultUpdate::Info(_) => {}
             }
         }

@@ -38,7 +38,7 @@ use crate::engine::cluster::Cluster;
 use crate::engine::nemesis::{AdminSupport, Requirement, TRANSFER};
 use crate::engine::phases::{CancelReason, Ending, Phases};
 use crate::engine::plan::Plan;
-use crate::engine::plan::timing::Timing;
+use crate::engine::timing::Timing;
 use crate::engine::workload;
 use conclude::Executed;
 pub(crate) use conclude::{FinishedRun, footer};
@@ -222,7 +222,7 @@ fn announce(plan: &Plan, context: &RunContext) {
     let nodes = plan.nodes;
     let clients = plan.workload.clients;
     let seed = plan.seed;
-    let faults = plan.faults.len();
+    let faults = plan.size().faults;
     let about = if plan.provisional.is_some() { "about " } else { "" };
     let folder = relative_to_cwd(&context.folder.path);
     progress.info(&format!(

@@ -145,7 +145,7 @@ impl Progress {
             FaultUpdate::Injected(record) => self.report(RunEvent::FaultInjected(record)),
             FaultUpdate::Over(record) if record.is_out_of_time() => {}
             FaultUpdate::Over(record) => self.report(RunEvent::FaultHealed(record)),
-            FaultUpdate::Info(text) => self.info(text),
+            FaultUpdate::Info(text) | FaultUpdate::Incomplete(text) => self.info(text),
             FaultUpdate::Begins(_)
             | FaultUpdate::Burst(_)
             | FaultUpdate::Load(_)

@@ -20,8 +20,8 @@ use super::script::{Command, Script};
 use super::setup::{Measured, RunContext};
 use crate::engine::nemesis::{FaultUpdate, Injector, PlannedFault};
 use crate::engine::plan::Plan;
-use crate::engine::plan::timing::Timing;
 use crate::engine::record::HistoryWriter;
+use crate::engine::timing::Timing;
 use crate::engine::workload::scripted::ScriptedCall;
 use crate::engine::workload::{ClientPool, Reply, Work};
 

@@ -24,11 +24,11 @@ use crate::engine::nemesis::{
 };
 use crate::engine::observe::{Observer, ObserverConfig, PollInterval};
 use crate::engine::plan::Plan;
-use crate::engine::plan::timing::Timing;
 use crate::engine::proxy::{DialStats, Endpoint, Network, Router};
 use crate::engine::record::Recorder;
-use crate::engine::rng::SeededRng;
+use crate::engine::rng::Stream;
 use crate::engine::store::{RunFolder, Store};
+use crate::engine::timing::Timing;
 use crate::engine::workload::{
     ClientPool, CustomWorkload, Routing, SharedWorkload, Worker, actors,
 };
@@ -37,9 +37,6 @@ use whitewater_processes::SetupError;
 use whitewater_processes::monotonic_ns;
 use whitewater_processes::{Reservation, Spawner, create_networks};
 use whitewater_target::{LeaderHint, NodeAddress, NodeSetup, Probe, Profile, Target};
-
-/// Keeps the proxies' random stream separate from the plan's.
-const PROXY_PURPOSE: u64 = 2;
 
 /// A run that is ready to start. Dropping it heals all faults and kills any server that still runs.
 pub(super) struct RunContext {
@@ -453,7 +450,7 @@ async fn create_network(
 ) -> anyhow::Result<(Arc<Network>, Option<Arc<Router>>, BTreeMap<u32, File>, String)> {
     let plan = &config.plan;
     let clients = config.plan.workload.clients;
-    let rng = SeededRng::new(plan.seed, PROXY_PURPOSE);
+    let rng = Stream::Proxies.of(plan.seed);
     let block = reservation.block;
     let mut networks = BTreeMap::new();
     let Some((tier, description)) = tier else {

@@ -3,10 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::rng::SeededRng;
+use crate::engine::rng::Stream;
 
-/// The RNG stream for these settings.
-const RNG_STREAM: u64 = 3;
 const BURST_CLIENTS: u32 = 8;
 
 /// Client behaviours in addition to the plain load. The default disables all of them, as in older
@@ -54,7 +52,7 @@ pub(crate) struct Probing {
 impl Probing {
     /// Generates the settings from a seed. A run with few clients also gets few watchers.
     pub(crate) fn from_seed(seed: u64, clients: u32) -> Self {
-        let mut rng = SeededRng::new(seed, RNG_STREAM);
+        let mut rng = Stream::Probing.of(seed);
         let mut between = |from, to| u32::try_from(rng.between(from, to)).unwrap_or(u32::MAX);
         Self {
             hot_keys: between(1, 4),

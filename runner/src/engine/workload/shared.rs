@@ -42,6 +42,14 @@ pub(crate) enum Load {
     ReadOnly,
 }
 
+impl Load {
+    pub(crate) const ALL: [Load; 3] = [Load::Usual, Load::Heavy, Load::ReadOnly];
+
+    pub(crate) fn has_writes(self) -> bool {
+        self != Load::ReadOnly
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
     /// Stop after the current operation.

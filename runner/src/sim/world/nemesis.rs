@@ -129,7 +129,10 @@ impl World<'_> {
                 FaultUpdate::Load(load) => self.shared.load = load,
                 // The simulated server is never too slow for the usual timeouts.
                 FaultUpdate::Outage(_) => {}
-                FaultUpdate::Begins(_) | FaultUpdate::Injected(_) | FaultUpdate::Info(_) => {}
+                FaultUpdate::Begins(_)
+                | FaultUpdate::Injected(_)
+                | FaultUpdate::Incomplete(_)
+                | FaultUpdate::Info(_) => {}
             }
         }
         let known_ns = self.nemesis.again_ns.filter(|at_ns| *at_ns > self.now_ns);

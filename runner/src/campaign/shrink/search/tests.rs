@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::engine::nemesis::{PlannedFault, default_families, find};
-use crate::engine::plan::timing::Timing;
 use crate::engine::plan::{PlanSettings, ServerSettings, WorkloadPlan};
+use crate::engine::timing::Timing;
 
 /// A generated plan with at least a dozen faults.
 fn generated(seed: u64) -> Plan {

@@ -30,7 +30,8 @@ pub(crate) static MEMBERSHIP: Family = Family {
             victims: FOLLOWER,
             effect: whole(3, "replace {} with an empty node", |roster, nodes, _| {
                 removal(roster, nodes, |node| Act::Admin(AdminOperation::Replace(node)))
-            }),
+            })
+            .naming(1),
         },
         Fault {
             slug: "membership-cut-off-leader",
@@ -51,14 +52,16 @@ pub(crate) static MEMBERSHIP: Family = Family {
                         ..resolved
                     })
                 },
-            ),
+            )
+            .naming(1),
         },
     ],
 };
 
 const REMOVED: Effect = whole(3, "remove {}, and add it again", |roster, nodes, _| {
     removal(roster, nodes, |node| Act::Admin(AdminOperation::Remove(node)))
-});
+})
+.naming(1);
 
 /// A fault that removes nodes. It needs at least three voters.
 fn removal(
@@ -89,7 +92,8 @@ pub(crate) static TRANSFER: Family = Family {
             effect: whole(2, "{} transfers leadership", |roster, nodes, _| {
                 let acts = vec![Act::Admin(AdminOperation::Transfer(None))];
                 Ok(transfer(roster, nodes, "any node", acts))
-            }),
+            })
+            .naming(0),
         },
         Fault {
             slug: TRANSFER_CHOSEN,
@@ -106,7 +110,8 @@ pub(crate) static TRANSFER: Family = Family {
                     let acts = vec![Act::Admin(AdminOperation::Transfer(Some(to)))];
                     Ok(transfer(roster, nodes, &format!("n{to}"), acts))
                 },
-            ),
+            )
+            .naming(1),
         },
         Fault {
             slug: "transfer-paused",
@@ -115,7 +120,8 @@ pub(crate) static TRANSFER: Family = Family {
                 3,
                 "leadership transfer to a paused follower, which must fail",
                 |roster, nodes, _| Ok(failing_transfer(roster, nodes[0], Act::Pause(nodes[0]))),
-            ),
+            )
+            .naming(0),
         },
         Fault {
             slug: "transfer-cut-off",
@@ -124,7 +130,8 @@ pub(crate) static TRANSFER: Family = Family {
                 3,
                 "leadership transfer to an isolated follower, which must fail",
                 |roster, nodes, _| Ok(failing_transfer(roster, nodes[0], roster.isolate(nodes[0]))),
-            ),
+            )
+            .naming(0),
         },
     ],
 };

@@ -39,23 +39,23 @@ const LEAPS_MS: [u32; 3] = [250, 3_000, 60_000];
 
 const JUMPED: Effect = whole(1, "the wall clock of {} jumps", |roster, nodes, rng| {
     let way = if rng.one_in(2) { 1 } else { -1 };
-    warped(roster, nodes, ClockChange::Jump(way * pick_one(&JUMPS_MS, rng)))
+    warped(roster, nodes, ClockChange::Jump(way * rng.choose(&JUMPS_MS)))
 });
 
 /// Extends a lease by more than an election.
 const SET_BACK: Effect = whole(1, "the wall clock of {} jumps back", |roster, nodes, rng| {
-    warped(roster, nodes, ClockChange::Jump(-pick_one(&JUMPS_MS[2..], rng)))
+    warped(roster, nodes, ClockChange::Jump(-rng.choose(&JUMPS_MS[2..])))
 });
 
 const SPED: Effect =
     whole(1, "the wall clock of {} runs at the wrong speed", |roster, nodes, rng| {
-        warped(roster, nodes, ClockChange::Speed(pick_one(&SPEEDS_PERCENT, rng)))
+        warped(roster, nodes, ClockChange::Speed(rng.choose(&SPEEDS_PERCENT)))
     });
 
 /// Models a VM that resumes. Servers may assume that the monotonic clock does not leap, so only
 /// hand-written plans use this.
 const LEAPT: Effect = whole(1, "the monotonic clock of {} leaps ahead", |roster, nodes, rng| {
-    warped(roster, nodes, ClockChange::Leap(pick_one(&LEAPS_MS, rng)))
+    warped(roster, nodes, ClockChange::Leap(rng.choose(&LEAPS_MS)))
 });
 
 fn warped(
@@ -64,8 +64,4 @@ fn warped(
     warp: ClockChange,
 ) -> Result<ResolvedFault, SkipReason> {
     Ok(roster.resolved_each(nodes, |node| Act::Clock(node, warp)))
-}
-
-fn pick_one<T: Copy>(choices: &[T], rng: &mut SeededRng) -> T {
-    choices[rng.index(choices.len())]
 }

@@ -6,6 +6,7 @@
 
 mod admin;
 mod clock;
+pub(crate) mod effects;
 mod link;
 mod partition;
 mod process;
@@ -125,7 +126,15 @@ struct Effect {
     /// A description, in which `{}` is replaced by that of the nodes.
     words: &'static str,
     nodes_min: u32,
+    /// The most nodes that a plan may name for it.
+    named_max: usize,
     kind: EffectKind,
+}
+
+impl Effect {
+    const fn naming(self, named_max: usize) -> Self {
+        Self { named_max, ..self }
+    }
 }
 
 #[derive(Debug)]
@@ -141,19 +150,19 @@ enum EffectKind {
 }
 
 const fn each(nodes_min: u32, words: &'static str, act: fn(u32) -> Act) -> Effect {
-    Effect { words, nodes_min, kind: EffectKind::Each(act) }
+    Effect { words, nodes_min, named_max: usize::MAX, kind: EffectKind::Each(act) }
 }
 
 const fn ruled(words: &'static str, rule: Rule) -> Effect {
-    Effect { words, nodes_min: 2, kind: EffectKind::Links(rule) }
+    Effect { words, nodes_min: 2, named_max: usize::MAX, kind: EffectKind::Links(rule) }
 }
 
 const fn cuts(words: &'static str, cut: Cut) -> Effect {
-    Effect { words, nodes_min: 3, kind: EffectKind::Cut(cut, Rule::Block) }
+    Effect { words, nodes_min: 3, named_max: usize::MAX, kind: EffectKind::Cut(cut, Rule::Block) }
 }
 
 const fn holds(words: &'static str, cut: Cut) -> Effect {
-    Effect { words, nodes_min: 3, kind: EffectKind::Cut(cut, Rule::Hold) }
+    Effect { words, nodes_min: 3, named_max: usize::MAX, kind: EffectKind::Cut(cut, Rule::Hold) }
 }
 
 const fn whole(
@@ -161,7 +170,7 @@ const fn whole(
     words: &'static str,
     resolve: fn(&Roster, Vec<u32>, &mut SeededRng) -> Result<ResolvedFault, SkipReason>,
 ) -> Effect {
-    Effect { words, nodes_min, kind: EffectKind::Whole(resolve) }
+    Effect { words, nodes_min, named_max: usize::MAX, kind: EffectKind::Whole(resolve) }
 }
 
 /// All families, in the order in which they are listed to users.
@@ -233,9 +242,9 @@ pub(crate) fn family(name: &str) -> Option<&'static Family> {
 
 /// Looks up a fault and its family by the slug used in plans.
 pub(crate) fn find(slug: &str) -> Option<(&'static Family, &'static Fault)> {
-    FAMILIES
-        .into_iter()
-        .find_map(|family| Some((family, family.faults.iter().find(|fault| fault.slug == slug)?)))
+    // Every slug begins with the name of its family.
+    let family = FAMILIES.iter().find(|family| slug.starts_with(family.name))?;
+    Some((family, family.faults.iter().find(|fault| fault.slug == slug)?))
 }
 
 impl Family {
@@ -300,14 +309,7 @@ impl Fault {
 
     /// Whether a plan may name this many nodes for the fault. Some effects depend on the whole cluster.
     pub(crate) fn accepts_nodes(&self, count: usize) -> bool {
-        match self.effect.kind {
-            EffectKind::Whole(_) => {
-                count == 1
-                    && (self.slug == slugs::TRANSFER_CHOSEN
-                        || self.effect.words.contains("{}") && !self.effect.words.starts_with("{}"))
-            }
-            _ => true,
-        }
+        count <= self.effect.named_max
     }
 
     pub(crate) fn nodes_min(&self) -> u32 {

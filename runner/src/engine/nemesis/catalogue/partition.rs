@@ -69,6 +69,31 @@ pub(crate) static PARTITION: Family = Family {
             effect: cuts("halves", Cut::BothWays),
         },
         Fault {
+            slug: "partition-isolate-each",
+            victims: BY_ROLES,
+            effect: Effect { nodes_min: 3, ..ruled("cut every link of {}", Rule::Block) },
+        },
+        Fault {
+            slug: "partition-with-clients",
+            victims: BY_ROLES,
+            effect: cuts("isolate {} with some clients", Cut::WithClients),
+        },
+        Fault {
+            slug: "partition-incoming",
+            victims: BY_ROLES,
+            effect: cuts("drop messages to {}", Cut::Incoming),
+        },
+        Fault {
+            slug: "partition-outgoing",
+            victims: BY_ROLES,
+            effect: cuts("drop messages from {}", Cut::Outgoing),
+        },
+        Fault {
+            slug: "partition-between",
+            victims: NodeSelector { keeps_quorum: false, ..BY_ROLES },
+            effect: CUT_BETWEEN,
+        },
+        Fault {
             slug: "partition-hold",
             victims: BY_ROLES,
             effect: holds("hold messages to and from {}", Cut::BothWays),
@@ -122,13 +147,25 @@ const IN_A_RING: Effect =
         let reach = (ring.len() / 2).div_ceil(2);
         let is_cut = |one: usize, other: usize| (other - one).min(one + ring.len() - other) > reach;
         cut_pairs(roster, nodes, &ring, "in a ring", is_cut)
-    });
+    })
+    .naming(0);
 
 const BRIDGED: Effect = whole(3, "bridge, two halves share one node", |roster, nodes, rng| {
     let line = roster.random_nodes(roster.nodes.len(), rng);
     let bridge = line.len().saturating_sub(1) / 2;
     let is_cut = |one, other| one < bridge && bridge < other;
     cut_pairs(roster, nodes, &line, &format!("bridged by n{}", line[bridge]), is_cut)
+})
+.naming(0);
+
+/// A partial partition: the nodes lose each other, but still reach the rest. A single node loses the
+/// leader, or one follower if it is the leader.
+const CUT_BETWEEN: Effect = whole(3, "cut some links of {}", |roster, mut nodes, rng| {
+    if let [node] = nodes[..] {
+        let mut peers = roster.leader().into_iter().chain(roster.random_nodes(2, rng));
+        nodes.extend(peers.find(|peer| *peer != node));
+    }
+    cut_pairs(roster, nodes.clone(), &nodes, "cannot reach each other", |_, _| true)
 });
 
 /// The slug of a partition without a role.

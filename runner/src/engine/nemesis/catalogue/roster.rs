@@ -29,7 +29,7 @@ pub(crate) struct Roster {
 }
 
 /// A fault resolved to specific nodes and acts.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ResolvedFault {
     pub(crate) nodes: Vec<u32>,
     /// A description of the affected nodes.
@@ -63,6 +63,8 @@ pub(crate) enum SkipReason {
     NoTrigger(String),
     #[error("{OUT_OF_TIME}")]
     OutOfTime,
+    #[error("it cannot overlap fault {0}")]
+    Overlap(u32),
     #[error("unknown fault")]
     UnknownFault,
 }
@@ -81,6 +83,7 @@ impl SkipReason {
             | Self::TooFewVoters(_)
             | Self::NothingToCut
             | Self::UndefinedCustomFault
+            | Self::Overlap(_)
             | Self::UnknownFault => SkipCause::Other,
         }
     }

@@ -25,7 +25,6 @@ use crate::engine::error::format_error;
 use crate::engine::machine::environment;
 use crate::engine::machine::tier::Tier;
 use crate::engine::machine::tracer::{TraceRequest, TracerEvent, TracerProcess, refusal};
-use crate::engine::plan::timing::Timing;
 use crate::engine::run::conclude::{Executed, conclude};
 use crate::engine::run::fail_fast::{InterimChecks, pause_after};
 use crate::engine::run::progress::Progress;
@@ -34,6 +33,7 @@ use crate::engine::run::{
     Cancellation, FinishedRun, ProgressSink, Recipe, RunConfig, RunEvent, relative_to_cwd,
 };
 use crate::engine::store::{RunFolder, masking};
+use crate::engine::timing::Timing;
 
 /// Names a file that receives a line for each intercepted call.
 const CALL_LOG: &str = "WHITEWATER_CALL_LOG";

@@ -14,8 +14,8 @@ use whitewater_tracer::Moment;
 
 use super::execution::{Comparison, Execution, machine};
 use crate::engine::machine::environment::digest;
-use crate::engine::plan::timing::parse_duration;
 use crate::engine::run::options::Recipe;
+use crate::engine::timing::parse_duration;
 
 /// The folder of the original run.
 pub(crate) const REPLAY: &str = "WHITEWATER_REPLAY";

@@ -1,0 +1,82 @@
+//! The effects of the fault language. Each can hit any nodes, and is stored in a plan under the slug of
+//! one fault that has it. The catalogue's other faults are shorthands for an effect with a choice of nodes.
+
+use super::process::PLAIN_KILL;
+use Impact::*;
+
+#[derive(Debug)]
+pub(crate) struct NamedEffect {
+    /// Its name in programs.
+    pub(crate) word: &'static str,
+    pub(crate) slug: &'static str,
+    pub(crate) impact: Impact,
+}
+
+/// What an effect means for the statements around it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Impact {
+    /// An absence that can begin at an exact instant, such as a durability step.
+    Crash,
+    /// The others can go on without the nodes.
+    Absence,
+    /// The nodes may be of no use, and may still keep the others from replacing them.
+    Disruption,
+    /// The nodes keep working.
+    Degradation,
+    /// It needs a working cluster to begin and to end.
+    Request,
+    /// A correct server need not survive it together with another fault.
+    Exclusive,
+}
+
+pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
+/// The partitions that can hit all nodes at once.
+pub(crate) const CUTS_OF_ALL: [&str; 2] = [ISOLATE_EACH, "partition-hold-each"];
+pub(crate) const POWER_LOSS: &str = "power-random";
+/// `crash` is the first of these that a run can have.
+pub(crate) const CRASH: [&str; 2] = [POWER_LOSS, PLAIN_KILL];
+
+const fn effect(word: &'static str, slug: &'static str, impact: Impact) -> NamedEffect {
+    NamedEffect { word, slug, impact }
+}
+
+pub(crate) static EFFECTS: &[NamedEffect] = &[
+    effect("kill", PLAIN_KILL, Crash),
+    effect("power", POWER_LOSS, Crash),
+    effect("pause", "pause-random", Absence),
+    effect("isolate", "partition-isolate-random", Absence),
+    effect("isolate-each", ISOLATE_EACH, Absence),
+    effect("isolate-with-clients", "partition-with-clients", Absence),
+    effect("drop-incoming", "partition-incoming", Disruption),
+    effect("drop-outgoing", "partition-outgoing", Absence),
+    effect("cut-between", "partition-between", Disruption),
+    effect("hold", "partition-hold", Absence),
+    effect("hold-each", "partition-hold-each", Absence),
+    effect("hold-incoming", "partition-hold-incoming", Disruption),
+    effect("hold-outgoing", "partition-hold-outgoing", Absence),
+    effect("delay", "link-delay-random", Degradation),
+    effect("throttle", "link-slow-random", Disruption),
+    effect("reset", "link-reset-random", Disruption),
+    effect("lose", "loss-random", Degradation),
+    effect("slow-disk", "disk-slow-random", Degradation),
+    effect("fail-sync", "disk-fails-random", Disruption),
+    effect("fill-disk", "disk-full-random", Disruption),
+    effect("tear-write", "disk-torn-random", Absence),
+    effect("clock-jump", "clock-jump-random", Degradation),
+    effect("clock-back", "clock-jump-back", Degradation),
+    effect("clock-speed", "clock-speed-random", Degradation),
+    effect("remove", "membership-remove-follower", Request),
+    effect("transfer-to", "transfer-follower", Request),
+    effect("custom", "custom-random", Request),
+    effect("replace", "membership-replace-follower", Exclusive),
+    effect("corrupt", "corruption-flip-random", Exclusive),
+    effect("swap", "swap-random", Exclusive),
+];
+
+pub(crate) fn named(word: &str) -> Option<&'static NamedEffect> {
+    EFFECTS.iter().find(|it| it.word == word)
+}
+
+pub(crate) fn of_slug(slug: &str) -> Option<&'static NamedEffect> {
+    EFFECTS.iter().find(|it| it.slug == slug)
+}

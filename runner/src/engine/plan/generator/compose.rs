@@ -1,0 +1,196 @@
+//! Composes a sequence of random statements.
+//!
+//! A fault that waits for a random event mostly waits in vain, because a healthy cluster has no elections
+//! or catch-ups. So each event is preceded by a random fault that can cause it.
+
+use super::mix::{Ending, MINORITIES, Occasion};
+use super::soundness::{impact, leaves_majority};
+use super::{Chain, Generator};
+use crate::engine::nemesis::effects::{ISOLATE_EACH, Impact};
+use crate::engine::nemesis::{PlannedFault, Role, Trigger, TriggerKind};
+use crate::engine::program::library;
+use crate::engine::workload::Load;
+
+/// The effects that can overlap others and need no working cluster.
+pub(super) const ANY: &[Impact] =
+    &[Impact::Crash, Impact::Absence, Impact::Disruption, Impact::Degradation];
+const AWAY: &[Impact] = &[Impact::Crash, Impact::Absence];
+/// How long a fault waits for an event that needs no election.
+const SOON_MS: u64 = 600;
+
+/// The stage after the last statement.
+pub(super) fn next_stage(faults: &[PlannedFault]) -> u32 {
+    faults.iter().map(|it| it.stage_number() + 1).max().unwrap_or(0)
+}
+
+impl Generator<'_> {
+    pub(super) fn composed(&mut self) -> Option<Chain> {
+        let mut faults = Vec::new();
+        for _ in 0..self.rng.between(1, self.mix.occasions_max) {
+            self.add_occasion(&mut faults)?;
+        }
+        let ending = self.mix.endings.draw(&mut self.rng);
+        Some(self.ended(faults, ending))
+    }
+
+    /// Adds a cause, and a fault at the event that follows from it.
+    pub(super) fn add_occasion(&mut self, faults: &mut Vec<PlannedFault>) -> Option<()> {
+        use TriggerKind::*;
+        let (stage, occasion) = (next_stage(faults), self.mix.occasions.draw(&mut self.rng));
+        let mut cause = self.cause(occasion, stage)?;
+        let is_request = occasion == Occasion::Request;
+        let impacts = if is_request && self.rng.one_in(3) { &[Impact::Request] } else { ANY };
+        // A stage waits until its request is complete, so only a fault of the same stage can interrupt that.
+        let mut fault = self.statement(impacts, stage + u32::from(!is_request))?;
+        if matches!(occasion, Occasion::CatchUp | Occasion::Boot) && !self.rng.one_in(3) {
+            fault.stage_mut().roles = cause.roles().to_vec();
+        }
+        if cause.load().is_some() || self.rng.one_in(4) {
+            fault.stage_mut().load = Some(self.mix.loads.draw(&mut self.rng));
+        }
+        let (events, within_ms): (&[_], _) = match occasion {
+            Occasion::Any => (&[Append, Sync, Step, NewFile], SOON_MS),
+            Occasion::Election => {
+                (&[Election, NewLeader, NewLeader, Sync], self.elections_ms(2.5, 3.0))
+            }
+            Occasion::CatchUp => (
+                &[CatchUp, NextStep, NextStep, NewFile, RenamedFile],
+                SOON_MS + self.available.cluster.timing.boot_ms,
+            ),
+            Occasion::Boot => (&[Restart, Step, Step, Sync], SOON_MS),
+            Occasion::Request => (&[], 0),
+        };
+        if is_request {
+            fault.stage_mut().until = None;
+            let later = if self.rng.one_in(2) { &mut cause } else { &mut fault };
+            later.stage_mut().after_ms = self.short_delay_ms();
+        } else if occasion != Occasion::Any || self.rng.one_in(2) {
+            self.add_trigger(&mut fault, events, within_ms);
+        }
+        faults.extend([cause, fault]);
+        Some(())
+    }
+
+    fn cause(&mut self, occasion: Occasion, stage: u32) -> Option<PlannedFault> {
+        let impacts = match occasion {
+            Occasion::Any => ANY,
+            Occasion::Election | Occasion::CatchUp => AWAY,
+            Occasion::Boot => &[Impact::Crash],
+            Occasion::Request => &[Impact::Request],
+        };
+        let mut cause = self.statement(impacts, stage)?;
+        match occasion {
+            Occasion::Any | Occasion::Request => {}
+            Occasion::Election => {
+                cause.stage_mut().roles =
+                    self.rng.choose(&[&[Role::CurrentLeader], MINORITIES[1]]).to_vec();
+                cause.stage_mut().until = Some(stage + self.rng.choose(&[2, 2, 3]));
+                // The last appends of the old leader are synced by then.
+                (cause.duration_ms, cause.until_failover) = (self.rng.between(30, 60), None);
+            }
+            Occasion::CatchUp => {
+                // A former leader returns with entries that the others have replaced.
+                cause.stage_mut().roles =
+                    vec![self.rng.choose(&[Role::Chosen, Role::Chosen, Role::Leader])];
+                cause.stage_mut().load = Some(Load::Heavy);
+                cause.stage_mut().until = Some(stage + 1);
+                cause.duration_ms = 0;
+                cause.until_failover.insert(self.until_write()).after_ms = 300 << self.rng.below(4);
+            }
+            Occasion::Boot => cause.stage_mut().until = Some(stage + 1),
+        }
+        Some(cause)
+    }
+
+    /// A random effect with one of these impacts, on random nodes, for a random time.
+    pub(super) fn statement(&mut self, impacts: &[Impact], stage: u32) -> Option<PlannedFault> {
+        let available = self.available;
+        let effect = self
+            .mix
+            .effects
+            .draw_if(|it| impacts.contains(&it.impact) && available.has(it.slug), &mut self.rng)?;
+        let roles = match effect.impact {
+            Impact::Request => {
+                self.rng.choose::<&[_]>(&[&[], &[Role::Chosen], &[Role::CurrentLeader]])
+            }
+            _ => self.mix.victims.draw(&mut self.rng),
+        };
+        let mut fault = PlannedFault::staged(effect.slug, roles, &mut self.rng);
+        fault.stage_mut().number = stage;
+        // A slow disk or link only matters for what else happens meanwhile.
+        if effect.impact == Impact::Degradation || self.chance(self.mix.overlap_percent) {
+            fault.stage_mut().until = Some(stage + self.rng.between(2, 4) as u32);
+        }
+        fault.duration_ms = 40 + self.short_delay_ms();
+        if effect.impact != Impact::Degradation && self.chance(self.mix.long_percent) {
+            match AWAY.contains(&effect.impact) && self.rng.one_in(2) {
+                true => fault.until_failover = Some(self.until_write()),
+                false => fault.duration_ms = self.elections_ms(0.5, 2.5),
+            }
+        }
+        fault.at_once = effect.impact == Impact::Crash && self.rng.one_in(2);
+        let hits_leader = matches!(roles.first(), Some(Role::Leader | Role::CurrentLeader));
+        fault.burst = hits_leader && effect.impact != Impact::Crash && self.rng.one_in(2);
+        Some(fault)
+    }
+
+    /// Makes a fault wait for one of the events, which must include one that is not a durability step.
+    pub(super) fn add_trigger(
+        &mut self,
+        fault: &mut PlannedFault,
+        events: &[TriggerKind],
+        within_ms: u64,
+    ) {
+        // A step halts its node, which would disturb any other effect.
+        let is_crash = impact(fault) == Impact::Crash;
+        let on = self
+            .rng
+            .choose(&Vec::from_iter(events.iter().copied().filter(|it| is_crash || !it.is_step())));
+        let after_ms = self.short_delay_ms() / 4;
+        fault.at_once |= is_crash;
+        fault.trigger =
+            Some(Trigger { on, entries: None, after_ms, within_ms, injects_on_timeout: true });
+    }
+
+    /// Up to a quarter of a second. Races have windows of every size, so each order of magnitude is as likely.
+    pub(super) fn short_delay_ms(&mut self) -> u64 {
+        let longest_ms = 4 << self.rng.below(7);
+        self.rng.below(longest_ms)
+    }
+
+    /// Completes a list of statements.
+    pub(super) fn ended(&mut self, mut faults: Vec<PlannedFault>, ending: Ending) -> Chain {
+        faults.sort_by_key(PlannedFault::stage_number);
+        let end = next_stage(&faults);
+        for fault in &mut faults {
+            // A removed node returns last, when the cluster can add it again.
+            let latest = if impact(fault) == Impact::Request { end + 1 } else { end };
+            fault.stage_mut().until = fault.kept_until().map(|until| until.min(latest));
+        }
+        self.drop_futile_waits(&mut faults);
+        if ending == Ending::NoRescue && self.available.has(ISOLATE_EACH) {
+            let mut cut =
+                PlannedFault::staged(ISOLATE_EACH, self.rng.choose(&MINORITIES), &mut self.rng);
+            cut.until_failover = Some(self.until_write());
+            cut.stage_mut().number = end;
+            cut.stage_mut().load = Some(Load::Usual);
+            faults.push(cut);
+        }
+        let takeover = (ending == Ending::Takeover)
+            .then(|| self.available.read(|it| library::takeover(it, &mut self.rng)));
+        [faults.into()].into_iter().chain(takeover.filter(|it| self.available.allows(it))).collect()
+    }
+
+    /// Replaces each wait for a write that cannot come with a fixed time.
+    fn drop_futile_waits(&mut self, faults: &mut [PlannedFault]) {
+        let mut load = Load::Usual;
+        for at in 0..faults.len() {
+            load = faults[at].load().unwrap_or(load);
+            let can_write = load.has_writes()
+                && leaves_majority(faults, faults[at].stage_number(), self.available.cluster.nodes);
+            if faults[at].until_failover.take_if(|_| !can_write).is_some() {
+                faults[at].duration_ms = self.elections_ms(0.5, 2.0);
+            }
+        }
+    }
+}

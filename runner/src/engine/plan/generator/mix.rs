@@ -1,0 +1,141 @@
+//! The features that a seed enables, and their weights. This is swarm testing (Groce et al., 2012): a run
+//! that uses a few features heavily reaches states that one with an even mix of all never does.
+
+use std::collections::BTreeMap;
+
+use crate::engine::nemesis::effects::{EFFECTS, Impact, NamedEffect};
+use crate::engine::nemesis::{FAMILIES, Role};
+use crate::engine::rng::{SeededRng, Stream};
+use crate::engine::workload::Load;
+
+/// Each is a largest minority, so the rest is a bare majority.
+pub(super) const MINORITIES: [&[Role]; 3] =
+    [&[Role::Minority], &[Role::Leader, Role::Others], &[Role::Chosen, Role::Others]];
+const VICTIMS: [&[Role]; 11] = [
+    &[Role::Leader],
+    &[Role::CurrentLeader],
+    &[Role::Chosen],
+    &[Role::Previous],
+    MINORITIES[0],
+    MINORITIES[1],
+    MINORITIES[2],
+    &[Role::Leader, Role::Chosen],
+    &[Role::Leader, Role::Minority],
+    &[Role::Followers],
+    &[Role::All],
+];
+
+/// Where a sequence comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::engine::plan) enum Source {
+    Library,
+    /// The library's crashes. Crash-recovery bugs need many of them, so they recur.
+    Crashes,
+    Composed,
+    /// One fault of the catalogue.
+    Single,
+}
+
+/// The state that a composed sequence brings about before its next fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// Whatever the earlier statements have left.
+    Any,
+    Election,
+    CatchUp,
+    Boot,
+    /// An admin request is in progress.
+    Request,
+}
+
+/// How a sequence makes the damage of its faults visible.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    Heal,
+    Takeover,
+    /// Only a bare majority is healed, and has to make progress without the rest.
+    NoRescue,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Weights<T>(Vec<(T, u64)>);
+
+impl<T: Copy> Weights<T> {
+    /// Disables a third of the items, and gives the others weights from 1 to 8.
+    fn subset(items: impl IntoIterator<Item = T>, rng: &mut SeededRng) -> Self {
+        Self(items.into_iter().map(|it| (it, rng.choose(&[0, 0, 1, 2, 4, 8]))).collect())
+    }
+
+    pub(super) fn draw(&self, rng: &mut SeededRng) -> T {
+        self.draw_if(|_| true, rng).expect("every list of features has an item")
+    }
+
+    /// If all matching items are disabled, they count equally.
+    pub(super) fn draw_if(&self, is_match: impl Fn(T) -> bool, rng: &mut SeededRng) -> Option<T> {
+        let matching: Vec<_> = self.0.iter().filter(|it| is_match(it.0)).collect();
+        let at = rng.weighted(matching.iter().map(|it| it.1));
+        at.or_else(|| rng.weighted(matching.iter().map(|_| 1))).map(|at| matching[at].0)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::engine::plan) struct Mix {
+    /// Each source's share of the time.
+    pub(in crate::engine::plan) shares: BTreeMap<Source, u64>,
+    /// The weight of a library sequence with faults of this family.
+    pub(super) families: BTreeMap<&'static str, u64>,
+    /// How many times as likely a core sequence is as another one.
+    pub(super) core_weight: u64,
+    pub(super) mutated_percent: u64,
+    pub(super) effects: Weights<&'static NamedEffect>,
+    pub(super) victims: Weights<&'static [Role]>,
+    pub(super) occasions: Weights<Occasion>,
+    pub(super) endings: Weights<Ending>,
+    pub(super) loads: Weights<Load>,
+    /// How often a fault stays active during the next ones.
+    pub(super) overlap_percent: u64,
+    /// How often a fault outlasts an election.
+    pub(super) long_percent: u64,
+    pub(super) occasions_max: u64,
+}
+
+impl Mix {
+    pub(super) fn from_seed(seed: u64) -> Self {
+        let rng = &mut Stream::Mix.of(seed);
+        let mut effects = Weights::subset(EFFECTS, rng);
+        // There are five times as many ways to cut a link as to crash a node.
+        effects.0.iter_mut().filter(|it| it.0.impact == Impact::Crash).for_each(|it| it.1 *= 5);
+        let mut victims = Weights::subset(VICTIMS, rng);
+        // Little happens in a cluster that has lost its majority.
+        victims.0.iter_mut().filter(|it| Role::count(it.0, 3) == 1).for_each(|it| it.1 *= 3);
+        let shares = [
+            (Source::Library, 60),
+            (Source::Crashes, rng.choose(&[5, 10, 15, 30])),
+            (Source::Composed, rng.choose(&[10, 20, 20, 40, 60, 300])),
+            (Source::Single, 3),
+        ];
+        Self {
+            shares: shares.into(),
+            families: FAMILIES.iter().map(|it| (it.name, rng.choose(&[1, 2, 4]))).collect(),
+            core_weight: rng.choose(&[1, 8, 16, 32]),
+            mutated_percent: rng.choose(&[10, 20, 30, 70]),
+            effects,
+            victims,
+            occasions: Weights::subset(
+                [
+                    Occasion::Any,
+                    Occasion::Election,
+                    Occasion::CatchUp,
+                    Occasion::Boot,
+                    Occasion::Request,
+                ],
+                rng,
+            ),
+            endings: Weights::subset([Ending::Heal, Ending::Takeover, Ending::NoRescue], rng),
+            loads: Weights::subset(Load::ALL, rng),
+            overlap_percent: rng.between(10, 70),
+            long_percent: rng.between(10, 50),
+            occasions_max: rng.between(1, 4),
+        }
+    }
+}

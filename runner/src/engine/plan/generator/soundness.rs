@@ -1,0 +1,80 @@
+//! Rejects random sequences that would blame a correct server, or that would only wait for a timeout.
+
+use whitewater_checker::recording::fault::Scope;
+use whitewater_target::Rejoin;
+
+use crate::engine::nemesis::effects::{self, Impact};
+use crate::engine::nemesis::{PlannedFault, Requirement, Role, find};
+use crate::engine::plan::pools::ClusterTraits;
+use crate::engine::program::Sequence;
+
+/// A longer sequence would take too much of a run, and be hard to understand.
+const STATEMENTS_MAX: usize = 12;
+
+/// A fault that selects its own nodes is assumed to have the worst impact of its family.
+pub(super) fn impact(fault: &PlannedFault) -> Impact {
+    match (effects::of_slug(&fault.fault), find(&fault.fault)) {
+        (Some(effect), _) => effect.impact,
+        (None, Some((family, _))) if family.needs == Requirement::Requests => Impact::Request,
+        (None, Some(_)) => Impact::Disruption,
+        (None, None) => Impact::Degradation,
+    }
+}
+
+fn has_scope(fault: &PlannedFault, scope: Scope) -> bool {
+    find(&fault.fault).is_some_and(|(family, _)| family.scope == scope)
+}
+
+/// The stage in which a fault is undone.
+fn last_stage(fault: &PlannedFault) -> u32 {
+    fault.kept_until().unwrap_or(fault.stage_number())
+}
+
+/// Whether a majority is likely to work during a stage.
+pub(super) fn leaves_majority(faults: &[PlannedFault], stage: u32, nodes: u32) -> bool {
+    let is_active = |it: &&PlannedFault| {
+        it.stage_number() == stage || (it.stage_number()..last_stage(it)).contains(&stage)
+    };
+    let harmful = faults.iter().filter(is_active).filter(|it| impact(it) != Impact::Degradation);
+    let roles: Vec<Role> = harmful.flat_map(PlannedFault::roles).copied().collect();
+    2 * Role::count(&roles, nodes) < nodes as usize
+}
+
+/// Whether another fault may be active while a member is added. A node that joins with an empty
+/// disk may give up if its peers are unreachable.
+pub(super) fn endangers_rejoin(sequence: &Sequence, cluster: ClusterTraits) -> bool {
+    let is_not_last = |change: &PlannedFault| {
+        sequence.faults.iter().filter(|it| last_stage(it) >= last_stage(change)).count() > 1
+    };
+    cluster.admin.rejoin != Rejoin::WithData
+        && sequence.faults.iter().filter(|it| has_scope(it, Scope::Members)).any(is_not_last)
+}
+
+pub(super) fn is_sound(sequence: &Sequence, cluster: ClusterTraits) -> bool {
+    let faults = &sequence.faults;
+    let removals = faults.iter().filter(|it| has_scope(it, Scope::Members)).count();
+    let is_possible = |fault: &PlannedFault| match impact(fault) {
+        Impact::Exclusive => faults.len() == 1,
+        Impact::Request => !faults.iter().any(|other| blocks_request(other, fault)),
+        // Nothing would be left on the other side.
+        _ if has_scope(fault, Scope::LinksCut) && fault.roles() == [Role::All] => {
+            effects::CUTS_OF_ALL.contains(&fault.fault.as_str())
+        }
+        _ => true,
+    };
+    faults.len() <= STATEMENTS_MAX
+        && 2 * removals < cluster.nodes as usize
+        && faults.iter().all(is_possible)
+}
+
+/// Whether a fault could prevent a request, or its undoing, while it is kept until that is complete.
+fn blocks_request(fault: &PlannedFault, request: &PlannedFault) -> bool {
+    let Some(until) = fault
+        .kept_until()
+        .filter(|_| !matches!(impact(fault), Impact::Degradation | Impact::Request))
+    else {
+        return false;
+    };
+    (fault.stage_number()..=until).contains(&request.stage_number())
+        || (fault.stage_number()..until).contains(&last_stage(request))
+}

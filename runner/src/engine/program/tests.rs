@@ -1,0 +1,174 @@
+//! Tests of the parser and the printer. `plan/tests.rs` converts generated plans in both directions.
+
+use super::error::Mistake;
+use super::*;
+use crate::engine::nemesis::{PlannedFault, Role, effects, find};
+use crate::engine::rng::SeededRng;
+use crate::engine::timing::Timing;
+use crate::engine::workload::Load;
+
+/// Reads a program for a run without power losses.
+fn read(text: &str) -> Result<Vec<PlannedFault>, ProgramError> {
+    let unusable_reason =
+        &|it: &PlannedFault| it.fault.starts_with("power").then(|| "no power".into());
+    let environment =
+        Environment { election_ms: 500, unusable_reason, is_strict: true, library: &[] };
+    let rng = &mut SeededRng::new(1, 0);
+    let program =
+        parse(text, Environment { library: &library::all(environment, rng), ..environment }, rng)?;
+    let mut timeline = Timeline::default();
+    program.sequences.into_iter().for_each(|it| timeline.push(it, Timing::default()));
+    Ok(timeline.merged(program.timed))
+}
+
+const EXAMPLE: &str = "\
+let long = 1.5 elections  # a comment
+load heavy
+start cut: hold minority until write plus 50ms
+start slow-disk n1+n2
+parallel {
+  crash chosen on sync within 1s anyway for long
+  pause leader+others after 20..30ms
+}
+load read-only
+stop cut
+";
+
+#[test]
+fn lines_become_stages() {
+    let faults = read(EXAMPLE).unwrap();
+    let stages: Vec<_> = faults
+        .iter()
+        .map(|it| (&*it.fault, it.stage_number(), it.kept_until(), it.load()))
+        .collect();
+    assert_eq!(
+        stages,
+        [
+            ("partition-hold", 0, Some(3), Some(Load::Heavy)),
+            ("disk-slow-random", 1, Some(4), None),
+            ("kill-random", 2, None, None),
+            ("pause-random", 2, None, None),
+            ("wait", 3, None, Some(Load::ReadOnly)),
+        ]
+    );
+    assert_eq!((&faults[1].nodes[..], faults[2].duration_ms), (&[1, 2][..], 750));
+    assert_eq!(faults[3].roles(), [Role::Leader, Role::Others]);
+    assert_eq!(read(&print(&faults)).unwrap(), faults);
+}
+
+#[test]
+fn a_repeat_draws_again_and_a_run_includes_the_takeover() {
+    let faults = read("repeat 2 {\n kill for 1..1000s\n}\nrun long-tail-truncated").unwrap();
+    assert_ne!(faults[0].duration_ms, faults[1].duration_ms);
+    assert_eq!(
+        Vec::from_iter(faults.iter().map(|it| it.stage.as_ref().unwrap().sequence)),
+        [1, 1, 2, 2, 3, 3]
+    );
+}
+
+#[test]
+fn a_mistake_is_reported_with_its_line() {
+    let mistakes = [
+        "kil leader",
+        "kill leeder",
+        "kill 1",
+        "kill n1+leader",
+        "kill for 5",
+        "kill for 2..1s",
+        "kill for -1s",
+        "kill for 99999999s",
+        "kill for 1s for 2s",
+        "kill on vot",
+        "kill on behind 0",
+        "kill on vote within 0s",
+        "kill all within 1s",
+        "kill until",
+        "kill or",
+        "power leader",
+        "run blackout",
+        "run nothing",
+        "stop b",
+        "stop a a",
+        "start a: pause",
+        "load some",
+        "at 1s kill leader",
+        "let 1 = 1s",
+        "}",
+        "parallel {",
+        "parallel {\n}",
+        "parallel { kill }",
+        "kill {\nkill\n}",
+        "repeat 0 {\nkill\n}",
+    ];
+    for text in mistakes {
+        assert_eq!(
+            read(&format!("\nstart a: kill\n{text}")).err().map(|it| it.line),
+            Some(3),
+            "{text}"
+        );
+    }
+    assert_eq!(
+        read("parallel {\nstart a: kill\nstop a\n}").unwrap_err().mistake,
+        Mistake::NotStarted("a".into())
+    );
+    let message = read("kill leeder").unwrap_err().describe("x.faults", "kill leeder");
+    assert!(
+        message.contains("did you mean `leader`") && message.ends_with("x.faults:1  kill leeder"),
+        "{message}"
+    );
+}
+
+#[test]
+fn size_and_nesting_are_limited() {
+    let nested = |depth: usize, times: u64| {
+        format!("repeat {times} {{\n").repeat(depth) + "load heavy\n" + &"}\n".repeat(depth)
+    };
+    assert!(read(&nested(8, 1)).is_ok() && read(&"kill\n".repeat(10_000)).is_ok());
+    let runs = "repeat 5000 {\nrun figure-8\n}".to_owned();
+    for text in [
+        nested(9, 1),
+        nested(8, u64::MAX),
+        "kill\n".repeat(10_001),
+        "#".repeat(BYTES_MAX + 1),
+        "kill or ".repeat(200),
+        runs,
+    ] {
+        assert!(matches!(read(&text).unwrap_err().mistake, Mistake::TooLarge { .. }));
+    }
+}
+
+#[test]
+fn a_damaged_program_is_rejected_or_can_be_printed_and_read_again() {
+    let (rng, mut accepted) = (&mut SeededRng::new(2, 0), 0);
+    for _ in 0..1_000 {
+        let mut words: Vec<&str> = EXAMPLE.split_inclusive([' ', '\n']).collect();
+        let (at, other) = (rng.index(words.len()), rng.choose(&words));
+        words[at] = rng.choose(&[other, other, "", "é\n"]);
+        let Ok(faults) = read(&words.concat()) else { continue };
+        assert_eq!(print(&read(&print(&faults)).unwrap()), print(&faults));
+        accepted += 1;
+    }
+    assert!(accepted > 50, "{accepted}");
+}
+
+#[test]
+fn every_effect_is_in_the_catalogue_and_takes_a_node() {
+    for effect in effects::EFFECTS {
+        assert!(find(effect.slug).is_some_and(|it| it.1.accepts_nodes(1)), "{effect:?}");
+    }
+}
+
+#[test]
+fn the_manual_has_valid_examples_and_every_word() {
+    let manual = include_str!("../../../../docs/programs.md");
+    let examples =
+        manual.split("```faults").skip(1).map(|it| read(it.split("```").next().unwrap()).unwrap());
+    assert!(examples.count() >= 2);
+    let mut all: Vec<String> = effects::EFFECTS.iter().map(|it| it.word.into()).collect();
+    all.extend(Role::ALL.iter().map(words::word_for).chain(Load::ALL.iter().map(words::word_for)));
+    all.extend(crate::engine::nemesis::TriggerKind::ALL.iter().map(words::word_for));
+    all.retain(|word| {
+        !manual.contains(&format!("`{word}`")) && !manual.contains(&format!("`{word} N`"))
+    });
+    assert_eq!(all, [""; 0]);
+}
