@@ -72,8 +72,11 @@ impl Network {
     }
 
     /// Whether a message that is sent now has to wait for the end of a hold. If so, it is counted.
-    pub(super) fn holds(&mut self, now_ns: u64, way: DirectedLink) -> bool {
-        let is_held = self.rules.get(&way) == Some(&Rule::Hold);
+    pub(super) fn holds(&mut self, now_ns: u64, way: DirectedLink, bytes: u64) -> bool {
+        let is_held = match self.rules.get(&way) {
+            Some(Rule::Stall { after_bytes }) => bytes > *after_bytes as u64,
+            rule => rule == Some(&Rule::Hold),
+        };
         if is_held {
             let counters = self.counters.entry(way).or_default();
             (counters.held, counters.last_ns) = (counters.held + 1, now_ns);
@@ -93,7 +96,7 @@ impl Network {
         let touched = self.counters.entry(way).or_default();
         touched.last_ns = now_ns;
         match rule {
-            Rule::Pass => Some(0),
+            Rule::Pass | Rule::Stall { .. } => Some(0),
             // A held message only gets here if the link's buffer is full.
             Rule::Block | Rule::Hold => {
                 touched.blocked += 1;

@@ -31,6 +31,9 @@ use crate::filter::{Architecture, Calls, FileSyscall};
 use crate::kernel::{self, Notification};
 use crate::{handover, listener};
 
+/// How often to ask whether a call is still held.
+const HOLD_POLL: Duration = Duration::from_millis(10);
+
 /// The outcome of an intercepted `connect`, with the address that the program asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dial {
@@ -83,6 +86,13 @@ pub trait Syncs: Send + Sync {
     fn step(&self, thread: u32, call: &'static str, file: &Path) -> Option<Halt> {
         let _ = (thread, call, file);
         None
+    }
+
+    /// Whether a call whose [`Halt::Before`] is over has to go on waiting.
+    #[doc(hidden)]
+    fn holds(&self, thread: u32) -> bool {
+        let _ = thread;
+        false
     }
 }
 
@@ -138,8 +148,8 @@ pub fn supervise(socket: UnixStream, answers: Answers) -> io::Result<thread::Joi
             }
         };
         drop(socket);
-        let (rewritten, sockets, delayed) = Default::default();
-        Supervisor { listener, dials, syncs, rewritten, sockets, delayed }.watch();
+        let (rewritten, sockets, delayed, halted) = Default::default();
+        Supervisor { listener, dials, syncs, rewritten, sockets, delayed, halted }.watch();
     })
 }
 
@@ -160,6 +170,8 @@ struct Supervisor {
     syncs: Option<Arc<dyn Syncs>>,
     /// Delayed calls: when each is due, its id, and its response.
     delayed: Vec<(Instant, u64, Response)>,
+    /// The thread of each delayed call that is halted before it is executed.
+    halted: BTreeMap<u64, u32>,
     /// Maps each address that we wrote into the program's memory to the original address, because
     /// the program may reuse the buffer.
     rewritten: BTreeMap<SocketAddr, SocketAddr>,
@@ -225,7 +237,10 @@ impl Supervisor {
         let thread = Pid::from_raw(call.thread.cast_signed());
         match halt {
             None => self.delayed.push((at, call.id, response)),
-            Some(Halt::Before(time)) => self.delayed.push((at + time, call.id, response)),
+            Some(Halt::Before(time)) => {
+                self.halted.insert(call.id, call.thread);
+                self.delayed.push((at + time, call.id, response));
+            }
             Some(Halt::After(time)) => self.delayed.extend([
                 (at, call.id, response),
                 (at, call.id, Response::Signal(thread, Signal::SIGSTOP)),
@@ -249,7 +264,14 @@ impl Supervisor {
         for (_, id, response) in
             self.delayed.extract_if(.., |(at, ..)| *at <= now).collect::<Vec<_>>()
         {
-            self.answer(id, response);
+            // A call that a signal has interrupted comes again under another id.
+            let halted = self.halted.get(&id).filter(|_| listener::is_waiting(&self.listener, id));
+            if halted.zip(self.syncs.as_ref()).is_some_and(|(thread, syncs)| syncs.holds(*thread)) {
+                self.delayed.push((now + HOLD_POLL, id, response));
+            } else {
+                self.halted.remove(&id);
+                self.answer(id, response);
+            }
         }
         let Some(next) = self.delayed.iter().map(|(at, ..)| *at).min() else {
             return PollTimeout::NONE;

@@ -17,6 +17,9 @@ use crate::engine::nemesis::{CrashPoint, DurabilitySteps, Side, StepWait, file_p
 /// A halted node continues after this time, in case its fault was cancelled or is not a crash.
 const HALT: Duration = Duration::from_secs(1);
 
+/// The time in which a fault that holds a thread has to take over from the halt.
+const HANDOVER: Duration = Duration::from_millis(50);
+
 /// The state that all nodes share.
 #[derive(Debug, Default)]
 pub(crate) struct FileCalls {
@@ -35,8 +38,8 @@ struct State {
     has_halted: bool,
     /// That node with its thread, until the nemesis has taken it.
     halted: Option<(u32, u32, CrashPoint)>,
-    /// When and where each node's current process was last halted.
-    latest: BTreeMap<u32, (Instant, CrashPoint)>,
+    /// When, where and in which thread each node's current process was last halted.
+    latest: BTreeMap<u32, (Instant, CrashPoint, u32)>,
 }
 
 impl FileCalls {
@@ -79,14 +82,19 @@ impl FileCalls {
     /// Counts a crash of this node, if it is halted at a step.
     pub(super) fn note_crash(&self, node: u32) {
         let State { steps, latest, .. } = &mut *self.state();
-        if let Some((_, point)) = latest.get(&node).filter(|(at, _)| at.elapsed() < HALT) {
+        if let Some((_, point, _)) = latest.get(&node).filter(|(at, ..)| at.elapsed() < HALT) {
             steps.note_crash(point);
         }
     }
 
+    /// The thread that has just been halted, if any.
+    pub(super) fn halted_thread(&self, node: u32) -> Option<u32> {
+        self.state().latest.get(&node).filter(|it| it.0.elapsed() < HANDOVER).map(|it| it.2)
+    }
+
     /// Whether a halt may be the reason why the node's process is stopped.
     pub(super) fn may_have_stopped(&self, node: u32) -> bool {
-        self.state().latest.get(&node).is_some_and(|(at, _)| at.elapsed() < 2 * HALT)
+        self.state().latest.get(&node).is_some_and(|(at, ..)| at.elapsed() < 2 * HALT)
     }
 
     /// A test for [`DurabilitySteps::is_unsynced`] on the files of one node.
@@ -132,8 +140,15 @@ impl Syncs for NodeCalls {
         self.disk.observe(thread, file, effect);
     }
 
+    fn holds(&self, thread: u32) -> bool {
+        self.disk.holds(thread)
+    }
+
     fn step(&self, thread: u32, call: &'static str, path: &Path) -> Option<Halt> {
         let file = file_pattern(&self.disk.step_name(path)?);
+        if self.holds(thread) {
+            return Some(Halt::Before(Duration::ZERO));
+        }
         let state = &mut *self.all.state();
         if !state.is_counting {
             return None;
@@ -143,10 +158,11 @@ impl Syncs for NodeCalls {
         let wait = state.wait.as_ref().filter(|_| !state.has_halted);
         let point = state.steps.take(self.node, step, wait, monotonic_ns())?;
         let halt = match point.side {
+            Side::Before if wait.is_some_and(|it| it.holds_thread) => Halt::Before(HANDOVER),
             Side::Before => Halt::Before(HALT),
             Side::After => Halt::After(HALT),
         };
-        state.latest.insert(self.node, (Instant::now(), point.clone()));
+        state.latest.insert(self.node, (Instant::now(), point.clone(), thread));
         (state.has_halted, state.halted) = (true, Some((self.node, thread, point)));
         Some(halt)
     }

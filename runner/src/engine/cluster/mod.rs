@@ -253,6 +253,7 @@ impl Cluster {
             let _ = child.signal(Signal::SIGKILL);
         };
         self.disk(number).inject(fault, kill);
+        self.disk(number).choose_thread(self.file_calls.halted_thread(number));
         Ok(())
     }
 

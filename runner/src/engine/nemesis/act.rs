@@ -91,6 +91,10 @@ pub(crate) enum DiskFault {
     Fails(Errno),
     /// Each fsync is slow.
     Slow,
+    /// Every durability step waits until the fault ends.
+    Hangs,
+    /// The steps of one thread wait until the fault ends, while the other threads go on.
+    HaltsThread,
     /// Silent corruption: while the node is down, one byte of its synced data changes.
     Flipped,
     /// Silent corruption: while the node is down, the end of its synced data is removed.
@@ -105,7 +109,11 @@ const FIRST_BYTES: usize = 75;
 
 impl DiskFault {
     pub(crate) fn ends_node(self) -> bool {
-        self != DiskFault::Slow
+        self != DiskFault::Slow && !self.holds_calls()
+    }
+
+    pub(crate) fn holds_calls(self) -> bool {
+        matches!(self, DiskFault::Hangs | DiskFault::HaltsThread)
     }
 
     /// Whether this fault corrupts data that was already synced.

@@ -267,6 +267,6 @@ fn affected(rule: Rule, now: TrafficCounters, before: TrafficCounters) -> [u64; 
         Rule::Slow { .. } => [0, 0, now.slowed - before.slowed, 0, 0, 0, 0],
         Rule::Reset => [0, 0, 0, now.reset - before.reset, 0, 0, 0],
         Rule::Unreliable { .. } => [0, 0, 0, 0, blocked[0], now.duplicated - before.duplicated, 0],
-        Rule::Hold => [0, 0, 0, 0, 0, 0, now.held - before.held],
+        Rule::Hold | Rule::Stall { .. } => [0, 0, 0, 0, 0, 0, now.held - before.held],
     }
 }

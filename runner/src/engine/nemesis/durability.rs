@@ -40,6 +40,8 @@ impl fmt::Display for CrashPoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StepChoice {
     Rarest,
+    /// A rare step with a side on which this run has not crashed a node yet.
+    New,
     AnySync,
     /// The first rare step that is new to this sequence. A crashed node begins its work again, so
     /// successive crashes visit each step of that work, even if it shares them with more frequent work.
@@ -57,6 +59,8 @@ pub(crate) struct StepWait {
     pub(crate) nodes: Option<Vec<u32>>,
     pub(super) choice: StepChoice,
     pub(crate) span_ns: Range<u64>,
+    /// Whether the other threads must keep running, which is only possible before the call.
+    pub(crate) holds_thread: bool,
 }
 
 /// The steps of all nodes in a run.
@@ -100,12 +104,20 @@ impl DurabilitySteps {
                 let is_wanted = !step.at_boot && self.is_rare(&step);
                 (is_wanted && self.visited.insert((sequence, step.clone()))).then_some(Side::After)
             }
+            StepChoice::New => {
+                let StepCoverage { before, after, .. } = self.steps[&step];
+                let sides = [self.side(&step), Side::Before, Side::After].into_iter();
+                let mut new =
+                    sides.filter(|side| (if *side == Side::Before { before } else { after }) == 0);
+                // The steps of a boot are easy to reach, so sequences cover those.
+                new.next().filter(|_| !step.at_boot && self.is_rare(&step))
+            }
             StepChoice::Rarest => {
                 let is_due = now_ns - start >= (end - start) / 100 * self.wait_percent(&step);
                 is_due.then(|| self.side(&step))
             }
-        };
-        Some(CrashPoint { side: side?, step })
+        }?;
+        Some(CrashPoint { side: if wait.holds_thread { Side::Before } else { side }, step })
     }
 
     fn is_rare(&self, step: &DurabilityStep) -> bool {
@@ -199,7 +211,13 @@ mod tests {
     }
 
     fn wait() -> StepWait {
-        StepWait { fault: 1, nodes: Some(vec![2]), choice: StepChoice::Rarest, span_ns: 0..1_000 }
+        StepWait {
+            holds_thread: false,
+            fault: 1,
+            nodes: Some(vec![2]),
+            choice: StepChoice::Rarest,
+            span_ns: 0..1_000,
+        }
     }
 
     /// Runs a server that syncs its log a hundred times and then writes a snapshot, until it is crashed.

@@ -10,7 +10,7 @@ use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use super::act::{ActiveActs, ProcessState};
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
-use super::catalogue::{ResolvedFault, Roster, SkipReason, Targeting, find};
+use super::catalogue::{ResolvedFault, Roster, SkipReason, Targeting, effects, find};
 use super::durability::{StepChoice, StepWait};
 use super::outage_wait::{LivenessDemand, OutageWait, Situation};
 use super::pending_fault::PendingFault;
@@ -111,24 +111,39 @@ impl Injector {
         armed.filter_map(|it| Some(it.planned.trigger?.on))
     }
 
-    /// The first armed trigger that waits for a durability step.
+    /// The first armed trigger that waits for a durability step. Background faults come last.
     pub(crate) fn awaited_step(&self) -> Option<StepWait> {
-        self.waiting.iter().filter(|it| it.is_armed()).find_map(|it| {
-            let trigger = it.planned.trigger.filter(|trigger| trigger.on.is_step())?;
-            let from_ns = it.armed_ns?;
-            Some(StepWait {
-                fault: it.planned.id,
-                nodes: self.named_nodes(&it.planned),
-                choice: match trigger.on {
-                    TriggerKind::Sync => StepChoice::AnySync,
-                    TriggerKind::NextStep => StepChoice::Next {
-                        sequence: it.planned.stage.as_ref().map(|it| it.sequence),
+        let armed = |is_background| {
+            self.waiting
+                .iter()
+                .filter(move |it| it.is_armed() && it.planned.is_background() == is_background)
+        };
+        armed(false).chain(armed(true).filter(|it| !self.must_give_way(&it.planned))).find_map(
+            |it| {
+                let trigger = it.planned.trigger.filter(|trigger| trigger.on.is_step())?;
+                let from_ns = it.armed_ns?;
+                Some(StepWait {
+                    fault: it.planned.id,
+                    nodes: self.named_nodes(&it.planned),
+                    choice: match trigger.on {
+                        TriggerKind::Sync => StepChoice::AnySync,
+                        TriggerKind::NextStep => StepChoice::Next {
+                            sequence: it.planned.stage.as_ref().map(|it| it.sequence),
+                        },
+                        TriggerKind::NewStep => StepChoice::New,
+                        _ => StepChoice::Rarest,
                     },
-                    _ => StepChoice::Rarest,
-                },
-                span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,
-            })
-        })
+                    holds_thread: it.planned.fault == effects::HALT,
+                    span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,
+                })
+            },
+        )
+    }
+
+    /// Whether a background fault has to let its event pass, because it could rescue or harm a correct cluster.
+    fn must_give_way(&self, planned: &PlannedFault) -> bool {
+        planned.is_background()
+            && (self.outage.is_waiting() || self.live.iter().any(|it| it.excludes(planned, &[])))
     }
 
     /// For each named sequence, how often all its faults had an effect.
@@ -159,7 +174,8 @@ impl Injector {
     pub(crate) fn on_event(&mut self, now_ns: u64, trigger_event: &TriggerEvent) -> bool {
         let over_ns = self.over_ns;
         let is_met = |it: &PendingFault| {
-            let trigger = it.planned.trigger.filter(|_| it.is_armed());
+            let trigger =
+                it.planned.trigger.filter(|_| it.is_armed() && !self.must_give_way(&it.planned));
             // Clients succeed all the time. Only the first success after a fault that ended during
             // the wait counts.
             let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;

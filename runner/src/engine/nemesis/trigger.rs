@@ -213,10 +213,12 @@ pub(crate) enum TriggerKind {
     NextStep,
     /// A node is about to sync a file, and that call is halted.
     Sync,
+    /// A node reaches a rare step at which the run has not crashed one yet, and is halted there.
+    NewStep,
 }
 
 impl TriggerKind {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::NewLeader,
         Self::SnapshotSent,
         Self::Behind,
@@ -232,10 +234,14 @@ impl TriggerKind {
         Self::Step,
         Self::NextStep,
         Self::Sync,
+        Self::NewStep,
     ];
 
     pub(crate) fn is_step(self) -> bool {
-        matches!(self, TriggerKind::Step | TriggerKind::NextStep | TriggerKind::Sync)
+        matches!(
+            self,
+            TriggerKind::Step | TriggerKind::NextStep | TriggerKind::NewStep | TriggerKind::Sync
+        )
     }
 
     /// Whether this event is detected by watching the nodes' data folders.
@@ -289,7 +295,10 @@ impl Trigger {
             TriggerEventKind::Halted(_) => self.on.is_step(),
             // These are the durability steps of the simulator.
             TriggerEventKind::FileChanged(..)
-                if matches!(self.on, TriggerKind::Step | TriggerKind::NextStep) =>
+                if matches!(
+                    self.on,
+                    TriggerKind::Step | TriggerKind::NextStep | TriggerKind::NewStep
+                ) =>
             {
                 true
             }
@@ -323,7 +332,7 @@ impl Trigger {
             TriggerKind::RenamedFile => "no node renamed a file",
             TriggerKind::RemovedFile => "no node removed a file",
             TriggerKind::Step => "no durability step was seen",
-            TriggerKind::NextStep => "no further durability step was seen",
+            TriggerKind::NextStep | TriggerKind::NewStep => "no further durability step was seen",
             TriggerKind::Sync => "no sync was seen",
         };
         format!("{absence} within {} s", self.within_ms as f64 / 1000.0)

@@ -49,6 +49,13 @@ impl Schedule<'_> {
             if self.timeline.at_ms >= from_ms.midpoint(end_ms) || misfits > 0 {
                 self.add_missing(extended_ms);
             }
+            if self.timeline.at_ms >= from_ms + end_ms.saturating_sub(from_ms) / 4
+                && time_ms >= FULL_RUN_MS
+                && std::mem::take(&mut self.generator.mix.has_flood)
+            {
+                let flood = self.generator.flood();
+                self.add(flood, end_ms, true);
+            }
             let start_ms = self.timeline.at_ms;
             let most_owed =
                 shares.keys().copied().min_by_key(|it| 1_000 * spent_ms[it] / shares[it]);
@@ -62,13 +69,9 @@ impl Schedule<'_> {
             accounts.into_iter().flatten().for_each(|ms| *ms += self.timeline.at_ms - start_ms);
         }
         self.add_missing(extended_ms);
-        let last_third_ms =
-            from_ms + (self.timeline.at_ms - from_ms) * 2 / 3..self.timeline.at_ms.min(end_ms);
-        let background = if time_ms >= FULL_RUN_MS {
-            self.generator.background(last_third_ms)
-        } else {
-            Vec::new()
-        };
+        let span_ms = from_ms.min(end_ms)..self.timeline.at_ms.min(end_ms);
+        let background =
+            if time_ms >= FULL_RUN_MS { self.generator.background(span_ms) } else { Vec::new() };
         self.add(closing, time_ms, false);
         self.timeline.merged(background)
     }

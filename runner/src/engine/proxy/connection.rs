@@ -43,6 +43,9 @@ const ABANDONED_MS: (u64, u64) = (50, 200);
 /// Its data keeps the gaps with which it was sent, scaled down to at most this time in total.
 const ABANDONED_SPAN: Duration = Duration::from_millis(200);
 
+/// Data that arrives within this time is one burst.
+const BURST: Duration = Duration::from_millis(50);
+
 /// The destination of a link and its two directions, from the point of view of the connecting side.
 #[derive(Clone, Debug)]
 pub(super) struct Path {
@@ -233,6 +236,8 @@ struct Pump<'a> {
     /// The extra delay for that case, until it has been applied.
     backoff: Option<Duration>,
     buffer: BytesMut,
+    /// Under [`Rule::Stall`]: when the current burst began, and how many more of its bytes may pass.
+    burst: Option<(Instant, usize)>,
 }
 
 impl<'a> Pump<'a> {
@@ -252,6 +257,7 @@ impl<'a> Pump<'a> {
                 SeededRng::new(seed, 1).between(ABANDONED_MS.0, ABANDONED_MS.1),
             )),
             buffer: BytesMut::new(),
+            burst: None,
         }
     }
 
@@ -294,7 +300,16 @@ impl<'a> Pump<'a> {
                     self.stall().await;
                     return End::Reset;
                 }
-                Rule::Pass | Rule::Hold | Rule::Slow { .. } | Rule::Unreliable { .. } => {}
+                Rule::Stall { .. } => {}
+                Rule::Pass | Rule::Hold | Rule::Slow { .. } | Rule::Unreliable { .. } => {
+                    self.burst = None
+                }
+            }
+            // A large backlog would otherwise keep a bandwidth limit in force long after it was healed.
+            let now = Instant::now();
+            if !matches!(rule, Rule::Slow { bytes_per_s: Some(_), .. }) && self.schedule.drain(now)
+            {
+                self.queue.iter_mut().for_each(|(due, _)| *due = now.min(*due));
             }
             if let Some(end) = self.step(rule).await {
                 return end;
@@ -304,7 +319,7 @@ impl<'a> Pump<'a> {
 
     /// Performs one read or one round of writes. Returns `Some` if the connection has ended.
     async fn step(&mut self, rule: Rule) -> Option<End> {
-        let is_held = rule == Rule::Hold;
+        let is_held = rule == Rule::Hold || matches!(self.burst, Some((_, 0)));
         if self.is_ended && !self.is_shut && self.queue.is_empty() && !is_held {
             return Some(End::Closed);
         }
@@ -373,8 +388,23 @@ impl<'a> Pump<'a> {
         if matches!(*rule, Rule::Block | Rule::Hold | Rule::Reset) {
             return Ok(None);
         }
-        let written = self.to.try_write(piece)?;
+        if let Rule::Stall { after_bytes } = *rule {
+            self.burst.take_if(|(since, left)| *left > 0 && since.elapsed() > BURST);
+            if self.burst.get_or_insert((Instant::now(), after_bytes)).1 == 0 {
+                return Ok(None);
+            }
+        } else {
+            self.burst = None;
+        }
+        let length = self.burst.map_or(piece.len(), |(_, left)| piece.len().min(left));
+        let written = self.to.try_write(&piece[..length])?;
         drop(rule);
+        if let Some((_, left)) = &mut self.burst {
+            *left -= written;
+            if *left == 0 {
+                self.direction.count(|it| it.held += (self.queued_bytes - written) as u64);
+            }
+        }
         piece.advance(written);
         let is_done = piece.is_empty();
         self.direction.count_passed(written);

@@ -20,6 +20,9 @@ pub(crate) enum Rule {
     /// Nothing is delivered until the rule ends, and then everything arrives in order. Connections
     /// stay open, as they do if TCP is still retransmitting when an outage ends.
     Hold,
+    /// A connection is held in the middle of a burst, once this much of it has passed. Other
+    /// connections go on. Packets and Maelstrom messages are not affected.
+    Stall { after_bytes: usize },
     /// Existing and new connections are reset.
     Reset,
     Slow {
@@ -55,6 +58,7 @@ impl Rule {
             (Rule::Block, _) | (_, Rule::Block) => Rule::Block,
             (Rule::Hold, _) | (_, Rule::Hold) => Rule::Hold,
             (Rule::Reset, _) | (_, Rule::Reset) => Rule::Reset,
+            (rule @ Rule::Stall { .. }, _) | (_, rule @ Rule::Stall { .. }) => rule,
             (Rule::Pass, rule) | (rule, Rule::Pass) => rule,
             (rule @ Rule::Unreliable { .. }, Rule::Unreliable { .. } | Rule::Slow { .. })
             | (Rule::Slow { .. }, rule @ Rule::Unreliable { .. }) => rule,
@@ -105,6 +109,15 @@ impl Schedule {
         self.last_due
     }
 
+    /// Forgets the queue at the bandwidth limit. Returns whether there was one.
+    pub(super) fn drain(&mut self, now: Instant) -> bool {
+        let has_queue = self.free > now;
+        if has_queue {
+            (self.free, self.last_due) = (now, now);
+        }
+        has_queue
+    }
+
     /// Whether the queue at the bandwidth limit takes longer than `wait` to drain.
     pub(crate) fn is_behind(&self, now: Instant, wait: Duration) -> bool {
         self.free > now + wait
@@ -114,7 +127,7 @@ impl Schedule {
     /// ones may overtake it.
     pub(crate) fn fate(&mut self, rule: Rule, now: Instant, length: usize) -> Fate {
         match rule {
-            Rule::Pass => Fate::Now,
+            Rule::Pass | Rule::Stall { .. } => Fate::Now,
             Rule::Hold => Fate::Held,
             Rule::Block | Rule::Reset => Fate::Lost,
             Rule::Slow { .. } => Fate::Late(self.due_alone(rule, now, length)),
@@ -134,7 +147,12 @@ impl Schedule {
 
     fn due_alone(&mut self, rule: Rule, now: Instant, length: usize) -> Instant {
         match rule {
-            Rule::Pass | Rule::Block | Rule::Hold | Rule::Reset | Rule::Unreliable { .. } => now,
+            Rule::Pass
+            | Rule::Block
+            | Rule::Hold
+            | Rule::Stall { .. }
+            | Rule::Reset
+            | Rule::Unreliable { .. } => now,
             Rule::Slow { delay, jitter, bytes_per_s } => {
                 if let Some(bytes_per_s) = bytes_per_s {
                     let seconds = length as f64 / bytes_per_s.max(1) as f64;

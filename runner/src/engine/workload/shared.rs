@@ -38,12 +38,14 @@ pub(crate) enum Load {
     Usual,
     /// The burst clients write too, so that logs are compacted and backlogs form within one term.
     Heavy,
+    /// The burst clients write as fast as they can, for servers that keep thousands of entries.
+    Flood,
     /// No new entry can repair a node or advance its commit index. A workload without reads ignores it.
     ReadOnly,
 }
 
 impl Load {
-    pub(crate) const ALL: [Load; 3] = [Load::Usual, Load::Heavy, Load::ReadOnly];
+    pub(crate) const ALL: [Load; 4] = [Load::Usual, Load::Heavy, Load::Flood, Load::ReadOnly];
 
     pub(crate) fn has_writes(self) -> bool {
         self != Load::ReadOnly

@@ -318,7 +318,8 @@ impl State {
     /// delays it. A sync that has nothing to write never fails.
     fn fails(&mut self, is_dirty: bool) -> bool {
         let is_failing = matches!(self.fault, Some(DiskFault::Fails(_))) && is_dirty;
-        if self.fault == Some(DiskFault::Slow) {
+        // The end of a sync is fixed when it begins, so a disk that hangs is only slow here.
+        if self.fault.is_some_and(|it| !it.ends_node()) {
             self.now_ns += SLOW_NS;
         } else if !is_failing {
             return false;

@@ -526,7 +526,7 @@ impl<'a> World<'a> {
         let host = host_of(to);
         let way = (Endpoint::Node(from), Endpoint::Node(to));
         let has_room = self.in_transit.get(&way).is_none_or(|held| held.len() < IN_TRANSIT_MAX);
-        if has_room && self.network.holds(self.now_ns, way) {
+        if has_room && self.network.holds(self.now_ns, way, bytes) {
             let message = SimEvent::At { host, boot, arrival: arrival(item) };
             return self.in_transit.entry(way).or_default().push(message);
         }

@@ -63,6 +63,8 @@ struct FaultState {
     /// When the fault first took effect.
     first_ns: Option<u64>,
     affected_syncs: u64,
+    /// The thread that [`DiskFault::HaltsThread`] has chosen.
+    thread: Option<u32>,
     /// The corrupted file and its original contents.
     corrupted: Option<(PathBuf, Vec<u8>)>,
     /// Sentences for the fault's record.
@@ -88,6 +90,11 @@ impl NodeDisk {
         if let Some(kill) = state.kill.take_if(|_| fault.is_corruption()) {
             kill();
         }
+    }
+
+    /// Tells the fault that was just injected which thread is at the awaited step.
+    pub(super) fn choose_thread(&self, thread: Option<u32>) {
+        self.state().thread = thread;
     }
 
     /// Heals the fault. Returns false if data was lost or damaged; the fault then lasts until the node restarts.
@@ -172,6 +179,10 @@ impl NodeDisk {
             Some(DiskFault::Slow) => {
                 format!("{syncs} took {} ms longer", SLOW_DELAY.as_millis())
             }
+            Some(DiskFault::Hangs) => "its file calls waited until the end".to_owned(),
+            Some(DiskFault::HaltsThread) => {
+                "one thread waited in a file call until the end".to_owned()
+            }
             Some(DiskFault::Torn) => "killed during a sync".to_owned(),
             Some(DiskFault::Flipped | DiskFault::Truncated) | None => {
                 "a file was corrupted".to_owned()
@@ -216,7 +227,11 @@ impl Syncs for NodeDisk {
             DiskFault::Slow if is_on_this_disk => Answer { after: SLOW_DELAY, error: None },
             DiskFault::Torn if state.kill.is_none() => BLOCKED,
             DiskFault::Torn | DiskFault::Fails(_) => state.answer(fault, file, name),
-            DiskFault::Slow | DiskFault::Flipped | DiskFault::Truncated => Answer::default(),
+            DiskFault::Slow
+            | DiskFault::Hangs
+            | DiskFault::HaltsThread
+            | DiskFault::Flipped
+            | DiskFault::Truncated => Answer::default(),
         };
         // Stopping is a correct response to a failed sync. The excuse must begin before the node
         // receives the error.
@@ -229,6 +244,19 @@ impl Syncs for NodeDisk {
             state.affected_syncs += 1;
         }
         answer
+    }
+
+    fn holds(&self, thread: u32) -> bool {
+        let mut state = self.state();
+        let is_held = match state.fault.filter(|_| !state.is_over) {
+            Some(DiskFault::Hangs) => true,
+            Some(DiskFault::HaltsThread) => *state.thread.get_or_insert(thread) == thread,
+            _ => false,
+        };
+        if is_held {
+            state.first_ns.get_or_insert_with(monotonic_ns);
+        }
+        is_held
     }
 
     fn observe(&self, thread: u32, file: Option<&Path>, effect: FileEffect) {

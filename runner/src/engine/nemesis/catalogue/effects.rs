@@ -21,6 +21,8 @@ pub(crate) enum Impact {
     Absence,
     /// The nodes may be of no use, and may still keep the others from replacing them.
     Disruption,
+    /// A disruption that keeps some work half done, so that another fault can hit it there.
+    Window,
     /// The nodes keep working.
     Degradation,
     /// It needs a working cluster to begin and to end.
@@ -32,6 +34,8 @@ pub(crate) enum Impact {
 pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
 /// The partitions that can hit all nodes at once.
 pub(crate) const CUTS_OF_ALL: [&str; 2] = [ISOLATE_EACH, "partition-hold-each"];
+pub(crate) const HALT: &str = "disk-halt-thread";
+pub(crate) const STALL: &str = "link-stall-transfer";
 pub(crate) const POWER_LOSS: &str = "power-random";
 /// `crash` is the first of these that a run can have.
 pub(crate) const CRASH: [&str; 2] = [POWER_LOSS, PLAIN_KILL];
@@ -57,8 +61,11 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("delay", "link-delay-random", Degradation),
     effect("throttle", "link-slow-random", Disruption),
     effect("reset", "link-reset-random", Disruption),
+    effect("stall-transfer", STALL, Window),
     effect("lose", "loss-random", Degradation),
     effect("slow-disk", "disk-slow-random", Degradation),
+    effect("hang-disk", "disk-hang", Disruption),
+    effect("halt-thread", HALT, Window),
     effect("fail-sync", "disk-fails-random", Disruption),
     effect("fill-disk", "disk-full-random", Disruption),
     effect("tear-write", "disk-torn-random", Absence),

@@ -21,6 +21,7 @@ pub(crate) static LINK: Family = Family {
         Fault { slug: "link-delay-random", victims: ANYBODY, effect: DELAYED },
         Fault { slug: "link-slow-random", victims: ANYBODY, effect: NARROWED },
         Fault { slug: "link-reset-random", victims: ANYBODY, effect: RESET },
+        Fault { slug: effects::STALL, victims: BY_ROLES, effect: STALLED },
     ],
 };
 
@@ -34,6 +35,14 @@ const DELAYED: Effect = ruled(
 /// Limits bandwidth so that heartbeats get through but entries queue up.
 const NARROWED: Effect = ruled("limit the bandwidth of {}", Rule::throttled(20_000));
 const RESET: Effect = ruled("reset connections of {}", Rule::Reset);
+
+/// What counts as a large transfer. Some servers send a snapshot in one piece, and others in small chunks.
+const STALL_BYTES: [usize; 3] = [1 << 10, 4 << 10, 16 << 10];
+
+const STALLED: Effect = whole(2, "stall large transfers to and from {}", |roster, nodes, rng| {
+    let rule = Rule::Stall { after_bytes: rng.choose(&STALL_BYTES) };
+    Ok(roster.resolved_each(nodes, |node| Act::Rule(roster.links(node), rule)))
+});
 
 /// Loses, duplicates and reorders messages between servers. This needs individual messages or
 /// packets: nodes on stdin and stdout, the simulator, or network namespaces. For TCP, the kernel

@@ -77,6 +77,18 @@ pub(crate) static DISK: Family = Family {
         Fault { slug: "disk-slow-follower", victims: FOLLOWER, effect: SLOW },
         Fault { slug: "disk-slow-followers", victims: FOLLOWERS, effect: SLOW },
         Fault { slug: "disk-slow-random", victims: ANYBODY, effect: SLOW },
+        Fault {
+            slug: "disk-hang",
+            victims: BY_ROLES,
+            effect: each(1, "hang the disk of {}", |node| Act::Disk(node, DiskFault::Hangs)),
+        },
+        Fault {
+            slug: effects::HALT,
+            victims: BY_ROLES,
+            effect: each(1, "halt a thread of {} in a file call", |node| {
+                Act::Disk(node, DiskFault::HaltsThread)
+            }),
+        },
     ],
 };
 

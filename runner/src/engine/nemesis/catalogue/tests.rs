@@ -77,8 +77,8 @@ fn every_fault_finds_a_target_with_few_voters() {
             }
         };
         assert!(!resolved.nodes.is_empty() && !resolved.acts.is_empty(), "{what}");
-        let has_far_side = resolved.nodes.len() < voters as usize;
-        assert!(has_far_side || family.scope != Scope::LinksCut, "{what}");
+        let cuts_a_link = resolved.acts.iter().any(|act| !act.links().is_empty());
+        assert!(cuts_a_link || family.scope != Scope::LinksCut, "{what}");
     }
 }
 

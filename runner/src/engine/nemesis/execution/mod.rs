@@ -418,7 +418,14 @@ fn check_process(
         (ProcessGoal::FailedBy(fault), state) => {
             let failure = match (backend.disk_effect(node), fault, state) {
                 // A sync failed or was delayed. The server may go on running.
-                (Ok(_), DiskFault::Fails(_) | DiskFault::Slow, _) => {
+                (
+                    Ok(_),
+                    DiskFault::Fails(_)
+                    | DiskFault::Slow
+                    | DiskFault::Hangs
+                    | DiskFault::HaltsThread,
+                    _,
+                ) => {
                     return seen(format!("the disk fault took effect after {took}"));
                 }
                 // A torn write or a corruption is complete once the node is down.

@@ -5,16 +5,17 @@ use std::ops::Range;
 use whitewater_target::Rejoin;
 
 use super::Generator;
-use crate::engine::nemesis::effects::Impact;
-use crate::engine::nemesis::{PlannedFault, TriggerKind, slugs};
+use crate::engine::nemesis::effects::{CRASH, Impact};
+use crate::engine::nemesis::{PlannedFault, Trigger, TriggerKind, slugs};
 
 /// One seed in this many has each kind of background fault.
 const ONCE_IN: u64 = 4;
 
 impl Generator<'_> {
-    /// They would spoil the exact states of the library's sequences, so `span_ms` is only a part of the run.
     pub(in crate::engine::plan) fn background(&mut self, span_ms: Range<u64>) -> Vec<PlannedFault> {
-        let mut faults = Vec::new();
+        let mut faults = self.at_new_steps(&span_ms);
+        // The others spoil the exact states of the library's sequences, so they get only the last third.
+        let span_ms = (span_ms.start + 2 * span_ms.end) / 3..span_ms.end;
         if self.rng.one_in(ONCE_IN) {
             faults.extend(self.long_removal(&span_ms));
         }
@@ -22,6 +23,32 @@ impl Generator<'_> {
             faults.extend(self.at_events(&span_ms));
         }
         faults.into_iter().map(|it| PlannedFault { stage: None, optional: true, ..it }).collect()
+    }
+
+    /// Crashes that stay armed for the rest of the run. Some steps, such as those of a log rotation,
+    /// come once a minute, and no sequence can wait for them.
+    fn at_new_steps(&mut self, span_ms: &Range<u64>) -> Vec<PlannedFault> {
+        let slugs: Vec<_> = CRASH.into_iter().filter(|it| self.available.has(it)).collect();
+        let count = if slugs.is_empty() { 0 } else { self.rng.choose(&[0, 0, 4, 12]) };
+        let crash = |_| {
+            let at_ms = self.rng.between(span_ms.start, span_ms.start.midpoint(span_ms.end));
+            let duration_ms = self.rng.between(40, 100);
+            let within_ms = span_ms.end.checked_sub(at_ms + duration_ms).filter(|it| *it > 0)?;
+            let trigger = Some(Trigger {
+                on: TriggerKind::NewStep,
+                entries: None,
+                after_ms: 0,
+                within_ms,
+                injects_on_timeout: false,
+            });
+            Some(PlannedFault {
+                at_ms,
+                duration_ms,
+                trigger,
+                ..PlannedFault::staged(self.rng.choose(&slugs), &[], &mut self.rng)
+            })
+        };
+        (0..count).filter_map(crash).collect()
     }
 
     /// Five nodes become four, which can be partitioned evenly and can split votes. The member returns to

@@ -6,14 +6,14 @@
 use super::mix::{Ending, MINORITIES, Occasion};
 use super::soundness::{impact, leaves_majority};
 use super::{Chain, Generator};
-use crate::engine::nemesis::effects::{ISOLATE_EACH, Impact};
-use crate::engine::nemesis::{PlannedFault, Role, Trigger, TriggerKind};
+use crate::engine::nemesis::effects::{HALT, ISOLATE_EACH, Impact, STALL};
+use crate::engine::nemesis::{PlannedFault, Role, Stage, Trigger, TriggerKind};
 use crate::engine::program::library;
 use crate::engine::workload::Load;
 
 /// The effects that can overlap others and need no working cluster.
 pub(super) const ANY: &[Impact] =
-    &[Impact::Crash, Impact::Absence, Impact::Disruption, Impact::Degradation];
+    &[Impact::Crash, Impact::Absence, Impact::Disruption, Impact::Window, Impact::Degradation];
 const AWAY: &[Impact] = &[Impact::Crash, Impact::Absence];
 /// How long a fault waits for an event that needs no election.
 const SOON_MS: u64 = 600;
@@ -33,41 +33,99 @@ impl Generator<'_> {
         Some(self.ended(faults, ending))
     }
 
-    /// Adds a cause, and a fault at the event that follows from it.
+    pub(in crate::engine::plan) fn flood(&mut self) -> Chain {
+        let draw = |it: &mut Self| {
+            let mut faults = Vec::new();
+            it.add(Occasion::LongCatchUp, &mut faults)?;
+            Some(it.ended(faults, Ending::Takeover))
+        };
+        self.sound(draw, |_| true).unwrap_or_default()
+    }
+
     pub(super) fn add_occasion(&mut self, faults: &mut Vec<PlannedFault>) -> Option<()> {
-        use TriggerKind::*;
-        let (stage, occasion) = (next_stage(faults), self.mix.occasions.draw(&mut self.rng));
+        let occasion = self.mix.occasions.draw(&mut self.rng);
+        self.add(occasion, faults)
+    }
+
+    /// Adds a cause, and faults at the events that follow from it.
+    fn add(&mut self, occasion: Occasion, faults: &mut Vec<PlannedFault>) -> Option<()> {
+        let stage = next_stage(faults);
         let mut cause = self.cause(occasion, stage)?;
-        let is_request = occasion == Occasion::Request;
-        let impacts = if is_request && self.rng.one_in(3) { &[Impact::Request] } else { ANY };
-        // A stage waits until its request is complete, so only a fault of the same stage can interrupt that.
-        let mut fault = self.statement(impacts, stage + u32::from(!is_request))?;
-        if matches!(occasion, Occasion::CatchUp | Occasion::Boot) && !self.rng.one_in(3) {
+        let count = match occasion {
+            Occasion::Any | Occasion::Election => 1,
+            // An interrupted recovery begins again, so one cause serves several faults.
+            Occasion::CatchUp | Occasion::Boot => self.rng.between(1, 3),
+            Occasion::LongCatchUp => self.rng.between(4, 7),
+            // A stage waits until its request is complete, so only a fault of the same stage can interrupt that.
+            Occasion::Request => {
+                let impacts = if self.rng.one_in(3) { &[Impact::Request] } else { ANY };
+                let mut fault = self.statement(impacts, stage)?;
+                fault.stage_mut().until = None;
+                let later = if self.rng.one_in(2) { &mut cause } else { &mut fault };
+                later.stage_mut().after_ms = self.short_delay_ms();
+                faults.extend([cause, fault]);
+                return Some(());
+            }
+        };
+        faults.push(cause.clone());
+        for left in (0..count).rev() {
+            self.add_at_event(occasion, &cause, left > 0, faults)?;
+        }
+        Some(())
+    }
+
+    /// If `must_recur` is set, the fault keeps the node from finishing its recovery.
+    fn add_at_event(
+        &mut self,
+        occasion: Occasion,
+        cause: &PlannedFault,
+        must_recur: bool,
+        faults: &mut Vec<PlannedFault>,
+    ) -> Option<()> {
+        use TriggerKind::*;
+        let soon_ms = SOON_MS + self.available.cluster.timing.boot_ms;
+        let (events, within_ms): (&[_], _) = match occasion {
+            Occasion::Any | Occasion::Request => (&[Append, Sync, Step, NewFile], SOON_MS),
+            Occasion::Election => {
+                (&[Election, NewLeader, NewLeader, Sync], self.elections_ms(2.5, 3.0))
+            }
+            Occasion::CatchUp | Occasion::LongCatchUp => {
+                (&[CatchUp, NextStep, NextStep, NextStep, NewFile, RenamedFile], soon_ms)
+            }
+            Occasion::Boot => (&[Restart, Step, Step, Sync], SOON_MS),
+        };
+        let impacts = if must_recur { &[Impact::Crash, Impact::Window] } else { ANY };
+        let mut fault = self.statement(impacts, next_stage(faults))?;
+        let is_recovery = !matches!(occasion, Occasion::Any | Occasion::Election);
+        if must_recur || is_recovery && !self.rng.one_in(3) {
             fault.stage_mut().roles = cause.roles().to_vec();
         }
         if cause.load().is_some() || self.rng.one_in(4) {
             fault.stage_mut().load = Some(self.mix.loads.draw(&mut self.rng));
         }
-        let (events, within_ms): (&[_], _) = match occasion {
-            Occasion::Any => (&[Append, Sync, Step, NewFile], SOON_MS),
-            Occasion::Election => {
-                (&[Election, NewLeader, NewLeader, Sync], self.elections_ms(2.5, 3.0))
-            }
-            Occasion::CatchUp => (
-                &[CatchUp, NextStep, NextStep, NewFile, RenamedFile],
-                SOON_MS + self.available.cluster.timing.boot_ms,
-            ),
-            Occasion::Boot => (&[Restart, Step, Step, Sync], SOON_MS),
-            Occasion::Request => (&[], 0),
-        };
-        if is_request {
-            fault.stage_mut().until = None;
-            let later = if self.rng.one_in(2) { &mut cause } else { &mut fault };
-            later.stage_mut().after_ms = self.short_delay_ms();
+        if fault.fault == STALL {
+            // It must be in place before the transfer begins.
+            fault.duration_ms = fault.duration_ms.max(soon_ms);
         } else if occasion != Occasion::Any || self.rng.one_in(2) {
             self.add_trigger(&mut fault, events, within_ms);
         }
-        faults.extend([cause, fault]);
+        if impact(&fault) == Impact::Window {
+            let mut inside = self.statement(
+                if must_recur { &[Impact::Crash] } else { ANY },
+                fault.stage_number() + 1,
+            )?;
+            if must_recur || self.rng.one_in(3) {
+                inside.stage_mut().roles = vec![Role::Previous];
+            }
+            fault.stage_mut().until = Some(inside.stage_number() + u32::from(!must_recur));
+            faults.push(std::mem::replace(&mut fault, inside));
+        }
+        if must_recur {
+            // The node restarts when the next fault is waiting for it.
+            fault.stage_mut().until = Some(fault.stage_number() + 1);
+            (fault.duration_ms, fault.until_failover) = (40 + self.short_delay_ms(), None);
+        }
+        faults.push(fault);
         Some(())
     }
 
@@ -75,7 +133,8 @@ impl Generator<'_> {
         let impacts = match occasion {
             Occasion::Any => ANY,
             Occasion::Election | Occasion::CatchUp => AWAY,
-            Occasion::Boot => &[Impact::Crash],
+            // A node that is only paused or held would find the flood in its connections.
+            Occasion::Boot | Occasion::LongCatchUp => &[Impact::Crash],
             Occasion::Request => &[Impact::Request],
         };
         let mut cause = self.statement(impacts, stage)?;
@@ -96,6 +155,16 @@ impl Generator<'_> {
                 cause.stage_mut().until = Some(stage + 1);
                 cause.duration_ms = 0;
                 cause.until_failover.insert(self.until_write()).after_ms = 300 << self.rng.below(4);
+            }
+            Occasion::LongCatchUp => {
+                cause.stage = Some(Stage {
+                    number: stage,
+                    until: Some(stage + 1),
+                    roles: vec![Role::Chosen],
+                    load: Some(Load::Flood),
+                    ..Stage::default()
+                });
+                (cause.duration_ms, cause.until_failover) = (self.rng.between(6_000, 12_000), None);
             }
             Occasion::Boot => cause.stage_mut().until = Some(stage + 1),
         }
@@ -118,7 +187,9 @@ impl Generator<'_> {
         let mut fault = PlannedFault::staged(effect.slug, roles, &mut self.rng);
         fault.stage_mut().number = stage;
         // A slow disk or link only matters for what else happens meanwhile.
-        if effect.impact == Impact::Degradation || self.chance(self.mix.overlap_percent) {
+        if matches!(effect.impact, Impact::Degradation | Impact::Window)
+            || self.chance(self.mix.overlap_percent)
+        {
             fault.stage_mut().until = Some(stage + self.rng.between(2, 4) as u32);
         }
         fault.duration_ms = 40 + self.short_delay_ms();
@@ -134,19 +205,20 @@ impl Generator<'_> {
         Some(fault)
     }
 
-    /// Makes a fault wait for one of the events, which must include one that is not a durability step.
+    /// Makes a fault wait for one of the events, of which at least one must suit its effect.
     pub(super) fn add_trigger(
         &mut self,
         fault: &mut PlannedFault,
         events: &[TriggerKind],
         within_ms: u64,
     ) {
+        let holds_thread = fault.fault == HALT;
         // A step halts its node, which would disturb any other effect.
         let is_crash = impact(fault) == Impact::Crash;
-        let on = self
-            .rng
-            .choose(&Vec::from_iter(events.iter().copied().filter(|it| is_crash || !it.is_step())));
-        let after_ms = self.short_delay_ms() / 4;
+        let on = self.rng.choose(&Vec::from_iter(
+            events.iter().copied().filter(|it| is_crash || it.is_step() == holds_thread),
+        ));
+        let after_ms = if holds_thread { 0 } else { self.short_delay_ms() / 4 };
         fault.at_once |= is_crash;
         fault.trigger =
             Some(Trigger { on, entries: None, after_ms, within_ms, injects_on_timeout: true });

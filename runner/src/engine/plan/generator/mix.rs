@@ -43,6 +43,8 @@ pub(super) enum Occasion {
     Any,
     Election,
     CatchUp,
+    /// The same after so many writes that even a server with its own settings has compacted its log.
+    LongCatchUp,
     Boot,
     /// An admin request is in progress.
     Request,
@@ -97,14 +99,20 @@ pub(in crate::engine::plan) struct Mix {
     /// How often a fault outlasts an election.
     pub(super) long_percent: u64,
     pub(super) occasions_max: u64,
+    /// Whether the run has one catch-up after a flood, which takes as much work as the rest of the run.
+    pub(in crate::engine::plan) has_flood: bool,
 }
 
 impl Mix {
     pub(super) fn from_seed(seed: u64) -> Self {
         let rng = &mut Stream::Mix.of(seed);
         let mut effects = Weights::subset(EFFECTS, rng);
-        // There are five times as many ways to cut a link as to crash a node.
-        effects.0.iter_mut().filter(|it| it.0.impact == Impact::Crash).for_each(|it| it.1 *= 5);
+        // There are five times as many ways to cut a link as to crash a node or to open a window.
+        effects
+            .0
+            .iter_mut()
+            .filter(|it| matches!(it.0.impact, Impact::Crash | Impact::Window))
+            .for_each(|it| it.1 *= 5);
         let mut victims = Weights::subset(VICTIMS, rng);
         // Little happens in a cluster that has lost its majority.
         victims.0.iter_mut().filter(|it| Role::count(it.0, 3) == 1).for_each(|it| it.1 *= 3);
@@ -132,10 +140,11 @@ impl Mix {
                 rng,
             ),
             endings: Weights::subset([Ending::Heal, Ending::Takeover, Ending::NoRescue], rng),
-            loads: Weights::subset(Load::ALL, rng),
+            loads: Weights::subset([Load::Usual, Load::Heavy, Load::ReadOnly], rng),
             overlap_percent: rng.between(10, 70),
             long_percent: rng.between(10, 50),
             occasions_max: rng.between(1, 4),
+            has_flood: rng.one_in(3),
         }
     }
 }
