@@ -14,7 +14,7 @@ use super::catalogue::{ResolvedFault, Roster, SkipReason, Targeting, effects, fi
 use super::durability::{StepChoice, StepWait};
 use super::outage_wait::{LivenessDemand, OutageWait, Situation};
 use super::pending_fault::PendingFault;
-use super::recovery::{Readiness, RecoveryWait};
+use super::recovery::{Readiness, RecoveryWait, lag_since};
 use super::roles::{Role, Roles};
 use super::sequencer::Sequencer;
 use super::trigger::{PlannedFault, TriggerKind};
@@ -44,6 +44,8 @@ pub(crate) struct Injector {
     /// Set while the next sequence is waiting for the cluster to recover.
     recovery: Option<RecoveryWait>,
     outage: OutageWait,
+    /// While `caught-up` is awaited: since when a member has been lagging.
+    lags_since_ns: Option<u64>,
     /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
     over_ns: u64,
     over_by_plan_ms: Option<u64>,
@@ -143,7 +145,9 @@ impl Injector {
     /// Whether a background fault has to let its event pass, because it could rescue or harm a correct cluster.
     fn must_give_way(&self, planned: &PlannedFault) -> bool {
         planned.is_background()
-            && (self.outage.is_waiting() || self.live.iter().any(|it| it.excludes(planned, &[])))
+            && (self.outage.is_waiting()
+                || self.lags_since_ns.is_some()
+                || self.live.iter().any(|it| it.excludes(planned, &[])))
     }
 
     /// For each named sequence, how often all its faults had an effect.
@@ -257,6 +261,9 @@ impl Injector {
             let again_ns = self.step_faults(backend, active_acts);
             return sooner(again_ns, Some(backend.now_ns() + LEADER_POLL_NS));
         }
+        if self.waits_for_laggard(backend) {
+            return Some(backend.now_ns() + LEADER_POLL_NS);
+        }
         self.keep_to_time(backend.now_ns());
         loop {
             let begins_ns = self.begin_sequence(backend);
@@ -280,7 +287,7 @@ impl Injector {
         let was_waiting = self.outage.is_waiting();
         let situation = Situation {
             faults: &self.live,
-            clients: if self.load == Load::ReadOnly { 0 } else { self.clients },
+            clients: if self.load.has_writes() { self.clients } else { 0 },
             election_ms: self.election_ms.unwrap_or_else(|| backend.timing().election_ms),
         };
         self.outage.step(&situation, backend);
@@ -297,6 +304,33 @@ impl Injector {
             )));
         }
         is_waiting
+    }
+
+    /// Fires `caught-up`, or returns true if the schedule must stand still. The next write or fault
+    /// would repair a member that is stuck, before the liveness bound has passed.
+    fn waits_for_laggard(&mut self, backend: &dyn FaultBackend) -> bool {
+        let (since_ns, now_ns) = (self.lags_since_ns.take(), backend.now_ns());
+        let is_due = |it: &PendingFault| it.fired.is_some();
+        if !self.awaited().any(|it| it == TriggerKind::CaughtUp)
+            || !self.live.is_empty()
+            || self.waiting.iter().any(is_due)
+        {
+            return false;
+        }
+        match lag_since(self.over_ns, backend) {
+            Some((leader, false)) => {
+                _ = self.on_event(
+                    now_ns,
+                    &TriggerEvent::new(now_ns, leader, TriggerEventKind::CaughtUp),
+                )
+            }
+            Some((_, true)) => self.lags_since_ns = since_ns.or(Some(now_ns)),
+            None => self.lags_since_ns = since_ns,
+        }
+        let Some(since_ns) = self.lags_since_ns.filter(|_| self.load == Load::Stopped) else {
+            return false;
+        };
+        now_ns < since_ns + self.outage.demand.proof_ms() * MILLISECOND
     }
 
     /// Begins the next sequence if it is due and the cluster has recovered. Otherwise returns the

@@ -34,9 +34,14 @@ pub(crate) struct LivenessDemand {
 }
 
 impl LivenessDemand {
+    /// How long a stall has to be left alone for the check to see that it has exceeded the bound.
+    pub(super) fn proof_ms(self) -> u64 {
+        self.bound_ms.map_or(0, |bound_ms| bound_ms + MARGIN_MS)
+    }
+
     /// The longest time for which one outage can delay the schedule.
     pub(crate) fn wait_max_ms(self) -> u64 {
-        self.bound_ms.map_or(0, |bound_ms| BOUNDS_MAX * (bound_ms + MARGIN_MS))
+        BOUNDS_MAX * self.proof_ms()
     }
 }
 
@@ -95,7 +100,7 @@ impl OutageWait {
             return;
         }
         let since_ns = since_ns.unwrap_or(now_ns);
-        let end_ns = since_ns.max(backend.stalled_ns()) + (bound_ms + MARGIN_MS) * MILLISECOND;
+        let end_ns = since_ns.max(backend.stalled_ns()) + self.demand.proof_ms() * MILLISECOND;
         if now_ns < end_ns.min(since_ns + self.demand.wait_max_ms() * MILLISECOND) {
             self.since_ns = Some(since_ns);
         } else {

@@ -73,6 +73,17 @@ impl RecoveryWait {
     }
 }
 
+/// The leader, and whether a member has committed less than a majority has. `None` unless all members have
+/// answered since this time. The leader alone may be ahead, because some servers count its election as an entry.
+pub(super) fn lag_since(since_ns: u64, backend: &dyn FaultBackend) -> Option<(u32, bool)> {
+    let (view, now_ns) = (backend.view(), backend.now_ns());
+    let members = view.members(backend.nodes().into_iter(), now_ns);
+    let commit = |node| view.answers.get(node).filter(|it| it.0 >= since_ns).map(|it| it.1.commit);
+    let mut commits: Vec<u64> = members.iter().map(commit).collect::<Option<_>>()?;
+    commits.sort_unstable();
+    Some((view.leader(now_ns)?.0, *commits.first()? < commits[(commits.len() - 1) / 2]))
+}
+
 /// The commit indexes of the members that answer status polls.
 fn commits(backend: &dyn FaultBackend) -> Vec<u64> {
     let (view, now_ns) = (backend.view(), backend.now_ns());

@@ -215,10 +215,12 @@ pub(crate) enum TriggerKind {
     Sync,
     /// A node reaches a rare step at which the run has not crashed one yet, and is halted there.
     NewStep,
+    /// No fault is active, and no member has committed less than a majority has.
+    CaughtUp,
 }
 
 impl TriggerKind {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::NewLeader,
         Self::SnapshotSent,
         Self::Behind,
@@ -235,6 +237,7 @@ impl TriggerKind {
         Self::NextStep,
         Self::Sync,
         Self::NewStep,
+        Self::CaughtUp,
     ];
 
     pub(crate) fn is_step(self) -> bool {
@@ -288,6 +291,7 @@ impl Trigger {
             TriggerEventKind::Campaigned | TriggerEventKind::LostLeader => {
                 self.on == TriggerKind::Election
             }
+            TriggerEventKind::CaughtUp => self.on == TriggerKind::CaughtUp,
             TriggerEventKind::Voted => self.on == TriggerKind::Vote,
             TriggerEventKind::Restarted => self.on == TriggerKind::Restart,
             TriggerEventKind::Burst { .. } => self.on == TriggerKind::CatchUp,
@@ -324,6 +328,7 @@ impl Trigger {
                 &format!("no follower was seen {} entries behind", self.entries.unwrap_or(0))
             }
             TriggerKind::Election => "no election was seen",
+            TriggerKind::CaughtUp => "not every member was seen to catch up",
             TriggerKind::Vote => "no vote was seen",
             TriggerKind::Restart => "no node was restarted",
             TriggerKind::CatchUp => "no catch-up traffic was seen",

@@ -39,6 +39,7 @@ pub(crate) enum TriggerEventKind {
     FileChanged(FileChange, String),
     Burst { from: u32, bytes: u64 },
     Served,
+    CaughtUp,
     Halted(CrashPoint),
 }
 
@@ -96,6 +97,7 @@ impl TriggerEvent {
             TriggerEventKind::SnapshotInstalled => format!("n{node} installed a snapshot"),
             TriggerEventKind::Behind { entries } => format!("n{node} was {entries} entries behind"),
             TriggerEventKind::Campaigned => format!("n{node} began an election"),
+            TriggerEventKind::CaughtUp => format!("every member had caught up with n{node}"),
             TriggerEventKind::Voted => format!("n{node} voted"),
             TriggerEventKind::LostLeader => format!("n{node} had no leader"),
             TriggerEventKind::Restarted => format!("n{node} was restarted"),

@@ -42,13 +42,16 @@ pub(crate) enum Load {
     Flood,
     /// No new entry can repair a node or advance its commit index. A workload without reads ignores it.
     ReadOnly,
+    /// No client starts an operation. Some servers append an entry or send a heartbeat even for a read.
+    Stopped,
 }
 
 impl Load {
-    pub(crate) const ALL: [Load; 4] = [Load::Usual, Load::Heavy, Load::Flood, Load::ReadOnly];
+    pub(crate) const ALL: [Load; 5] =
+        [Load::Usual, Load::Heavy, Load::Flood, Load::ReadOnly, Load::Stopped];
 
     pub(crate) fn has_writes(self) -> bool {
-        self != Load::ReadOnly
+        !matches!(self, Load::ReadOnly | Load::Stopped)
     }
 }
 

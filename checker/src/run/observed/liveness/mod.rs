@@ -16,6 +16,7 @@
 //! [`crate::recording::bounds`] derives the bounds.
 
 mod conduct;
+mod idle;
 mod outage;
 mod stretches;
 
@@ -88,8 +89,14 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
     if leader_ms != service_ms {
         summary += &format!(", or {} without a leader", seconds(leader_ms * MILLISECOND));
     }
-    let broken = [all.broken, writes.broken].concat();
-    let late = [all.late, writes.late].concat();
+    let [stuck, maybe_stuck] = idle::laggards(
+        observed,
+        history,
+        &load_spans(history, &[STOPPED]),
+        service_ms * MILLISECOND,
+    );
+    let broken = [all.broken, writes.broken, stuck].concat();
+    let late = [all.late, writes.late, maybe_stuck].concat();
     match (broken.len() as u64, late.len() as u64) {
         (0, 0) => {
             return healed_too_soon(observed, history, service_ms)
@@ -244,7 +251,7 @@ impl Outages {
 const NO_CHANGE: &str =
     "A healthy majority served reads, but completed no write within the time limit.";
 
-/// The load while a scenario has stopped the clients.
+/// The load while a sequence or a script has stopped the clients.
 pub(super) const STOPPED: &str = "stopped";
 
 /// The intervals in which the clients were asked for one of these loads.

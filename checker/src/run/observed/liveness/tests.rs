@@ -395,3 +395,42 @@ fn the_check_does_not_hold_if_a_failover_was_given_up_before_the_bound() {
     assert_eq!([None, Some(true)].map(state), [CheckState::Holds; 2]);
     assert_eq!(state(Some(false)), CheckState::NotExercised);
 }
+
+#[test]
+fn an_idle_follower_must_not_stay_behind_a_majority() {
+    let found = |commits: fn(u64) -> [u64; 3], faults: &[FaultRecord]| {
+        let poll = |at_s: u64, node: usize| {
+            let role = if node == 0 { "leader" } else { "follower" };
+            let line = serde_json::json!({"node": format!("n{}", node + 1), "time_ns": at_s * S, "role": role, "term": 1, "commit": commits(at_s)[node], "applied": 0});
+            (0, serde_json::from_value(line).unwrap())
+        };
+        let status =
+            Some((0..30).flat_map(|at_s| [0, 1, 2].map(|node| poll(at_s, node))).collect());
+        let mut run = Observed {
+            status,
+            faults: faults.to_vec(),
+            ..observed((10, 20), &Nodes::default(), PROMISES)
+        };
+        let load = |at_s, load: &str| {
+            (
+                0,
+                Event {
+                    time_ns: at_s * S,
+                    ..Event::new(Process::Nemesis, EventType::Info, "load", load.into())
+                },
+            )
+        };
+        run.history
+            .as_mut()
+            .unwrap()
+            .history
+            .nemesis
+            .extend([load(10, STOPPED), load(20, "usual")]);
+        liveness(&run).findings.iter().map(|it| it.anomaly.clone()).collect::<String>()
+    };
+    assert_eq!(found(|_| [90, 90, 5], &[]), "no-catch-up");
+    assert_eq!(found(|_| [90, 90, 5], &[fault("partition", &[3], 9, Some(15))]), "");
+    assert_eq!(found(|at_s| [90, 90, at_s], &[]), "", "it is only slow");
+    assert_eq!(found(|at_s| [90, 90, if at_s < 16 { 5 } else { 90 }], &[]), "");
+    assert_eq!(found(|_| [91, 90, 90], &[]), "", "only the leader is ahead");
+}

@@ -7,7 +7,7 @@ use super::mix::{Ending, MINORITIES, Occasion};
 use super::soundness::{impact, leaves_majority};
 use super::{Chain, Generator};
 use crate::engine::nemesis::effects::{HALT, ISOLATE_EACH, Impact, STALL};
-use crate::engine::nemesis::{PlannedFault, Role, Stage, Trigger, TriggerKind};
+use crate::engine::nemesis::{PlannedFault, Role, Stage, Trigger, TriggerKind, WAIT};
 use crate::engine::program::library;
 use crate::engine::workload::Load;
 
@@ -248,9 +248,40 @@ impl Generator<'_> {
             cut.stage_mut().load = Some(Load::Usual);
             faults.push(cut);
         }
+        if ending == Ending::Idle && self.available.cluster.reports_leader {
+            self.go_idle(&mut faults, end);
+        }
         let takeover = (ending == Ending::Takeover)
             .then(|| self.available.read(|it| library::takeover(it, &mut self.rng)));
         [faults.into()].into_iter().chain(takeover.filter(|it| self.available.allows(it))).collect()
+    }
+
+    /// Lets the open operations finish while the last faults are still active, and then heals those.
+    fn go_idle(&mut self, faults: &mut Vec<PlannedFault>, end: u32) {
+        for fault in
+            faults.iter_mut().filter(|it| it.kept_until().unwrap_or(it.stage_number() + 1) == end)
+        {
+            fault.stage_mut().until = Some(end + 1);
+        }
+        let wait = |number, load| PlannedFault {
+            fault: WAIT.into(),
+            stage: Some(Stage { number, load, ..Stage::default() }),
+            ..PlannedFault::default()
+        };
+        let within_ms =
+            SOON_MS + self.available.cluster.timing.boot_ms + self.elections_ms(3.0, 3.0);
+        let trigger = Some(Trigger {
+            on: TriggerKind::CaughtUp,
+            entries: None,
+            after_ms: 0,
+            within_ms,
+            injects_on_timeout: true,
+        });
+        faults.push(PlannedFault {
+            duration_ms: self.rng.between(200, 400),
+            ..wait(end, Some(Load::Stopped))
+        });
+        faults.push(PlannedFault { trigger, ..wait(end + 1, None) });
     }
 
     /// Replaces each wait for a write that cannot come with a fixed time.

@@ -57,6 +57,8 @@ pub(super) enum Ending {
     Takeover,
     /// Only a bare majority is healed, and has to make progress without the rest.
     NoRescue,
+    /// The clients stop before the last fault ends, and every node has to catch up without them.
+    Idle,
 }
 
 #[derive(Clone, Debug)]
@@ -139,7 +141,10 @@ impl Mix {
                 ],
                 rng,
             ),
-            endings: Weights::subset([Ending::Heal, Ending::Takeover, Ending::NoRescue], rng),
+            endings: Weights::subset(
+                [Ending::Heal, Ending::Takeover, Ending::NoRescue, Ending::Idle],
+                rng,
+            ),
             loads: Weights::subset([Load::Usual, Load::Heavy, Load::ReadOnly], rng),
             overlap_percent: rng.between(10, 70),
             long_percent: rng.between(10, 50),

@@ -20,7 +20,7 @@ enum Edit {
     ChangeLoad,
     Stretch,
     Delete,
-    /// Stops after a statement, and leaves the cluster to a bare majority.
+    /// Stops after a statement, and leaves the cluster to a bare majority or without clients.
     Abandon,
 }
 
@@ -76,7 +76,9 @@ impl Generator<'_> {
             }
             ChangeEvent => {
                 let within_ms = faults[at].trigger?.within_ms;
-                let events = TriggerKind::ALL.into_iter().filter(|it| *it != TriggerKind::Behind);
+                let events = TriggerKind::ALL
+                    .into_iter()
+                    .filter(|it| !matches!(it, TriggerKind::Behind | TriggerKind::CaughtUp));
                 self.add_trigger(&mut faults[at], &Vec::from_iter(events), within_ms);
             }
             ChangeLoad => faults[at].stage_mut().load = Some(self.mix.loads.draw(&mut self.rng)),
@@ -86,7 +88,7 @@ impl Generator<'_> {
                 faults[at].stage_mut().until.get_or_insert(stage + 1);
                 faults[at].duration_ms = self.rng.between(0, faults[at].duration_ms);
                 faults.retain(|it| it.stage_number() <= stage);
-                *ending = Ending::NoRescue;
+                *ending = self.rng.choose(&[Ending::NoRescue, Ending::NoRescue, Ending::Idle]);
             }
         }
         Some(())

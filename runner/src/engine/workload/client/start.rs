@@ -4,7 +4,7 @@ use whitewater_history::event::EventType;
 
 use super::invocation::{Invocation, Origin};
 use super::progress::OperationProgress;
-use super::{ATTEMPT_TIMEOUT_NS, Client, ClientState, Step, StepContext};
+use super::{ATTEMPT_TIMEOUT_NS, Client, ClientState, RETRY_PAUSE_NS, Step, StepContext};
 use crate::engine::workload::{Action, Load, Operation, Task, Work};
 
 /// One read in this many is leader-only, as from a client that tracks the leader itself.
@@ -18,6 +18,10 @@ impl Client {
         let only_reads = self.routing.only_reads() || context.shared.load == Load::ReadOnly;
         match &mut context.shared.work {
             Work::Nothing => Step::Idle,
+
+            Work::Load if context.shared.load == Load::Stopped => {
+                Step::Wait { until_ns: context.now_ns + RETRY_PAUSE_NS }
+            }
 
             Work::Load if self.burst.is_some() => self.continue_burst(context),
 

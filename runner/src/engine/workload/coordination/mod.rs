@@ -15,7 +15,7 @@ use whitewater_checker::internal::coordination::{Entry, Record, Start};
 use whitewater_target::coordination::Response;
 use whitewater_target::{ClientError, Reads};
 
-use super::{Actor, Input, Load, Reply, SharedWorkload, Step, Work};
+use super::{Actor, Input, Reply, SharedWorkload, Step, Work};
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
 use crate::engine::rng::SeededRng;
@@ -115,7 +115,7 @@ impl Actor for Participant {
         let Some(role) = &mut self.role else { return Step::Idle };
         let (number, patience_ns) =
             (self.caller.number, shared.patience.least(self.caller.timeout_ns));
-        let (is_working, is_quiet) = (shared.work == Work::Load, shared.load == Load::ReadOnly);
+        let (is_working, is_quiet) = (shared.work == Work::Load, !shared.load.has_writes());
         let shared = &mut shared.coordination;
         if !std::mem::replace(&mut shared.has_started, true) {
             history.coordination(Record::new(0, Entry::Start(self.start)));
