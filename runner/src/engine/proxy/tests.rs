@@ -481,3 +481,28 @@ async fn only_the_oldest_of_too_many_half_closed_connections_is_closed() {
     assert_eq!(first.unwrap().unwrap(), 0);
     assert!(all.try_join_next().is_none());
 }
+
+#[tokio::test]
+async fn a_stall_stops_one_connection_inside_a_transfer_and_loses_nothing() {
+    let bench = Bench::new().await;
+    let (mut large, mut small) = (bench.connect().await, bench.connect().await);
+    bench.set(A, B, Rule::Stall { after_bytes: 100 });
+    let (sent, mut echoed) = (Vec::from_iter(0..=255), [0; 256]);
+    large.write_all(&sent).await.unwrap();
+    bench.until("a stall", |bench| bench.counters(A, B).held == 156).await;
+    assert_eq!((echo(&mut small, 1).await.unwrap(), bench.counters(A, B).passed), (1, 101));
+    bench.network.heal();
+    tokio::time::timeout(DEADLINE, large.read_exact(&mut echoed)).await.unwrap().unwrap();
+    assert_eq!(sent, echoed);
+}
+
+#[tokio::test]
+async fn a_backlog_does_not_outlast_its_bandwidth_limit() {
+    let bench = Bench::new().await;
+    let mut stream = bench.connect().await;
+    bench.set(A, B, Rule::throttled(1));
+    stream.write_all(&[0; 1_000]).await.unwrap();
+    bench.until("a backlog", |bench| bench.counters(A, B).slowed == 1_000).await;
+    bench.network.heal();
+    bench.until("its delivery", |bench| bench.counters(A, B).passed == 1_000).await;
+}
