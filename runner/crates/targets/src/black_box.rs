@@ -8,8 +8,8 @@
 use crate::BLACK_BOX;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use whitewater_checker::recording::raft_event::{EventKind, EventSources, Source};
@@ -17,6 +17,7 @@ use whitewater_processes::Launch;
 
 use crate::bundled::Bundled;
 use crate::capabilities::Capabilities;
+use crate::choices::{Chosen, least_chunk_bytes};
 use crate::coordination::{self, Support};
 use crate::{
     AdminClient, Answer, Answered, BoxFuture, Client, ClientError, Committed, FaultPolicy,
@@ -25,7 +26,9 @@ use crate::{
 };
 
 /// Test settings, such as a user would put into a target file's `command`.
-const ARGUMENTS: [&str; 2] = ["--election-timeout=150ms-300ms", "--snapshot-chunk-bytes=256"];
+const ELECTION_TIMEOUT: &str = "--election-timeout=150ms-300ms";
+const CHUNK_BYTES: u64 = 256;
+const ELECTIONS: &str = "elections";
 const ENVIRONMENT: [(&str, &str); 1] = [("WHITEWATER_SEGMENT_BYTES", "65536")];
 const STATUS_FIELDS: [&str; 7] =
     ["term", "commit", "applied", "vote", "last_index", "last_term", "snapshot_index"];
@@ -36,12 +39,18 @@ pub(crate) struct BlackBox {
     has_arguments: bool,
     /// The snapshot interval, or 0 for the server's default.
     snapshot_entries: AtomicU64,
+    chosen: Mutex<Chosen>,
 }
 
 impl BlackBox {
     pub(crate) fn new(build: ServerBuild) -> Self {
         let has_arguments = !build.arguments.is_empty();
-        Self { server: Bundled::new(build), has_arguments, snapshot_entries: AtomicU64::default() }
+        Self {
+            server: Bundled::new(build),
+            has_arguments,
+            snapshot_entries: AtomicU64::default(),
+            chosen: Mutex::default(),
+        }
     }
 }
 
@@ -56,7 +65,19 @@ impl Target for BlackBox {
 
     /// The server could do more, but a target file could not declare it.
     fn capabilities(&self) -> Capabilities {
-        Capabilities { has_client: true, coordination: Support::BUNDLED, ..Capabilities::default() }
+        let mut choices = self.server.capabilities().choices;
+        choices.insert(
+            ELECTIONS.into(),
+            ["pre-vote", "pre-vote", "check-quorum", "plain"].map(Into::into).into(),
+        );
+        Capabilities {
+            choices,
+            writes_text: true,
+            deletes: true,
+            has_client: true,
+            coordination: Support::BUNDLED,
+            ..Capabilities::default()
+        }
     }
 
     fn consistency(&self) -> Option<Level> {
@@ -69,9 +90,18 @@ impl Target for BlackBox {
         if !self.has_arguments {
             let entries = Some(self.snapshot_entries.load(Ordering::Relaxed)).filter(|it| *it > 0);
             let snapshots = entries.and_then(|entries| self.server.snapshot_arguments(entries));
+            let chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+            let chunks =
+                format!("--snapshot-chunk-bytes={}", least_chunk_bytes(&chosen).max(CHUNK_BYTES));
             launch
-                .arguments
-                .extend(ARGUMENTS.map(Into::into).into_iter().chain(snapshots.unwrap_or_default()));
+                .environment
+                .extend(chosen.get(ELECTIONS).map(|it| ("WHITEWATER_ELECTIONS".into(), it.into())));
+            launch.arguments.extend(
+                [ELECTION_TIMEOUT, &chunks]
+                    .map(Into::into)
+                    .into_iter()
+                    .chain(snapshots.unwrap_or_default()),
+            );
             launch.environment.extend(ENVIRONMENT.map(|(name, value)| (name.into(), value.into())));
         }
         launch
@@ -83,6 +113,10 @@ impl Target for BlackBox {
 
     fn probe(&self, nodes: &BTreeMap<u32, NodeSetup>) -> Option<Arc<dyn Probe>> {
         Some(Arc::new(StatusPage(self.server.probe(nodes)?)))
+    }
+
+    fn choose(&self, chosen: &Chosen) {
+        self.chosen.lock().unwrap_or_else(PoisonError::into_inner).clone_from(chosen);
     }
 
     fn set_snapshot_entries(&self, entries: u64) -> bool {

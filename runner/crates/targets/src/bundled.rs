@@ -16,6 +16,7 @@ use super::{
     OperationKind, Probe, Profile, Request, ServerBuild, StatusFields, Target, Transaction,
 };
 use crate::capabilities::Capabilities;
+use crate::choices::NODES;
 use crate::coordination::{self, Support};
 use crate::grpc::lazy_channel;
 use crate::node::NoSuchNode;
@@ -90,6 +91,10 @@ impl Target for Bundled {
             liveness_bounds: Some(promises),
             is_implied_by_plans: true,
             writes_journals: true,
+            choices: [(NODES.into(), ["5", "5", "5", "3", "3", "4", "6"].map(Into::into).into())]
+                .into(),
+            writes_text: true,
+            deletes: true,
             coordination: Support::BUNDLED,
             ..Capabilities::default()
         }

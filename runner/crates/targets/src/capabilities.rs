@@ -42,6 +42,15 @@ pub struct Capabilities {
     pub coordination: crate::coordination::Support,
     /// Its file declares them. Otherwise they only follow from its protocol, which the server may implement in part.
     pub declares_coordination: bool,
+    /// The settings for which a seed chooses.
+    #[doc(hidden)]
+    pub choices: crate::choices::Choices,
+    /// Its client can try to write values that are not numbers.
+    #[doc(hidden)]
+    pub writes_text: bool,
+    /// Its client can delete a key.
+    #[doc(hidden)]
+    pub deletes: bool,
 }
 
 #[cfg(test)]

@@ -12,6 +12,8 @@ mod build;
 mod bundled;
 mod capabilities;
 mod catalogue;
+#[doc(hidden)]
+pub mod choices;
 mod cluster_setup;
 mod compat;
 pub mod description;
@@ -272,6 +274,10 @@ pub trait Target: Send + Sync {
     fn snapshot_arguments(&self, _entries: u64) -> Option<Vec<OsString>> {
         None
     }
+
+    /// Applies the values that a run has chosen for its [`Capabilities`], for all later starts.
+    #[doc(hidden)]
+    fn choose(&self, _chosen: &choices::Chosen) {}
 
     /// Sets the value of `{snapshot_entries}` for all later starts. Returns false if the target
     /// file does not use that placeholder.

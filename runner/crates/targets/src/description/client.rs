@@ -28,6 +28,9 @@ pub(crate) enum ClientSection {
 /// The name of the read that a node answers from its own state.
 pub(crate) const READ_LOCAL: &str = "read_local";
 
+/// The name of the request that deletes a key. It is sent and interpreted as a write without a value.
+pub(crate) const DELETE: &str = "delete";
+
 /// The name of the transaction request, and of the placeholder for its steps.
 pub(crate) const TXN: &str = "txn";
 
@@ -52,7 +55,7 @@ impl ClientSection {
             ClientSection::Requests(requests) => requests.contains_key(operation),
             ClientSection::Shim(_, operations) => operations.contains(&operation),
             ClientSection::Etcd(_) => {
-                ["read", "write", "cas", READ_LOCAL, TXN].contains(&operation)
+                ["read", "write", "cas", DELETE, READ_LOCAL, TXN].contains(&operation)
             }
             #[cfg(feature = "postgres")]
             ClientSection::Postgres(section) => match operation {
@@ -65,7 +68,10 @@ impl ClientSection {
 
 /// The operations that a client section can define, each with the kind that it is read as.
 fn operations() -> impl Iterator<Item = (&'static str, OperationKind)> {
-    OperationKind::ALL.into_iter().chain([READ_LOCAL, TXN].map(|name| (name, OperationKind::Read)))
+    OperationKind::ALL
+        .into_iter()
+        .chain([READ_LOCAL, TXN].map(|name| (name, OperationKind::Read)))
+        .chain([(DELETE, OperationKind::Write)])
 }
 
 /// The consistency of etcd reads.
@@ -93,7 +99,7 @@ impl EtcdReads {
 const WORKLOADS_HELP: &str = "a client needs the operations of one workload: `read` with `write`, `append`, `add` or `increment`; \
                               `enqueue` and `dequeue`; `acquire` and `release`; or `txn`";
 /// What a shim can list in `operations` for watches and leases.
-const COORDINATION: [&str; 5] = [WATCH, "watch_prefix", "delete", "compact", LEASE];
+const COORDINATION: [&str; 4] = [WATCH, "watch_prefix", "compact", LEASE];
 const KINDS: [&str; 6] = ["http", "resp", "shim", "command", "etcd", "postgres"];
 const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped before";
 const COMMAND_KEYS: &str = "run value absent ok swapped before";
@@ -103,6 +109,7 @@ fn placeholders_for(name: &str, kind: OperationKind) -> &'static [&'static str] 
     match kind {
         _ if name == TXN => &[TXN, "here"],
         OperationKind::Read | OperationKind::Dequeue => &["key", "here"],
+        _ if name == DELETE => &["key", "here"],
         OperationKind::Cas => &["key", "old", "new", "here"],
         _ => &["key", "value", "here"],
     }

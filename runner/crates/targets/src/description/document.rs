@@ -22,6 +22,7 @@ use super::reader::{Reader, Value, optional};
 use super::request::{Before, ErrorClass, ErrorRule, Exchange, RequestTemplate};
 use super::setup::{ServiceSection, service_port};
 use super::status::StatusSource;
+use crate::choices::Choices;
 use crate::faults::FaultPolicy;
 use crate::node::SetupStep;
 use crate::profile::{Lifecycle, OperationKind, Profile, Readiness, StatusFields};
@@ -56,7 +57,7 @@ const PANICS: [&str; 4] =
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
                     lists env stop stop_within ready panics client errors status state promises times build \
-                    events admin faults skip known sync_first_boot headers tls services watch lease";
+                    events admin faults skip known sync_first_boot headers tls services watch lease choices";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
@@ -100,6 +101,7 @@ pub struct TargetFile {
     pub(crate) events: EventsSection,
     pub(crate) admin: AdminSection,
     pub(crate) policy: FaultPolicy,
+    pub(crate) choices: Choices,
     pub(crate) known: Vec<KnownFinding>,
     pub(crate) liveness: Option<Duration>,
     pub(crate) syncs_first_boot: bool,
@@ -228,7 +230,8 @@ pub(super) fn read_table(
         false => {}
     }
     reader.declare_cluster_variables(table)?;
-    let mut description = reader.description(table, is_wired)?;
+    let choices = reader.declare_choices(table)?;
+    let mut description = TargetFile { choices, ..reader.description(table, is_wired)? };
     reader.check_consistent(table, &description)?;
     reader.report_unused_keys(table, &mut description);
     Ok(description)
@@ -386,6 +389,7 @@ impl Reader<'_> {
             policy: self.fault_policy(table, profile.promised.persistent, &admin)?,
             admin,
             warnings: Vec::new(),
+            choices: Choices::new(),
             known: self.known(table)?,
             liveness: optional(times, "liveness", |limit| self.parsed(limit, TIME, time))?,
             syncs_first_boot: optional(table, "sync_first_boot", |it| self.boolean(it))?

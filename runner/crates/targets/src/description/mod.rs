@@ -7,6 +7,7 @@
 //! correct.
 
 mod admin;
+mod choices;
 mod client;
 pub(crate) mod coordination;
 mod document;
@@ -27,7 +28,7 @@ mod unused;
 
 pub(crate) use admin::{FaultRequests, SNAPSHOT};
 pub use client::EtcdReads;
-pub(crate) use client::{ClientSection, READ_LOCAL, TXN};
+pub(crate) use client::{ClientSection, DELETE, READ_LOCAL, TXN};
 pub(crate) use document::{BuildSection, read_without_client};
 pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};

@@ -31,7 +31,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::node::NodeAddress;
 use variables::Variable;
-pub(crate) use variables::{CAPTURED, CLUSTER_DIR, Variables};
+pub(crate) use variables::{CAPTURED, CHOICE, CLUSTER_DIR, Variables};
 
 /// The placeholders that every node has.
 const NODE_PLACEHOLDERS: [&str; 3] = ["id", "name", "host"];
@@ -474,6 +474,15 @@ impl Placeholder {
         match (&self.prefix, known.others) {
             (Prefix::Own, _) => names.extend(shared.into_iter().chain(own)),
             (Prefix::Variable(_), _) => return None,
+            (Prefix::Unknown(prefix), _) if prefix == CHOICE => {
+                return Some((
+                    message,
+                    format!(
+                        "list its values under [choices], as in {} = [\"a\", \"b\"]",
+                        self.name
+                    ),
+                ));
+            }
             (Prefix::Unknown(prefix), _) if prefix == CAPTURED => {
                 let help = format!(
                     "a setup request must have capture = {{ {} = \"/pointer\" }}; the value is then available in requests, but not in what starts a node",

@@ -1,5 +1,5 @@
 //! Placeholders that belong to the whole cluster and get their values during a run: `{cluster.dir}`,
-//! `{SERVICE.port}` and `{setup.NAME}`.
+//! `{SERVICE.port}`, `{choice.NAME}` and `{setup.NAME}`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -7,6 +7,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 pub(crate) const CLUSTER_DIR: &str = "cluster.dir";
 /// The prefix of the values that setup requests capture.
 pub(crate) const CAPTURED: &str = "setup";
+
+/// The prefix of the settings that a seed chooses.
+pub(crate) const CHOICE: &str = "choice";
 
 /// A value that every template which uses it shares.
 #[derive(Clone, Debug, Default)]
