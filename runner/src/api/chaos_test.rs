@@ -71,6 +71,7 @@ impl ChaosTest {
             operation_deadline: Duration::from_secs(1),
             tier: Tier::Auto,
             has_server_arguments: false,
+            fixed: Default::default(),
             program: None,
             objectives: Vec::new(),
             known: Vec::new(),
@@ -312,6 +313,13 @@ impl ChaosTest {
         self.0.plan.program =
             Some(ProgramFile { name: "the program".into(), text: text.to_owned() });
         self.time(Duration::from_secs(1))
+    }
+
+    /// Fixes a setting that the seed would choose: `cold_keys`, `value_bytes`, or one that the target file
+    /// lists. With `choice("value_bytes", 0)`, clients write only numbers.
+    pub fn choice(mut self, name: &str, value: impl ToString) -> Self {
+        self.0.plan.fixed.insert(name.to_owned(), value.to_string());
+        self
     }
 
     /// Selects the workload of a [`KeyValue`] client or a target file. The default is `register`,

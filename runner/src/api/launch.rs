@@ -25,7 +25,7 @@ use crate::engine::nemesis::{Requirement, family_names};
 use crate::engine::plan::for_target::{
     NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed, script_plan,
 };
-use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan, snapshot_interval};
+use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan};
 use crate::engine::run::deterministic::{self, Job};
 use crate::engine::run::{
     self, ExtraCheck, KeepData, RunConfig, RunEvent, RunOptions, relative_to_cwd,
@@ -142,7 +142,7 @@ impl Settings {
     ) -> Result<RunConfig, Error> {
         let target = self.target()?;
         let plan = self.generate_plan(&*target, seed, harness.time)?;
-        target.set_snapshot_entries(plan.snapshot_entries.unwrap_or(snapshot_interval(seed)));
+        plan.configure(&*target);
         let is_plain = self.parts.is_empty() && self.checks.is_empty() && self.scenario.is_none();
         let options = RunOptions {
             runs_dir: harness

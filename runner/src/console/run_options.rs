@@ -24,7 +24,7 @@ use crate::engine::nemesis::{Requirement, family};
 use crate::engine::plan::for_target::{
     PlanOptions, check_fits, complete_plan, generate_plan, random_seed,
 };
-use crate::engine::plan::{Plan, ServerSettings, snapshot_interval};
+use crate::engine::plan::{Plan, ServerSettings};
 use crate::engine::run::{Recipe, RunConfig, relative_to_cwd};
 use crate::sim::search;
 
@@ -91,7 +91,7 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
         etcd_reads: arguments.etcd_reads.as_deref().and_then(EtcdReads::named),
     };
     let target = load_target(&arguments.target, &build)?;
-    target.set_snapshot_entries(plan.snapshot_entries.unwrap_or(snapshot_interval(plan.seed)));
+    plan.configure(&*target);
     let deterministic = arguments.deterministic.then(|| recipe(arguments, &plan)).transpose()?;
     Ok(RunConfig {
         started_by: if arguments.plan.is_some() { StartedBy::Plan } else { StartedBy::Flags },
@@ -198,6 +198,7 @@ fn repeating_flags(arguments: &RunArguments, plan: &Plan) -> ExplicitFlags {
             PLAN_FLAGS.into_iter().filter(|key| *key != "time" || !arguments.ends_with_program());
         given.fill_defaults(&flags::RUN, &Vec::from_iter(filled));
         given.set("seed", plan.seed);
+        given.set("nodes", plan.nodes);
         given.set("rate", arguments.rate);
         given.set("workload", &plan.workload.name);
         // Omit --faults unless it was given, because the default also injects extra families.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use whitewater_checker::internal::SourceProblem;
 use whitewater_checker::recording::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::{Launch, Spawner};
+use whitewater_target::choices::{Chosen, NODES};
 use whitewater_target::internal::{Capabilities, ClusterSetup};
 use whitewater_target::{
     AdminClient, BoxFuture, Client, CustomFault, CustomFaultNodes, FaultPolicy, LeaderHint, Level,
@@ -178,7 +179,10 @@ impl Target for TestTarget {
         let mut capabilities = self.inner.capabilities();
         if let Some(workload) = &self.parts.workload {
             capabilities.coordination = workload.coordination;
+            (capabilities.writes_text, capabilities.deletes) = (true, false);
         }
+        // A test's code may rely on the documented number of nodes.
+        capabilities.choices.remove(NODES);
         capabilities
     }
 
@@ -240,6 +244,10 @@ impl Target for TestTarget {
 
     fn snapshot_arguments(&self, entries: u64) -> Option<Vec<OsString>> {
         self.inner.snapshot_arguments(entries)
+    }
+
+    fn choose(&self, chosen: &Chosen) {
+        self.inner.choose(chosen);
     }
 
     fn set_snapshot_entries(&self, entries: u64) -> bool {

@@ -12,6 +12,7 @@ use whitewater_checker::store::run_folder::Part;
 use whitewater_history::txn::Level;
 use whitewater_processes::{Block, PORT_DEFAULT};
 use whitewater_server::AnyMutant;
+use whitewater_target::choices::NODES;
 use whitewater_target::{BUNDLED, EtcdReads};
 
 use super::StoreArguments;
@@ -33,7 +34,7 @@ use crate::engine::workload;
 pub(crate) struct RunArguments {
     #[command(flatten)]
     pub(crate) given: ExplicitFlags,
-    /// Number of nodes in the cluster
+    /// Number of nodes in the cluster. Without it, the seed chooses if the target lists several sizes
     #[arg(long, env = "WHITEWATER_NODES", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64), help_heading = "Cluster")]
     pub(crate) nodes: u32,
     /// Length of the fault phase, such as 20s or 5m
@@ -90,6 +91,10 @@ pub(crate) struct RunArguments {
     /// transfers to lagging nodes [default: the server's own setting]
     #[arg(long, env = "WHITEWATER_SNAPSHOT_ENTRIES", value_parser = clap::value_parser!(u64).range(1..), value_name = "N", help_heading = "Cluster")]
     pub(crate) snapshot_entries: Option<u64>,
+    /// Fix a setting that the seed would choose: cold_keys, value_bytes, or one under `[choices]` in the
+    /// target file. Can be repeated
+    #[arg(long, value_parser = choice, value_name = "NAME=VALUE", help_heading = "Cluster")]
+    pub(crate) choice: Vec<(String, String)>,
     /// Timeout for one operation, after which its outcome is unknown
     #[arg(long, env = "WHITEWATER_OPERATION_DEADLINE", default_value = "1s", value_parser = duration, value_name = "DURATION", help_heading = "Workload")]
     pub(crate) operation_deadline: Duration,
@@ -206,6 +211,12 @@ impl RunArguments {
         PlanOptions {
             started_by: StartedBy::Flags,
             nodes: self.nodes,
+            fixed: self
+                .choice
+                .iter()
+                .cloned()
+                .chain(self.given.get(NODES).map(|_| (NODES.into(), self.nodes.to_string())))
+                .collect(),
             time: if self.ends_with_program() { Duration::ZERO } else { self.time },
             program: None,
             workload: Some(self.workload.join(",")).filter(|names| !names.is_empty()),
@@ -258,6 +269,11 @@ fn signature(text: &str) -> Result<String, SignatureError> {
     }
 }
 
+fn choice(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE, such as value_bytes=0")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
 fn known_signature(text: &str) -> Result<String, SignatureError> {
     let check = text.split(['/', '=']).next().unwrap_or_default();
     let is_users = check.starts_with(whitewater_history::custom::CHECK_PREFIX);
@@ -299,13 +315,14 @@ fn shrink_time(text: &str) -> Result<Duration, DurationError> {
 }
 
 /// The flags from which a plan is generated. They conflict with `--plan`.
-pub(crate) const PLAN_FLAGS: [&str; 11] = [
+pub(crate) const PLAN_FLAGS: [&str; 12] = [
     "seed",
     "nodes",
     "time",
     "workload",
     "faults",
     "program",
+    "choice",
     "clients",
     "keys",
     "rate",

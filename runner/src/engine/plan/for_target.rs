@@ -11,8 +11,13 @@ use whitewater_checker::recording::target::TargetOutline;
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_checker::store::objectives::Objective;
 use whitewater_processes::SetupError;
+use whitewater_target::choices::{
+    COLD_KEYS, Chosen, NODES, SNAPSHOT_ENTRIES, VALUE_BYTES, built_in_range, least_chunk_bytes,
+    number,
+};
 use whitewater_target::{Level, Target};
 
+use super::choices;
 use super::latency::Latency;
 use super::pools::ClusterTraits;
 use super::{Plan, PlanSettings, ProgramFile, ServerSettings, TargetFeatures, WorkloadPlan};
@@ -27,7 +32,10 @@ pub(crate) const NO_FAULTS: &str = "none";
 /// The choices that shape a plan. Each corresponds to a flag of `run`.
 #[derive(Clone, Debug)]
 pub(crate) struct PlanOptions {
+    /// The size of the cluster, unless the target lists several and `fixed` has none.
     pub(crate) nodes: u32,
+    /// The choices that are not left to the seed.
+    pub(crate) fixed: Chosen,
     pub(crate) time: Duration,
     /// One workload, or several separated by commas. `None` selects the target's default.
     pub(crate) workload: Option<String>,
@@ -88,6 +96,7 @@ pub(crate) fn generate_plan(
     if let Some(program) = &options.program {
         return program_plan(program, options, target, seed);
     }
+    let (options, chosen) = &choose(options, target, seed)?;
     let with = |workload| generate_with_workload(options, target, seed, workload);
     let mut plan = match &options.workload {
         Some(workload) => with(workload)?,
@@ -97,6 +106,14 @@ pub(crate) fn generate_plan(
             with(names).or_else(|error| with(names.split_once(',').ok_or(error)?.0))?
         }
     };
+    plan.choices = chosen.clone();
+    // Only registers have cold keys and large values.
+    plan.choices.retain(|name, _| {
+        plan.workload.has_registers() || name != COLD_KEYS && name != VALUE_BYTES
+    });
+    let entries = choices::least_snapshot_entries(number(&plan.choices, VALUE_BYTES).unwrap_or(0));
+    plan.server_settings =
+        plan.server_settings.map(|it| it.for_data(entries, least_chunk_bytes(&plan.choices)));
     // Objectives are about the server's own speed.
     if !options.objectives.is_empty() {
         plan.keep_load_steady();
@@ -111,6 +128,32 @@ pub(crate) fn generate_plan(
     Ok(plan)
 }
 
+/// Makes the seed's choices. Those for which there is an option are returned as that option.
+fn choose(
+    options: &PlanOptions,
+    target: &dyn Target,
+    seed: u64,
+) -> Result<(PlanOptions, Chosen), SetupError> {
+    let (mut options, capabilities) = (options.clone(), target.capabilities());
+    choices::validate(&options.fixed, &capabilities.choices).map_err(usage_error)?;
+    options.snapshot_entries =
+        options.snapshot_entries.or(number(&options.fixed, SNAPSHOT_ENTRIES));
+    options
+        .fixed
+        .extend(options.snapshot_entries.map(|it| (SNAPSHOT_ENTRIES.into(), it.to_string())));
+    let mut chosen = match options.faults == [NO_FAULTS] || !options.objectives.is_empty() {
+        true => choices::plain(&capabilities.choices, &options.fixed),
+        false => choices::draw(seed, &capabilities.choices, &options.fixed),
+    };
+    options.nodes = chosen.remove(NODES).and_then(|it| it.parse().ok()).unwrap_or(options.nodes);
+    let is_used =
+        number(&chosen, SNAPSHOT_ENTRIES).is_some_and(|it| target.set_snapshot_entries(it));
+    if !is_used || options.snapshot_entries.is_some() {
+        chosen.remove(SNAPSHOT_ENTRIES);
+    }
+    Ok((options, chosen))
+}
+
 /// The plan with a program's faults. The seed chooses everything else as it does without one.
 fn program_plan(
     program: &ProgramFile,
@@ -118,7 +161,9 @@ fn program_plan(
     target: &dyn Target,
     seed: u64,
 ) -> Result<Plan, SetupError> {
-    let usual = PlanOptions { program: None, time: Duration::from_mins(1), ..options.clone() };
+    let mut usual = PlanOptions { program: None, time: Duration::from_mins(1), ..options.clone() };
+    // A program is written for one size of cluster.
+    usual.fixed.entry(NODES.into()).or_insert(options.nodes.to_string());
     // The usual faults may need more nodes or time than the program does.
     let calm = PlanOptions { faults: vec![NO_FAULTS.into()], ..usual.clone() };
     let mut plan =
@@ -287,6 +332,12 @@ pub(crate) fn adapt_to_target(
         return Err(SetupError::Usage(text.into()));
     }
     let mut plan = restrict_workload(plan, target)?.without_extras(is_lacking);
+    let listed = target.capabilities().choices;
+    // Another target's options mean nothing to this one.
+    plan.choices.retain(|name, _| {
+        is_for_this_target || listed.contains_key(name) || built_in_range(name).is_some()
+    });
+    choices::validate(&plan.choices, &listed).map_err(usage_error)?;
     if nemesis::replacement_omitted_reason(target).is_some() {
         nemesis::without_replacements(&mut plan.faults);
     }
@@ -294,7 +345,10 @@ pub(crate) fn adapt_to_target(
     if is_implied {
         let is_for_other_target = plan.target.take().is_some();
         return Ok(match is_for_other_target || options.has_server_arguments {
-            true => plan.with_bounds(bounds(target, options)),
+            true => {
+                let options = PlanOptions { nodes: plan.nodes, ..options.clone() };
+                plan.with_bounds(bounds(target, &options))
+            }
             // The plan already has the bundled server's bounds.
             false => plan,
         });
@@ -410,6 +464,7 @@ mod tests {
             operation_deadline: Duration::from_secs(1),
             tier: Tier::Auto,
             has_server_arguments: false,
+            fixed: [(NODES.into(), "5".into())].into(),
             program: None,
             objectives: Vec::new(),
             known: Vec::new(),

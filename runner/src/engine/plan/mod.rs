@@ -8,6 +8,7 @@
 //!
 //! This module is pure: it uses no clock, file or process.
 
+mod choices;
 mod error;
 pub(crate) mod for_target;
 mod from_program;
@@ -35,6 +36,7 @@ use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_checker::store::objectives::Objective;
 use whitewater_checker::store::run_folder::plan::SCHEMA_VERSION;
 use whitewater_history::Newer;
+use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
 
 use crate::engine::nemesis::{
     AdminSupport, CUSTOM, Family, KILL, LivenessDemand, PlannedFault, Requirement, SWAP, SWAP_NEXT,
@@ -51,9 +53,7 @@ use pools::ClusterTraits;
 pub(crate) use repeats::REPEATS_MAX;
 use requirements::PassCriteria;
 use schedule::Schedule;
-pub(crate) use server_settings::{
-    ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings, snapshot_interval,
-};
+pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings};
 
 /// How long a node is down during a rolling upgrade. Like a real restart, it is shorter than an
 /// election.
@@ -90,6 +90,9 @@ pub(crate) struct Plan {
     /// The number of entries between snapshots, or `None` for the server's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) snapshot_entries: Option<u64>,
+    /// What the seed or `--choice` has chosen for each setting that has several values.
+    #[serde(default, skip_serializing_if = "Chosen::is_empty")]
+    pub(crate) choices: Chosen,
     /// The randomized settings of the bundled server, or `None` for its defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) server_settings: Option<ServerSettings>,
@@ -220,6 +223,7 @@ impl Plan {
     pub(crate) fn with_quiet_start(mut self, calm_ms: u64) -> Self {
         self.time_ms += calm_ms;
         self.latency = Latency::default();
+        self.choices.retain(|name, _| name != COLD_KEYS && name != VALUE_BYTES);
         self.keep_load_steady();
         self.faults.iter_mut().for_each(|fault| fault.at_ms += calm_ms);
         self
@@ -274,6 +278,7 @@ impl Plan {
             faults,
             requirements,
             snapshot_entries: settings.snapshot_entries,
+            choices: Chosen::new(),
             server_settings: None,
             target: None,
             bounds: None,

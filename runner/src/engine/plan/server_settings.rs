@@ -77,9 +77,8 @@ const USUAL_MIN_MS: u64 = 300;
 /// The minimum election timeout in generated settings: three heartbeats.
 const TIMEOUT_MIN_MS: u64 = 150;
 
-/// The value of `{snapshot_entries}` in a target file. It is small, so that a node that was down needs
-/// a snapshot.
-pub(crate) fn snapshot_interval(seed: u64) -> u64 {
+/// The value of `{snapshot_entries}` for a plan that does not state it.
+pub(super) fn snapshot_interval(seed: u64) -> u64 {
     100 << Stream::ServerSettings.of(seed).below(4)
 }
 
@@ -119,6 +118,15 @@ impl ServerSettings {
                 1 => Elections::CheckQuorum,
                 _ => Elections::PreVote,
             },
+        }
+    }
+
+    /// Raises the snapshot interval and the chunk size to at least these values.
+    pub(super) fn for_data(self, entries: u64, chunk_bytes: u64) -> Self {
+        Self {
+            snapshot_entries: self.snapshot_entries.max(entries),
+            snapshot_chunk_bytes: self.snapshot_chunk_bytes.max(chunk_bytes),
+            ..self
         }
     }
 

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use whitewater_processes::monotonic_ns;
+use whitewater_target::choices::{COLD_KEYS, VALUE_BYTES, number};
 
 use super::fault_phase::FaultPhase;
 use super::options::RunConfig;
@@ -25,7 +26,7 @@ use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, PhaseSte
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
 use crate::engine::timing::Timing;
-use crate::engine::workload::ClientPool;
+use crate::engine::workload::{ClientPool, ColdKeys, DataKinds, DataProbe};
 
 /// The polling interval while waiting for a condition.
 const POLL: Duration = Duration::from_millis(10);
@@ -89,6 +90,7 @@ pub(super) async fn live(
         nemesis: JoinSet::new(),
         supervisor: JoinSet::new(),
         healed: None,
+        has_cold_keys: false,
         certain,
         updates,
         inbox,
@@ -102,6 +104,7 @@ pub(super) async fn live(
         if let Some(error) = file_error.or_else(|| context.cluster.explain_service_exit()) {
             return Ending::Environment(error);
         }
+        run.add_cold_keys(&mut phases.log).await;
         run.poll_nemesis(&mut phases.log);
         if let Some(measured) = context.measured.get() {
             phases.timing = measured.limits;
@@ -223,6 +226,7 @@ struct Run<'a> {
     /// Restarts nodes that fail, from the first fault until the final poll.
     supervisor: JoinSet<()>,
     healed: Option<Vec<String>>,
+    has_cold_keys: bool,
     /// The signature of a certain violation that ends the run early.
     certain: Arc<OnceLock<String>>,
     updates: mpsc::UnboundedSender<FaultUpdate>,
@@ -243,6 +247,34 @@ impl Run<'_> {
             unhealed: self.healed.take(),
             certain: self.certain.get().cloned(),
         }
+    }
+
+    /// Adds the data that the plan has chosen and the server accepts, once it has acknowledged its first write.
+    async fn add_cold_keys(&mut self, log: &mut PhaseLog) {
+        let node = self.clients.with_shared(|it| it.generator.last_acknowledger());
+        let Some(node) = node.filter(|_| !self.has_cold_keys && self.plan.workload.has_registers())
+        else {
+            return;
+        };
+        self.has_cold_keys = true;
+        let [keys, bytes] =
+            [COLD_KEYS, VALUE_BYTES].map(|name| number(&self.plan.choices, name).unwrap_or(0));
+        let capabilities = self.context.target.capabilities();
+        let value_bytes = if capabilities.writes_text { bytes as usize } else { 0 };
+        let mut kinds = DataKinds {
+            deletes: keys > 0 && capabilities.deletes,
+            empty_values: value_bytes > 0,
+            value_bytes,
+        };
+        if kinds != DataKinds::default() {
+            let mut probe =
+                DataProbe { connections: self.context.connections(0), node, notes: Vec::new() };
+            kinds = probe.accepted(kinds).await;
+            probe.notes.iter().for_each(|note| self.progress.info(note));
+            log.notes.extend(probe.notes);
+        }
+        self.clients
+            .with_shared(|it| it.generator.cold = ColdKeys::new(keys, kinds, self.plan.time_ms));
     }
 
     fn poll_nemesis(&mut self, log: &mut PhaseLog) {

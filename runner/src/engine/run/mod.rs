@@ -194,6 +194,7 @@ async fn drive(
         ));
     }
     log.notes.extend(workload::adaptation_note(&config.plan.workload));
+    log.notes.extend(config.plan.describe_choices());
     log.notes.extend(context.target.warnings());
     log.notes.extend(context.router.iter().flat_map(|router| router.notes()));
     log.notes.extend(save_coverage(&config.plan, context).err().map(|error| format!("{error:#}")));
@@ -229,6 +230,7 @@ fn announce(plan: &Plan, context: &RunContext) {
         "{nodes} nodes, {clients} clients, seed {seed}, {about}{faults} faults planned: {}",
         folder.display()
     ));
+    plan.describe_choices().iter().for_each(|note| progress.info(note));
     progress.info(&context.environment.fault_tier);
     workload::adaptation_note(&plan.workload).iter().for_each(|note| progress.info(note));
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 pub(crate) use whitewater_checker::internal::coordination::{LEASE, WATCH};
 use whitewater_target::{Change, OperationKind, SupportedOperations};
 
-use super::Action;
+use super::{Action, values};
 use crate::engine::rng::SeededRng;
 
 #[derive(Debug)]
@@ -358,8 +358,9 @@ fn text(stored: &Bytes) -> String {
 
 /// The stored value as a number if possible, otherwise as text.
 pub(super) fn number(stored: Option<&Bytes>) -> Value {
-    let Some(text) = stored.map(text) else { return Value::Null };
-    text.parse::<u64>().map_or_else(|_| text.into(), Value::from)
+    let Some(stored) = stored else { return Value::Null };
+    let number = str::from_utf8(stored).ok().and_then(|text| text.parse::<u64>().ok());
+    number.map_or_else(|| values::to_history(stored), Value::from)
 }
 
 /// The stored form of a number.

@@ -4,6 +4,7 @@
 //! the responses. A [`Client`] decides when to send them and to which node. Clients are run by the
 //! driver on a real cluster, and by the event queue in the simulator.
 
+mod acceptance;
 mod actor;
 pub(crate) mod catalogue;
 mod client;
@@ -20,16 +21,19 @@ mod shared;
 mod tally;
 mod transactions;
 pub(crate) mod trial;
+mod values;
 
 use bytes::Bytes;
 use serde_json::Value;
 use whitewater_target::{Change, TransactionStep};
 
+pub(crate) use acceptance::DataProbe;
 pub(crate) use actor::Actor;
 use catalogue::number;
 pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Reply, Step};
 pub(crate) use custom::{CustomOperation, CustomWorkload};
 pub(crate) use driver::{ClientPool, Worker};
+pub(crate) use generator::{ColdKeys, DataKinds};
 pub(crate) use plan::{WorkloadError, WorkloadPlan, adapt_to_target, adaptation_note, kinds};
 pub(crate) use probing::Probing;
 pub(crate) use roster::actors;

@@ -104,6 +104,10 @@ impl WorkloadPlan {
         self.name == catalogue::TXN
     }
 
+    pub(crate) fn has_registers(&self) -> bool {
+        catalogue::specs(&self.name).iter().any(|spec| spec.name == catalogue::DEFAULT)
+    }
+
     fn has(&self, workload: &str) -> bool {
         self.name.split(',').any(|it| it == workload)
     }

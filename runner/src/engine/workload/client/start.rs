@@ -75,8 +75,11 @@ impl Client {
         if !may_write && !context.shared.generator.has_reads() {
             return self.wait_until_due(context);
         }
-        let operation = match self.pending_release.take() {
-            Some(release) => release,
+        let cold = || {
+            may_write.then(|| context.shared.generator.next_cold(context.now_ns, &mut self.rng))?
+        };
+        let operation = match self.pending_release.take().or_else(cold) {
+            Some(operation) => operation,
             None => context.shared.generator.next(may_write, &mut self.rng),
         };
         self.invoke(context, operation, Origin::Load)

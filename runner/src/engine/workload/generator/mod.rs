@@ -1,5 +1,6 @@
 //! Chooses the operations of the load: their keys, their kinds and their unique values.
 
+mod cold;
 mod feedback;
 mod final_operations;
 mod keys;
@@ -9,9 +10,10 @@ use std::sync::Arc;
 
 use whitewater_target::{Change, TransactionStep};
 
-use super::catalogue::{WorkloadSpec, bytes};
+use super::catalogue::{DEFAULT, WorkloadSpec, bytes};
 use super::{Action, CustomWorkload, Method, Operation, Probing, WorkloadPlan, transactions};
 use crate::engine::rng::SeededRng;
+pub(crate) use cold::{ColdKeys, DataKinds};
 use keys::{FirstWrite, Keys};
 
 /// A read-only client reads the most recently written key, except once in this many reads.
@@ -34,6 +36,7 @@ const COLD_STEP_ONCE_IN: u64 = 4;
 #[derive(Clone, Debug)]
 pub(crate) struct Generator {
     keys: Keys,
+    pub(crate) cold: ColdKeys,
     /// The last unique value that was handed out.
     values: u64,
     has_cas: bool,
@@ -66,6 +69,7 @@ impl Generator {
     pub(crate) fn new(plan: &WorkloadPlan, nodes: u32) -> Self {
         Self {
             keys: Keys::new(plan),
+            cold: ColdKeys::default(),
             values: 0,
             has_cas: !plan.without.iter().any(|kind| kind == "cas"),
             by_cas: plan.by_cas.clone(),
@@ -152,6 +156,15 @@ impl Generator {
         operation
     }
 
+    /// The change of a cold key that is due, if any.
+    pub(super) fn next_cold(&mut self, now_ns: u64, rng: &mut SeededRng) -> Option<Operation> {
+        let (name, change) = self.cold.next(now_ns, self.values + 1, rng)?;
+        self.values += 1;
+        let key = if self.keys.specs.len() > 1 { format!("{DEFAULT}-{name}") } else { name };
+        self.adopt(&key);
+        Some(Operation { action: Action::Change(change), ..Operation::read(key) })
+    }
+
     /// Generates an operation that changes a key and needs no other to follow it.
     pub(super) fn next_write(&mut self, rng: &mut SeededRng) -> Option<Operation> {
         // The reads of retired lists must not be drawn and discarded.
@@ -166,7 +179,7 @@ impl Generator {
     }
 
     /// The node that most recently acknowledged a write.
-    pub(super) fn last_acknowledger(&self) -> Option<u32> {
+    pub(crate) fn last_acknowledger(&self) -> Option<u32> {
         self.acknowledged.node
     }
 
@@ -235,7 +248,7 @@ impl Generator {
         Some(self.read(key))
     }
 
-    /// Adds a key of a test's script to those that are read at the end.
+    /// Adds a cold key, or one of a test's script, to those that are read at the end.
     pub(crate) fn adopt(&mut self, key: &str) {
         if !self.keys.used.iter().any(|used| used == key) {
             self.keys.used.push(key.to_owned());

@@ -1,0 +1,145 @@
+//! Finds out before the faults which data a server accepts: deletes, empty values and long ones.
+//!
+//! A refusal is no bug, so these requests have keys of their own and are not part of the history.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+use whitewater_target::{Answered, Change, Client, ClientError, Next, Request};
+
+use super::DataKinds;
+use super::values::padded;
+
+const WITHIN: Duration = Duration::from_secs(2);
+/// A value is too large if it takes this much longer than a number. It would delay heartbeats, and
+/// a correct server would then be unavailable.
+const SLOWDOWN_MAX: Duration = Duration::from_millis(100);
+/// Sizes grow by this factor, so that the first one that is too large does little harm.
+const GROWTH: usize = 4;
+/// A node may serve stale reads, or be in an election.
+const TRIES: u32 = 5;
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(Debug, thiserror::Error)]
+enum Refusal {
+    #[error("{0}")]
+    Error(String),
+    #[error("a read did not show it")]
+    Absent,
+    #[error("a read returned something else")]
+    Different,
+    #[error("it took {} ms", .0.as_millis())]
+    Slow(Duration),
+}
+
+pub(crate) struct DataProbe {
+    pub(crate) connections: Box<dyn Client>,
+    /// A node that has acknowledged a write.
+    pub(crate) node: u32,
+    /// For each kind of data that is left out, a sentence with the reason.
+    pub(crate) notes: Vec<String>,
+}
+
+impl DataProbe {
+    /// The part of `wanted` that the server accepts.
+    pub(crate) async fn accepted(&mut self, wanted: DataKinds) -> DataKinds {
+        let mut accepted = DataKinds::default();
+        if wanted.deletes {
+            let result = async {
+                self.store("delete", Some("1".into())).await?;
+                self.store("delete", None).await
+            }
+            .await;
+            accepted.deletes = self.note("deletes", "a delete", result).is_some();
+        }
+        if wanted.value_bytes == 0 {
+            return accepted;
+        }
+        // A server that parses values as numbers shows that here, and never gets one that it cannot parse.
+        let result = self.store("text", Some("007".into())).await;
+        let Some(usual) = self.note("values other than numbers", "the value 007", result) else {
+            return accepted;
+        };
+        let result = self.store("empty", Some(Bytes::new())).await;
+        accepted.empty_values = self.note("empty values", "one", result).is_some();
+        self.overwrite("empty").await;
+        accepted.value_bytes = self.largest(wanted.value_bytes, usual).await;
+        accepted
+    }
+
+    async fn largest(&mut self, wanted: usize, usual: Duration) -> usize {
+        let mut largest = 0;
+        while largest < wanted {
+            let length = (largest * GROWTH).max(16).min(wanted);
+            let result = self.store(&length.to_string(), Some(padded(1, length))).await;
+            self.overwrite(&length.to_string()).await;
+            let result = match result {
+                // The server has acknowledged a value and damaged it. The workload will get that into the history.
+                Err(Refusal::Different) if largest > 0 => return length,
+                Ok(time) if time > 2 * usual + SLOWDOWN_MAX => Err(Refusal::Slow(time)),
+                other => other,
+            };
+            match self.note(
+                &format!("values of more than {largest} bytes"),
+                &format!("{length} bytes"),
+                result,
+            ) {
+                Some(_) => largest = length,
+                None => break,
+            }
+        }
+        largest
+    }
+
+    fn note<T>(&mut self, kind: &str, tried: &str, result: Result<T, Refusal>) -> Option<T> {
+        result.map_err(|why| self.notes.push(format!("{kind} are left out, because a test with {tried} failed before the faults: {why}"))).ok()
+    }
+
+    /// Keeps a value that the workload may not use out of all later snapshots.
+    async fn overwrite(&mut self, name: &str) {
+        let _ = self.store(name, Some("0".into())).await;
+    }
+
+    /// Writes or deletes a key, and reads it back. Returns how long the write took.
+    async fn store(&mut self, name: &str, value: Option<Bytes>) -> Result<Duration, Refusal> {
+        let (key, start) = (format!("probe{name}"), Instant::now());
+        self.ask(Request::Write {
+            key: key.clone(),
+            change: value.clone().map_or(Change::Delete, Change::Put),
+            command: (0, 0),
+        })
+        .await?;
+        let (time, mut refusal) = (start.elapsed(), Refusal::Absent);
+        for _ in 0..TRIES {
+            refusal = match self.ask(Request::Get { key: key.clone(), leader_only: false }).await? {
+                Answered::Value(stored) if stored == value => return Ok(time),
+                Answered::Value(None) => Refusal::Absent,
+                _ => Refusal::Different,
+            };
+            sleep(RETRY_PAUSE).await;
+        }
+        Err(refusal)
+    }
+
+    async fn ask(&mut self, request: Request) -> Result<Answered, Refusal> {
+        let mut tries = 1..TRIES;
+        loop {
+            match self.connections.ask(self.node, request.clone(), WITHIN).await {
+                Ok(answer) => return Ok(answer.result),
+                Err(ClientError { next: Next::Leader { node, .. }, .. })
+                    if tries.next().is_some() =>
+                {
+                    self.node = node
+                }
+                Err(ClientError { next: Next::Later, is_indefinite: false, .. })
+                    if tries.next().is_some() =>
+                {
+                    sleep(RETRY_PAUSE).await
+                }
+                // The reason may quote the value.
+                Err(error) => return Err(Refusal::Error(error.reason.chars().take(200).collect())),
+            }
+        }
+    }
+}

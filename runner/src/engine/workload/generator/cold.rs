@@ -1,0 +1,146 @@
+//! Registers beside the keys in use: many that change a few times, and two with large values.
+//!
+//! A key in use is overwritten within a moment, which repairs whatever a snapshot or a recovery did to it.
+//! A cold key stays as it is, or stays deleted, until an audit or the final reads. Its history is so short that
+//! deletes and empty values, which are not unique, cost the checker nothing.
+
+use bytes::Bytes;
+use whitewater_checker::internal::MILLISECOND;
+use whitewater_target::Change;
+
+use crate::engine::rng::SeededRng;
+use crate::engine::workload::catalogue::bytes;
+use crate::engine::workload::values::padded;
+
+/// The longest value of an ordinary cold key.
+const SMALL_BYTES: usize = 100;
+/// Few keys are large, so that the log grows quickly but a snapshot does not.
+const LARGE_KEYS: usize = 2;
+/// The most that a run writes to them. It is more than a log segment of most servers.
+const LARGE_TOTAL_BYTES: u64 = 120 << 20;
+const LARGE_WRITES_MAX: u64 = 300;
+/// A shorter run writes no faster than one of this length.
+const PACED_MS: u64 = 45_000;
+
+/// The data that a server accepts, besides numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DataKinds {
+    pub(crate) deletes: bool,
+    pub(crate) empty_values: bool,
+    /// The size of the largest value, or 0 if values must be numbers.
+    pub(crate) value_bytes: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ColdKeys {
+    kinds: DataKinds,
+    /// The time over which the changes are spread.
+    time_ns: u64,
+    keys: u64,
+    created: u64,
+    /// The keys that will change once more, and whether that is a delete.
+    unfinished: Vec<(u64, bool)>,
+    small_due_ns: u64,
+    large_due_ns: u64,
+    /// The part of `time_ns` that the large writes have used up.
+    large_spent_ns: u64,
+}
+
+impl ColdKeys {
+    pub(crate) fn new(keys: u64, kinds: DataKinds, time_ms: u64) -> Self {
+        Self { keys, kinds, time_ns: time_ms.max(PACED_MS) * MILLISECOND, ..Self::default() }
+    }
+
+    /// The key and the change that are due, if any. `fresh` is an unused number.
+    pub(super) fn next(
+        &mut self,
+        now_ns: u64,
+        fresh: u64,
+        rng: &mut SeededRng,
+    ) -> Option<(String, Change)> {
+        let is_large_due = self.kinds.value_bytes > SMALL_BYTES
+            && now_ns >= self.large_due_ns
+            && self.large_spent_ns < self.time_ns;
+        let is_small_due = now_ns >= self.small_due_ns
+            && (self.created < self.keys || !self.unfinished.is_empty());
+        // Even on a slow server, most operations are left to the keys in use.
+        if !(is_large_due || is_small_due) || !rng.one_in(3) {
+            return None;
+        }
+        Some(if is_large_due {
+            self.large(now_ns, fresh, rng)
+        } else {
+            self.small(now_ns, fresh, rng)
+        })
+    }
+
+    fn large(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Change) {
+        let longest = self.kinds.value_bytes >> rng.choose(&[0, 0, 0, 1, 3, 6]);
+        let length = longest - rng.index(longest / 4 + 1);
+        let share_ns = self.time_ns / LARGE_WRITES_MAX.min(LARGE_TOTAL_BYTES / length as u64);
+        // Writes pause whenever the cluster is down, so they go twice as fast while it is not.
+        self.large_due_ns = now_ns + rng.between(0, share_ns);
+        self.large_spent_ns += share_ns;
+        (format!("large{}", 1 + rng.index(LARGE_KEYS)), Change::Put(padded(fresh, length)))
+    }
+
+    fn small(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Change) {
+        self.small_due_ns = now_ns + self.time_ns / (3 * self.keys);
+        // Keys pile up before they change again, so that a snapshot is often taken in between.
+        let is_new = self.created < self.keys
+            && rng.below(self.keys / 2 + 1) >= self.unfinished.len() as u64;
+        self.created += u64::from(is_new);
+        let (key, deletes) = match is_new {
+            true => (self.created, false),
+            false => self.unfinished.swap_remove(rng.index(self.unfinished.len())),
+        };
+        if rng.below(4) < if is_new { 3 } else { 1 } {
+            self.unfinished.push((key, self.kinds.deletes && !deletes && !rng.one_in(4)));
+        }
+        let change = match self.kinds.value_bytes.min(SMALL_BYTES) {
+            _ if deletes => Change::Delete,
+            _ if is_new && self.kinds.empty_values && rng.one_in(8) => Change::Put(Bytes::new()),
+            0 => Change::Put(bytes(fresh)),
+            longest => Change::Put(padded(fresh, 1 + rng.index(longest))),
+        };
+        (format!("cold{key}"), change)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    /// The changes of ten minutes, in a run that was planned for one.
+    fn changes(kinds: DataKinds) -> Vec<(String, Change)> {
+        let (mut cold, rng) = (ColdKeys::new(100, kinds, 60_000), &mut SeededRng::new(1, 0));
+        (0..60_000).filter_map(|at| cold.next(at * 10 * MILLISECOND, at, rng)).collect()
+    }
+
+    #[test]
+    fn some_keys_stay_deleted_or_empty_and_large_values_stay_within_their_total() {
+        let all = changes(DataKinds { deletes: true, empty_values: true, value_bytes: 1 << 20 });
+        let total: usize =
+            all.iter().map(|it| if let Change::Put(value) = &it.1 { value.len() } else { 0 }).sum();
+        assert!((64 << 20..122 << 20).contains(&total), "{total}");
+        let last = BTreeMap::from_iter(all);
+        assert_eq!(last.len(), 100 + LARGE_KEYS);
+        assert!(
+            [Change::Delete, Change::Put(Bytes::new())]
+                .iter()
+                .all(|it| last.values().any(|own| own == it))
+        );
+    }
+
+    #[test]
+    fn a_server_that_accepts_nothing_else_gets_only_numbers() {
+        let is_number = |value: &Bytes| str::from_utf8(value).unwrap().parse::<u64>().is_ok();
+        let all = changes(DataKinds::default());
+        assert!(
+            all.len() > 100
+                && all.iter().all(|it| matches!(&it.1, Change::Put(value) if is_number(value)))
+        );
+    }
+}

@@ -1,0 +1,74 @@
+//! Long values that stand for a number, so that a history stays small however much the clients write.
+//!
+//! A long value is `NUMBERxLENGTHx` and a filler that follows from the number. It is recorded as that number
+//! only if every byte is right. Otherwise it is recorded as text that no client has written.
+
+use bytes::Bytes;
+use serde_json::Value;
+
+use crate::engine::rng::SeededRng;
+
+/// A longer text is abbreviated in the history.
+const TEXT_MAX: usize = 1_024;
+/// The filler repeats after this many bytes. It is a prime, so that a misplaced page or chunk still shows.
+const PERIOD: usize = 4_099;
+
+/// A value of `length` bytes, or of a few more if that is too short for the number. It needs no escaping.
+pub(super) fn padded(number: u64, length: usize) -> Bytes {
+    let mut rng = SeededRng::new(number, 0);
+    let filler: Vec<u8> = (0..length.min(PERIOD)).map(|_| b'a' + rng.below(26) as u8).collect();
+    let mut value = format!("{number}x{length}x").into_bytes();
+    while value.len() < length {
+        value.extend_from_slice(&filler[..filler.len().min(length - value.len())]);
+    }
+    value.into()
+}
+
+/// The form in the history of a value that is not a plain number.
+pub(super) fn to_history(stored: &[u8]) -> Value {
+    let mut fields =
+        stored.split(|byte| *byte == b'x').map(|it| str::from_utf8(it).ok()?.parse::<u64>().ok());
+    match fields.next().flatten().zip(fields.next().flatten()) {
+        Some((number, length))
+            if length <= stored.len() as u64 && padded(number, length as usize) == stored =>
+        {
+            number.into()
+        }
+        _ if stored.len() <= TEXT_MAX => String::from_utf8_lossy(stored).into(),
+        _ => format!(
+            "{}… ({} bytes, CRC {:08x})",
+            String::from_utf8_lossy(&stored[..24]),
+            stored.len(),
+            crc32fast::hash(stored)
+        )
+        .into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_changed_or_missing_byte_makes_another_value() {
+        for length in [1, 8, 9, 100, 1_500] {
+            let value = padded(1234, length);
+            assert_eq!(to_history(&value), 1234);
+            for at in 0..value.len() {
+                let mut changed = value.to_vec();
+                changed[at] ^= 0x40;
+                assert!(
+                    to_history(&changed).is_string() && to_history(&value[..at]).is_string(),
+                    "{length}, {at}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn swapped_pages_of_a_large_value_give_a_short_text() {
+        let mut value = padded(7, 1 << 20).to_vec();
+        value[4_096..3 * 4_096].rotate_left(4_096);
+        assert!(to_history(&value).as_str().unwrap().len() < 100);
+    }
+}
