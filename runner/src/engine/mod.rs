@@ -5,12 +5,14 @@
 //! everything ([`record`], [`store`]). `whitewater-checker` then checks the run folder, and
 //! `whitewater-reports` renders the results.
 //!
-//! The engine does not print, exit, handle signals or parse flags.
+//! The engine does not print, exit, handle signals or parse flags. Its modules depend on each other in one
+//! direction, in the order that the test `the_engines_modules_are_layered` lists.
 
 pub(crate) mod cluster;
 pub(crate) mod error;
 pub(crate) mod machine;
 pub(crate) mod nemesis;
+pub(crate) mod node;
 pub(crate) mod observe;
 pub(crate) mod phases;
 pub(crate) mod plan;

@@ -123,6 +123,27 @@ fn dependencies_point_down() {
 }
 
 #[test]
+fn the_engines_modules_are_layered() {
+    const FROM_BELOW: &str = "error rng timing node record store proxy workload cluster machine observe nemesis program plan phases run mod";
+    let mut offenders = Vec::new();
+    for (path, text) in sources().into_iter().filter(|it| !it.0.ends_with("tests.rs")) {
+        let Some(inside) = path.to_str().unwrap().strip_prefix("runner/src/engine/") else {
+            continue;
+        };
+        let mut above =
+            FROM_BELOW.split(' ').skip_while(|it| Some(*it) != inside.split(['/', '.']).next());
+        assert!(above.next().is_some(), "{inside} has no layer");
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        offenders.extend(
+            above
+                .filter(|it| code.contains(&format!("engine::{it}::")))
+                .map(|it| format!("{inside} uses {it}")),
+        );
+    }
+    assert_none("imports from a higher layer", offenders);
+}
+
+#[test]
 fn the_engine_does_not_print_exit_or_handle_signals() {
     // That file is the main function of other processes.
     let subprocess = "runner/src/engine/cluster/subprocess.rs";

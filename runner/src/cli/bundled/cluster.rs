@@ -22,7 +22,7 @@ use crate::cli::bundled::server::Color;
 use crate::console::exit::{Exit, usage};
 use crate::console::invocation::program;
 use crate::console::signals::Signals;
-use crate::engine::cluster::node_name;
+use crate::engine::node::node_name;
 use whitewater_processes::{OWN_PROGRAM, helper_command, server_arguments};
 
 /// The largest cluster. Nine nodes tolerate four failures, and more are of little use on one

@@ -10,8 +10,8 @@ use whitewater_processes::{
 };
 use whitewater_redirect::Answers;
 
-use crate::engine::cluster::node_name;
 use crate::engine::machine::self_test::{DEADLINE, SelfTest, SelfTestError, end, millis};
+use crate::engine::node::node_name;
 
 const POLL_EVERY: Duration = Duration::from_millis(20);
 

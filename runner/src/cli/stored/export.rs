@@ -29,8 +29,8 @@ use crate::console::invocation;
 use crate::console::progress::{Verbosity, print};
 use crate::console::scratch::Scratch;
 use crate::console::task_progress::TaskProgress;
-use crate::engine::cluster::open_log;
 use crate::engine::machine::environment;
+use crate::engine::node::open_log;
 use crate::engine::run::deterministic::Execution;
 
 #[derive(Debug, Args)]

@@ -12,7 +12,9 @@ use whitewater_processes::monotonic_ns;
 use whitewater_redirect::{Answer, FileEffect, Halt, Syncs};
 
 use super::disk::NodeDisk;
-use crate::engine::nemesis::{CrashPoint, DurabilitySteps, Side, StepWait, file_pattern};
+use crate::engine::cluster::durability::{
+    CrashPoint, DurabilitySteps, Side, StepWait, file_pattern,
+};
 
 /// A halted node continues after this time, in case its fault was cancelled or is not a crash.
 const HALT: Duration = Duration::from_secs(1);

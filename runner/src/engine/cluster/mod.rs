@@ -6,6 +6,7 @@
 mod control_error;
 mod crash_point;
 mod disk;
+pub(crate) mod durability;
 mod excuses;
 mod file_calls;
 mod file_watch;
@@ -15,7 +16,6 @@ mod power;
 mod preparation;
 mod requests;
 mod services;
-mod subprocess;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,19 +35,19 @@ use whitewater_disk::{Disks, LossKind};
 pub(crate) use control_error::ControlError;
 use crash_point::Trap;
 use disk::NodeDisk;
-pub(crate) use disk::{DiskEffect, NoDiskEffect, mentions_errno};
+pub(crate) use disk::{DiskEffect, DiskFault, NoDiskEffect, mentions_errno};
 use excuses::Excuses;
 pub(crate) use file_calls::FileCalls;
 pub(crate) use file_watch::{FileChange, FileEvent};
 use output::NodeOutput;
-pub(crate) use output::{open_log, trace_link};
+pub(crate) use output::trace_link;
 pub(crate) use power::mount_disks;
 use preparation::AfterStartState;
 pub(crate) use preparation::{NotReady, command_line};
 use requests::RequestResults;
 
 use crate::engine::error::target_file_hint;
-use crate::engine::nemesis::{DiskFault, ProcessState};
+use crate::engine::node::node_name;
 use crate::engine::proxy::Router;
 use crate::engine::record::Recorder;
 use whitewater_processes::{Child, ClockChange, ClockReading, Spawner};
@@ -169,8 +169,14 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(crate) fn node_name(number: u32) -> String {
-    format!("n{number}")
+/// The observed state of a node's process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ProcessState {
+    /// The process has exited with this status.
+    Down(String),
+    /// The process is stopped (state `T`).
+    Stopped,
+    Runs(char),
 }
 
 impl Cluster {

@@ -14,8 +14,9 @@ use whitewater_processes::{Child, Launch, Spawner, listening_in};
 use whitewater_target::internal::{SetupAttempt, SetupRequestError};
 use whitewater_target::{Preparation, SetupStep};
 
-use super::{Cluster, last_words, node_name};
+use super::{Cluster, last_words};
 use crate::engine::error::{reword, target_file_hint};
+use crate::engine::node::node_name;
 use crate::engine::proxy::NotInitialized;
 
 /// The timeout for a setup command. Initializing a database usually takes under a second, but a

@@ -3,5 +3,6 @@
 pub(crate) mod environment;
 pub(crate) mod self_test;
 pub(crate) mod starvation;
+mod subprocess;
 pub(crate) mod tier;
 pub(crate) mod tracer;

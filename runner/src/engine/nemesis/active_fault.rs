@@ -7,11 +7,12 @@ use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
 
-use super::act::{Act, ActiveActs, DesiredState, DirectedLink, ProcessState};
+use super::act::{Act, ActiveActs, DesiredState, DirectedLink};
 use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
 use super::trigger::{PlannedFault, UntilFailover};
+use crate::engine::cluster::ProcessState;
 use crate::engine::record::Recorder;
 use crate::engine::timing::Samples;
 use crate::engine::workload::{Burst, Load};

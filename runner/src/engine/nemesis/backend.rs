@@ -9,8 +9,9 @@ use std::io;
 use tokio::sync::oneshot;
 use whitewater_disk::LossKind;
 
-use super::act::{Act, DirectedLink, DiskFault, ProcessState};
+use super::act::{Act, DirectedLink};
 use crate::engine::cluster::{ControlError, DiskEffect, NoDiskEffect};
+use crate::engine::cluster::{DiskFault, ProcessState};
 use crate::engine::observe::{ClusterView, LeaderChange};
 use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
 use crate::engine::timing::Timing;

@@ -13,7 +13,6 @@ mod act;
 mod active_fault;
 mod backend;
 mod catalogue;
-mod durability;
 mod execution;
 mod injector;
 mod outage_wait;
@@ -28,7 +27,7 @@ mod tests;
 mod trigger;
 mod trigger_event;
 
-pub(crate) use act::{ActiveActs, DesiredState, DirectedLink, DiskFault, ProcessState};
+pub(crate) use act::{ActiveActs, DesiredState, DirectedLink};
 pub(crate) use active_fault::FaultUpdate;
 pub(crate) use backend::{AdminError, AdminResponse, BackendError, FaultBackend};
 #[cfg(test)]
@@ -39,7 +38,6 @@ pub(crate) use catalogue::{
     effects, families_by_default, family, family_names, find, replacement_omitted_reason,
     signal_only_argument, slugs, unsupported_reason, without_replacements,
 };
-pub(crate) use durability::{CrashPoint, DurabilitySteps, Side, StepWait, file_pattern};
 pub(crate) use execution::Healer;
 pub(crate) use injector::Injector;
 pub(crate) use outage_wait::LivenessDemand;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::internal::MILLISECOND;
 
-use super::act::ProcessState;
 use super::active_fault::ActiveFault;
 use super::backend::FaultBackend;
+use crate::engine::cluster::ProcessState;
 use crate::engine::proxy::Endpoint;
 use crate::engine::workload::Routing;
 

@@ -167,10 +167,9 @@ impl Sequencer {
 #[cfg(test)]
 mod tests {
     use super::super::tests::{FakeBackend, execute_on, planned, times, waits_for};
-    use super::super::{
-        CrashPoint, Role, Side, Stage, TriggerEvent, TriggerEventKind, TriggerKind, UntilFailover,
-    };
+    use super::super::{Role, Stage, TriggerEvent, TriggerEventKind, TriggerKind, UntilFailover};
     use super::*;
+    use crate::engine::cluster::durability::{CrashPoint, Side};
     use crate::engine::nemesis::tests::execute_with;
     use crate::engine::nemesis::{Injector, Trigger, WAIT};
 

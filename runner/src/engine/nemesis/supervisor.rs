@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use whitewater_checker::internal::MILLISECOND;
 
-use super::act::{ActiveActs, DesiredState, ProcessState};
+use super::act::{ActiveActs, DesiredState};
 use super::backend::FaultBackend;
+use crate::engine::cluster::ProcessState;
 
 /// After this many restarts in a row that all failed, the node is left alone.
 const RESTARTS_MAX: u32 = 4;

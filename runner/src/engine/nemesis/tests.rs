@@ -9,6 +9,7 @@ use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, OUT_OF_TIME
 
 use super::trigger::{Trigger, TriggerKind};
 use super::*;
+use crate::engine::cluster::ProcessState;
 use crate::engine::observe::{ClusterView, LeaderChange, PollInterval};
 use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
 use whitewater_processes::{ClockChange, ClockReading};

@@ -207,7 +207,7 @@ pub(crate) enum TriggerKind {
     RenamedFile,
     /// A node removes a file, typically after a snapshot.
     RemovedFile,
-    /// A node reaches a [durability step](super::durability), and is halted there.
+    /// A node reaches a [durability step](crate::engine::cluster::durability), and is halted there.
     Step,
     /// The same for the first rare step after a node's boot at which the sequence has not halted one yet.
     NextStep,

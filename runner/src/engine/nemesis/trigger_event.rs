@@ -9,8 +9,8 @@ use whitewater_history::event::{Event as HistoryEvent, EventType};
 use whitewater_raft::event::{Record, Role};
 use whitewater_target::NodeStatus;
 
-use super::durability::CrashPoint;
 use crate::engine::cluster::FileChange;
+use crate::engine::cluster::durability::CrashPoint;
 use crate::engine::observe::{ClusterView, LeaderChange};
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,7 +15,8 @@ use whitewater_checker::internal::ProbeRequest;
 use whitewater_checker::recording::observation::{GroupPoll, ProcessChange, StatusPoll};
 use whitewater_checker::recording::raft_event::{EventRecord, RaftEvent, Source};
 
-use crate::engine::cluster::{Cluster, NotReady, node_name};
+use crate::engine::cluster::{Cluster, NotReady};
+use crate::engine::node::node_name;
 use crate::engine::observe::replicas::Replicas;
 use crate::engine::record::{HistoryWriter, Recorder};
 use whitewater_processes::monotonic_ns;

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_target::{NodeStatus, Probe};
 
-use crate::engine::cluster::node_name;
+use crate::engine::node::node_name;
 use crate::engine::record::HistoryWriter;
 
 /// Only the newest keys are compared, so that a long run does not end with a long wait.

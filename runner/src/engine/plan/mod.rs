@@ -44,6 +44,7 @@ use crate::engine::nemesis::{
 };
 use crate::engine::program::Timeline;
 use crate::engine::timing::Timing;
+use crate::engine::workload::ClientPlan;
 pub(crate) use crate::engine::workload::WorkloadPlan;
 pub(crate) use error::{PlanError, PlanFormatError};
 pub(crate) use from_program::ProgramFile;
@@ -541,6 +542,11 @@ impl Plan {
         self.time_ms = at_ms;
         self.families.push(SWAP.name.to_owned());
         self.with_attainable_requirements()
+    }
+
+    pub(crate) fn for_clients(&self) -> ClientPlan<'_> {
+        let reads = self.target.as_ref().map(|it| it.promises.reads).unwrap_or_default();
+        ClientPlan { workload: &self.workload, nodes: self.nodes, seed: self.seed, reads }
     }
 
     pub(crate) fn size(&self) -> Size {

@@ -8,7 +8,6 @@
 //! of the history.
 
 pub(crate) mod acknowledged;
-pub(crate) mod builder;
 pub(crate) mod tail;
 
 use std::collections::BTreeMap;

@@ -30,7 +30,7 @@ use crate::engine::nemesis::{
 };
 use crate::engine::phases::{Ending, PhaseLog};
 use crate::engine::plan::Plan;
-use crate::engine::record::builder::RecordInputs;
+use crate::engine::run::record_builder::RecordInputs;
 use crate::engine::store::{RunFolder, Store, masking, retention};
 
 /// A run that was executed and checked.

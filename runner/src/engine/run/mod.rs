@@ -12,6 +12,7 @@ mod fault_phase;
 mod live;
 mod options;
 mod progress;
+pub(crate) mod record_builder;
 pub(crate) mod script;
 mod script_driver;
 mod setup;

@@ -14,7 +14,7 @@ use whitewater_checker::store::run_folder::{
 
 use super::options::RunConfig;
 use super::progress::{Progress, ProgressSink};
-use crate::engine::cluster::{Cluster, FileCalls, mount_disks, node_name, trace_link};
+use crate::engine::cluster::{Cluster, FileCalls, mount_disks, trace_link};
 use crate::engine::machine::environment;
 use crate::engine::machine::self_test::SelfTest;
 use crate::engine::machine::starvation::StarvationMonitor;
@@ -22,6 +22,7 @@ use crate::engine::machine::tier::{self, Tier};
 use crate::engine::nemesis::{
     FAMILIES, POWER_STRICT, RealBackend, Requirement, signal_only_argument,
 };
+use crate::engine::node::node_name;
 use crate::engine::observe::{Observer, ObserverConfig, PollInterval};
 use crate::engine::plan::Plan;
 use crate::engine::proxy::{DialStats, Endpoint, Network, Router};
@@ -407,8 +408,10 @@ impl RunContext {
         let probing = plan.workload.probing;
         let watchers = clients..clients + probing.watchers;
         let is_possible = |number: &u32| self.router.is_none() || !watchers.contains(number);
-        let workers = (0..).zip(actors(plan, None)).filter(|it| is_possible(&it.0)).map(
-            |(number, client)| Worker {
+        let workers = (0..)
+            .zip(actors(plan.for_clients(), None))
+            .filter(|it| is_possible(&it.0))
+            .map(|(number, client)| Worker {
                 client,
                 connections: match number < clients {
                     true => self.connections(number),
@@ -417,8 +420,7 @@ impl RunContext {
                     }
                 },
                 recorder: self.recorder.clone(),
-            },
-        );
+            });
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
         shared.generator.custom.clone_from(&self.custom_workload);
         shared.patience.is_measuring = true;

@@ -14,7 +14,7 @@ use whitewater_checker::internal::secrets;
 use whitewater_checker::store::run_folder::{DATA, LOGS, SERVER_OUTPUT};
 
 use super::RunFolder;
-use crate::engine::cluster::open_log;
+use crate::engine::node::open_log;
 
 const PIECE_BYTES: u64 = 1 << 20;
 /// Pieces overlap by this much. A longer secret is missed if it spans two of them.

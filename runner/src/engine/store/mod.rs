@@ -24,7 +24,7 @@ use whitewater_checker::store::run_folder::{
     write_json,
 };
 
-use crate::engine::cluster::node_name;
+use crate::engine::node::node_name;
 use whitewater_processes::SetupError;
 
 /// The suffix of a run folder that is being removed.

@@ -34,7 +34,9 @@ pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Reply, Ste
 pub(crate) use custom::{CustomOperation, CustomWorkload};
 pub(crate) use driver::{ClientPool, Worker};
 pub(crate) use generator::{ColdKeys, DataKinds};
-pub(crate) use plan::{WorkloadError, WorkloadPlan, adapt_to_target, adaptation_note, kinds};
+pub(crate) use plan::{
+    ClientPlan, WorkloadError, WorkloadPlan, adapt_to_target, adaptation_note, kinds,
+};
 pub(crate) use probing::Probing;
 pub(crate) use roster::actors;
 pub(crate) use shared::{Burst, Load, SharedWorkload, Task, Work};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use whitewater_reports::group_by_key;
 use whitewater_target::coordination::Support;
-use whitewater_target::{Level, OperationKind, SupportedOperations};
+use whitewater_target::{Level, OperationKind, Reads, SupportedOperations};
 
 use super::Probing;
 use super::catalogue::{self, Need, WeightedOperation, WorkloadSpec};
@@ -77,6 +77,15 @@ pub(crate) struct WorkloadPlan {
     /// The target's watches and leases, if the workload uses them. `None` stands for those of the bundled server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) coordination: Option<Support>,
+}
+
+/// The parts of a plan from which its clients are made.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientPlan<'a> {
+    pub(crate) workload: &'a WorkloadPlan,
+    pub(crate) nodes: u32,
+    pub(crate) seed: u64,
+    pub(crate) reads: Reads,
 }
 
 impl WorkloadPlan {

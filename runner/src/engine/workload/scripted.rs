@@ -7,7 +7,7 @@ use whitewater_target::{Answered, Client, ClientError, Request, Transaction};
 
 use super::catalogue::number;
 use super::{Action, Call, Reply, driver, transactions};
-use crate::engine::cluster::node_name;
+use crate::engine::node::node_name;
 use crate::engine::record::Recorder;
 
 #[derive(Debug)]

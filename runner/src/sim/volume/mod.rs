@@ -23,8 +23,8 @@ use whitewater_server::storage::{Volume, VolumeFile};
 use files::{Change, Files, Inode};
 
 use super::rng::SimRng;
+use crate::engine::cluster::DiskFault;
 use crate::engine::cluster::FileChange;
-use crate::engine::nemesis::DiskFault;
 
 /// The duration of a call that does not wait for the disk.
 const CALL_NS: u64 = 10_000;

@@ -53,7 +53,7 @@ pub(super) fn workers(plan: &Plan, conditions: &Conditions) -> Vec<Worker> {
         is_idle: true,
         is_gone: false,
     };
-    workload::actors(plan, idle).map(worker).collect()
+    workload::actors(plan.for_clients(), idle).map(worker).collect()
 }
 
 impl World<'_> {

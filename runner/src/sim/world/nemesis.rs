@@ -14,10 +14,10 @@ use whitewater_server::node::Node;
 
 use super::{Arrival, OPERATOR, SimEvent, World};
 use crate::engine::cluster::{DiskEffect, NoDiskEffect};
+use crate::engine::cluster::{DiskFault, ProcessState};
 use crate::engine::nemesis::{
     ActiveActs, AdminError, AdminResponse, BackendError, BurstDetector, DesiredState, DirectedLink,
-    DiskFault, FaultBackend, FaultUpdate, Healer, Injector, ProcessState, TriggerEvent,
-    TriggerEventKind,
+    FaultBackend, FaultUpdate, Healer, Injector, TriggerEvent, TriggerEventKind,
 };
 use crate::engine::observe::{ClusterView, LeaderChange};
 use crate::engine::plan::Plan;

@@ -9,6 +9,7 @@
 //! the original file back.
 
 mod effect;
+mod fault;
 mod files;
 mod image;
 #[cfg(test)]
@@ -29,8 +30,8 @@ use whitewater_redirect::{Answer, FileEffect, Syncs};
 
 use super::excuses::Excuses;
 use super::file_watch::folders;
-use crate::engine::nemesis::DiskFault;
 pub(crate) use effect::{DiskEffect, NoDiskEffect};
+pub(crate) use fault::DiskFault;
 use files::TrackedFiles;
 
 /// The delay that a slow disk adds to each sync.

@@ -1,7 +1,7 @@
 //! Reads the lines of a file while a server writes it, with bounds on memory and disk space.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, BufReader};
+use std::io::{self};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
@@ -34,15 +34,6 @@ pub(super) fn bound(log: &Path, bytes_max: u64) -> io::Result<bool> {
     let hole = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
     fallocate(&file, hole, 0, gone)?;
     Ok(true)
-}
-
-/// Opens a log for reading, positioned after any discarded beginning.
-pub(crate) fn open_log(log: &Path) -> io::Result<BufReader<File>> {
-    let file = File::open(log)?;
-    // This fails if the file is empty or the file system does not support it. Reading then starts
-    // at offset 0.
-    let _ = lseek(&file, 0, Whence::SeekData);
-    Ok(BufReader::new(file))
 }
 
 /// One line of a file, without its line ending.

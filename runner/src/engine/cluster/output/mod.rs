@@ -29,9 +29,9 @@ use whitewater_processes::monotonic_ns;
 use whitewater_target::{LogObserver, NodeSetup, Target};
 
 use super::excuses::Excuses;
-use super::{Cluster, locked, node_name};
+use super::{Cluster, locked};
+use crate::engine::node::node_name;
 use crate::engine::record::Recorder;
-pub(crate) use lines::open_log;
 use lines::{FILE_BYTES_MAX, Jump, LineReader, Progress, bound};
 use panics::{COMPLAINTS_MAX, PanicScanner};
 use sink::EventSink;

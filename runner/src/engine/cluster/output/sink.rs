@@ -12,7 +12,7 @@ use whitewater_processes::monotonic_ns;
 use whitewater_target::NodeSetup;
 
 use super::lines::Line;
-use crate::engine::cluster::node_name;
+use crate::engine::node::node_name;
 use crate::engine::record::Recorder;
 
 /// The most bad lines that are recorded for one process and source. Further ones are counted.

@@ -4,7 +4,7 @@ use nix::errno::Errno;
 use whitewater_disk::LossKind;
 
 use super::*;
-use crate::engine::nemesis::act::DiskFault;
+use crate::engine::cluster::DiskFault;
 
 /// Power loss: a kill that also discards unsynced writes. This is the only fault that shows whether
 /// a server waits for fsync.

@@ -11,7 +11,8 @@ use whitewater_target::{AdminRequest, Members, NodeStatus, Rejoin};
 
 use super::context::{Context, Observation};
 use super::removal::RemovalWatch;
-use crate::engine::nemesis::act::{Act, AdminOperation, DesiredState, ProcessState};
+use crate::engine::cluster::ProcessState;
+use crate::engine::nemesis::act::{Act, AdminOperation, DesiredState};
 use crate::engine::nemesis::backend::{AdminResponse, FaultBackend};
 use crate::engine::observe::ClusterView;
 

@@ -1,6 +1,7 @@
 //! The inputs and the result of executing or undoing an act.
 
-use crate::engine::nemesis::act::{ActiveActs, ProcessState};
+use crate::engine::cluster::ProcessState;
+use crate::engine::nemesis::act::ActiveActs;
 use crate::engine::nemesis::backend::{BackendError, FaultBackend};
 
 /// The observed result of executing or undoing an act.

@@ -2,7 +2,8 @@
 
 use super::Execution;
 use super::context::Context;
-use crate::engine::nemesis::act::{Act, ActiveActs, ProcessState};
+use crate::engine::cluster::ProcessState;
+use crate::engine::nemesis::act::{Act, ActiveActs};
 use crate::engine::nemesis::backend::FaultBackend;
 
 /// Heals everything, even if the injector has died: undoes the active acts, starts nodes that are

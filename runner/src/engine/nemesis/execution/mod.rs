@@ -13,8 +13,9 @@ use whitewater_checker::internal::MILLISECOND;
 use whitewater_processes::ClockChange;
 use whitewater_target::{CustomFault, Rejoin};
 
-use super::act::{Act, AdminOperation, DesiredState, DiskFault, ProcessState};
+use super::act::{Act, AdminOperation, DesiredState};
 use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
+use crate::engine::cluster::{DiskFault, ProcessState};
 use admin::PendingRequest;
 pub(super) use context::{Context, Observation};
 pub(crate) use healer::Healer;

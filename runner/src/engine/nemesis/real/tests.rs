@@ -13,9 +13,10 @@ use whitewater_target::{
     Target, by_name,
 };
 
-use super::super::{PlannedFault, ProcessState};
+use super::super::PlannedFault;
 use super::sources::TraceTail;
 use super::*;
+use crate::engine::cluster::ProcessState;
 use crate::engine::observe::{ObserverConfig, PollInterval};
 use crate::engine::proxy::Endpoint;
 use crate::engine::rng::SeededRng;

@@ -10,8 +10,8 @@ use whitewater_checker::store::run_folder::data;
 use whitewater_processes::SetupError;
 
 use super::protocol::{Job, Message};
-use crate::engine::cluster::node_name;
 use crate::engine::error::format_error;
+use crate::engine::node::node_name;
 use crate::engine::run::setup::RunContext;
 use crate::engine::run::{Cancellation, RunConfig, RunEvent, drive, limit, on_own_thread};
 use crate::engine::store::RunFolder;

@@ -10,8 +10,8 @@ use super::responses::{
 };
 use super::waiting::{Wait, seconds_waited};
 use super::{SmokeTest, SmokeTestError};
-use crate::engine::cluster::node_name;
-use crate::engine::nemesis::ProcessState;
+use crate::engine::cluster::ProcessState;
+use crate::engine::node::node_name;
 
 impl SmokeTest<'_> {
     /// Runs the tests in turn, until one fails.

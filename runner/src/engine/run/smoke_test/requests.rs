@@ -13,7 +13,7 @@ use whitewater_target::{
 use super::responses::{RequestResult, describe, is_foreign_value, is_redirect};
 use super::waiting::{Wait, seconds_waited};
 use super::{SmokeTest, SmokeTestError};
-use crate::engine::nemesis::ProcessState;
+use crate::engine::cluster::ProcessState;
 
 /// The deadline for one request, the same as in a run.
 pub(super) const REQUEST: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use whitewater_checker::internal::{ProbeRequest, SourceProblem};
 use whitewater_processes::monotonic_ns;
 
 use super::SmokeTest;
-use crate::engine::cluster::node_name;
+use crate::engine::node::node_name;
 use crate::engine::observe::ClusterView;
 
 /// Enough for two requests for the member list to time out.

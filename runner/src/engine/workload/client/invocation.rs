@@ -5,7 +5,7 @@ use whitewater_target::{Change, Request, Transaction};
 
 use super::progress::OperationProgress;
 use super::{Call, NO_SESSION};
-use crate::engine::cluster::node_name;
+use crate::engine::node::node_name;
 use crate::engine::workload::{Action, Operation};
 
 /// Where an operation comes from.

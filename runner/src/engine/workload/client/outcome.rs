@@ -10,7 +10,7 @@ use whitewater_target::{Answer, Answered, ClientError, Committed, Next};
 
 use super::invocation::Invocation;
 use super::{Client, Step, StepContext};
-use crate::engine::cluster::node_name;
+use crate::engine::node::node_name;
 use crate::engine::workload::{Action, Outcome, transactions};
 
 impl Client {

@@ -2,7 +2,7 @@
 
 use whitewater_checker::internal::MILLISECOND;
 
-use crate::engine::plan::Plan;
+use crate::engine::workload::ClientPlan;
 use crate::engine::workload::Probing;
 
 /// A watcher sends requests this many times less often than a client. Most of its reads reveal
@@ -39,8 +39,8 @@ pub(crate) struct IdlePeriod {
 }
 
 impl ClientSetup {
-    pub(crate) fn from_plan(plan: &Plan, number: u32) -> Self {
-        let workload = &plan.workload;
+    pub(crate) fn from_plan(plan: ClientPlan<'_>, number: u32) -> Self {
+        let workload = plan.workload;
         let pause_ns = match workload.rate {
             0 => 0,
             rate => 1_000 * MILLISECOND * u64::from(workload.clients) / u64::from(rate),

@@ -16,9 +16,9 @@ use whitewater_target::coordination::Response;
 use whitewater_target::{ClientError, Reads};
 
 use super::{Actor, Input, Reply, SharedWorkload, Step, Work};
-use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
 use crate::engine::rng::SeededRng;
+use crate::engine::workload::ClientPlan;
 use caller::{Caller, Turn};
 use holder::{Holder, Rivalry};
 pub(crate) use shared::Coordination;
@@ -53,7 +53,7 @@ struct Participant {
 }
 
 /// The clients that the plan's workload has for watches and leases.
-pub(super) fn participants(plan: &Plan) -> impl Iterator<Item = Box<dyn Actor>> {
+pub(super) fn participants(plan: ClientPlan<'_>) -> impl Iterator<Item = Box<dyn Actor>> {
     let (support, mut roles) = (plan.workload.coordination(), Vec::<Box<dyn Role>>::new());
     if let Some(watches) = support.watches {
         let rate = match plan.workload.rate {
@@ -85,7 +85,7 @@ pub(super) fn participants(plan: &Plan) -> impl Iterator<Item = Box<dyn Actor>> 
         watches: support.watches.is_some(),
         leases: support.lease_ttl_ms.is_some(),
         all_writes: true,
-        stale_reads: plan.target.as_ref().is_some_and(|it| it.promises.reads == Reads::Stale),
+        stale_reads: plan.reads == Reads::Stale,
         lock_delay_ms: support.lock_delay_ms.unwrap_or(0),
     };
     (1..).zip(roles).map(move |(number, role)| {

@@ -10,9 +10,9 @@ use whitewater_checker::store::run_folder::{
 use whitewater_checker::{Options, objectives_of_run};
 use whitewater_history::analysis::Analysis;
 
-use crate::engine::cluster::node_name;
 use crate::engine::machine::environment;
 use crate::engine::nemesis::{FAMILIES, Family, Fault, find};
+use crate::engine::node::node_name;
 use crate::engine::phases::{Ending, PhaseLog};
 use crate::engine::plan::Plan;
 use crate::engine::store::RunFolder;

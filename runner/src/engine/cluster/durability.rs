@@ -38,7 +38,7 @@ impl fmt::Display for CrashPoint {
 
 /// The step that a fault wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StepChoice {
+pub(crate) enum StepChoice {
     Rarest,
     /// A rare step with a side on which this run has not crashed a node yet.
     New,
@@ -57,7 +57,7 @@ pub(crate) struct StepWait {
     pub(crate) fault: u32,
     /// The nodes that it may hit, or `None` for all.
     pub(crate) nodes: Option<Vec<u32>>,
-    pub(super) choice: StepChoice,
+    pub(crate) choice: StepChoice,
     pub(crate) span_ns: Range<u64>,
     /// Whether the other threads must keep running, which is only possible before the call.
     pub(crate) holds_thread: bool,

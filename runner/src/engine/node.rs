@@ -1,0 +1,20 @@
+//! What the other modules need to know of a node without its cluster: its name, and how to read its log.
+
+use std::fs::File;
+use std::io::{self, BufReader};
+use std::path::Path;
+
+use nix::unistd::{Whence, lseek};
+
+pub(crate) fn node_name(number: u32) -> String {
+    format!("n{number}")
+}
+
+/// Opens a log for reading, positioned after any discarded beginning.
+pub(crate) fn open_log(log: &Path) -> io::Result<BufReader<File>> {
+    let file = File::open(log)?;
+    // This fails if the file is empty or the file system does not support it. Reading then starts
+    // at offset 0.
+    let _ = lseek(&file, 0, Whence::SeekData);
+    Ok(BufReader::new(file))
+}
