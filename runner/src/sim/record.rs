@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context;
+use whitewater_checker::internal::SkipCause;
 use whitewater_checker::internal::StoredFault;
 use whitewater_checker::internal::coordination;
 use whitewater_checker::recording::fault::FaultRecord;
@@ -36,7 +37,12 @@ pub(super) struct Recording {
 
 impl Recording {
     pub(super) fn fault_records(&self) -> Vec<FaultRecord> {
-        self.faults.iter().map(|fault| fault.record.clone()).collect()
+        // The released type cannot say that a skipped fault was optional.
+        let is_harmless = |it: &StoredFault| {
+            it.optional
+                && it.skip.as_ref().is_some_and(|it| !matches!(it, SkipCause::NotRecovered { .. }))
+        };
+        self.faults.iter().filter(|it| !is_harmless(it)).map(|fault| fault.record.clone()).collect()
     }
 
     pub(super) fn at(&mut self, now_ns: u64) -> Now<'_> {

@@ -12,6 +12,9 @@ use crate::engine::rng::SeededRng;
 use crate::engine::workload::catalogue::bytes;
 use crate::engine::workload::values::padded;
 
+/// The keys are named like the others, from numbers that those never reach.
+const COLD_BASE: u64 = 800_000_000;
+const LARGE_BASE: usize = 900_000_000;
 /// The longest value of an ordinary cold key.
 const SMALL_BYTES: usize = 100;
 /// Few keys are large, so that the log grows quickly but a snapshot does not.
@@ -81,7 +84,7 @@ impl ColdKeys {
         // Writes pause whenever the cluster is down, so they go twice as fast while it is not.
         self.large_due_ns = now_ns + rng.between(0, share_ns);
         self.large_spent_ns += share_ns;
-        (format!("large{}", 1 + rng.index(LARGE_KEYS)), Change::Put(padded(fresh, length)))
+        (format!("k{}", LARGE_BASE + 1 + rng.index(LARGE_KEYS)), Change::Put(padded(fresh, length)))
     }
 
     fn small(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Change) {
@@ -103,7 +106,7 @@ impl ColdKeys {
             0 => Change::Put(bytes(fresh)),
             longest => Change::Put(padded(fresh, 1 + rng.index(longest))),
         };
-        (format!("cold{key}"), change)
+        (format!("k{}", COLD_BASE + key), change)
     }
 }
 
