@@ -12,7 +12,7 @@ use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
 use super::trigger::{PlannedFault, UntilFailover};
-use crate::engine::cluster::ProcessState;
+use crate::engine::cluster::{DiskFault, ProcessState};
 use crate::engine::record::Recorder;
 use crate::engine::timing::Samples;
 use crate::engine::workload::{Burst, Load};
@@ -22,6 +22,7 @@ const EFFECT_POLL_NS: u64 = 5 * MILLISECOND;
 /// A link fault is announced after this long even if it has had no effect yet. Heartbeats are 50 ms
 /// apart, so it normally has one much sooner.
 const EFFECT_DEADLINE_NS: u64 = 800 * MILLISECOND;
+const SYNC_PATIENCE_NS: u64 = 500 * MILLISECOND;
 /// A stage waits for a restarted node for this long, plus twice its usual start-up time. Some servers
 /// only answer once they reach their peers, which a later stage may have to allow first.
 const RESTART_PATIENCE_MS: u64 = 1_000;
@@ -43,6 +44,8 @@ pub(super) struct ActiveFault {
     pub(super) until_ns: u64,
     /// The failover that the fault is still waiting for.
     awaited: Option<UntilFailover>,
+    /// The number of acknowledged writes at the start.
+    writes_before: u64,
     /// When a write showed that the cluster had failed over.
     failover_ns: Option<u64>,
     /// Whether the wait for the failover has run its course.
@@ -92,6 +95,7 @@ impl ActiveFault {
             state: State::Installing,
             until_ns: backend.now_ns() + planned.duration_ms * MILLISECOND,
             awaited: planned.until_failover,
+            writes_before: backend.write_count(),
             failover_ns: None,
             has_waited: false,
             has_timed_out: false,
@@ -115,6 +119,8 @@ impl ActiveFault {
     pub(super) fn excludes(&self, planned: &PlannedFault, acts: &[Act]) -> bool {
         // A sequence is planned around a joining or a corrupted node, but a background fault is not.
         let is_delicate = |act: &Act| match act {
+            // Another fault would only keep the writes from being made.
+            _ if self.counts_writes() => true,
             Act::Disk(_, fault) => fault.is_corruption(),
             Act::Custom(..) => true,
             _ => act.member().is_some() && !self.planned.is_background(),
@@ -123,6 +129,10 @@ impl ActiveFault {
             planned.is_background() && is_delicate(own)
                 || acts.iter().any(|act| act.conflicts_with(own))
         })
+    }
+
+    fn counts_writes(&self) -> bool {
+        self.planned.until_failover.is_some_and(|it| it.writes.is_some())
     }
 
     /// The links to which the fault applies a rule.
@@ -175,7 +185,9 @@ impl ActiveFault {
         else {
             return;
         };
-        if let Some(failover_ns) = self.failover_ns.filter(|_| self.record.leader_hit == Some(true))
+        if let Some(failover_ns) = self
+            .failover_ns
+            .filter(|_| self.record.leader_hit == Some(true) && !self.counts_writes())
         {
             // Clients that were waiting for the old leader can make a failover look slow.
             let elected = backend.leaders_since(since_ns).first().map(|it| it.at_ns - since_ns);
@@ -223,6 +235,15 @@ impl ActiveFault {
     /// Executes all acts together, so that a majority dies at the same instant. Admin requests
     /// follow once the other acts are in effect.
     fn install(&mut self, context: &mut Context<'_>, notes: &mut Vec<FaultUpdate>) -> Option<u64> {
+        // A random disk fault may hit a node that has nothing to write, which must not hold up its sequence.
+        let waited_ns = context.backend.now_ns() - self.record.started_at_ns.unwrap_or(0);
+        let awaits_sync = |act: &Act| matches!(act, Act::Disk(_, it) if *it != DiskFault::Torn && !it.is_corruption());
+        if self.planned.optional
+            && waited_ns > SYNC_PATIENCE_NS
+            && self.acts.iter().all(awaits_sync)
+        {
+            self.executions.iter_mut().for_each(Execution::give_up);
+        }
         // Admin requests are always last in the list.
         let others = self.acts.iter().filter(|act| !act.is_request()).count();
         for end in [others, self.acts.len()] {
@@ -312,7 +333,10 @@ impl ActiveFault {
             return self.awaited.is_some();
         };
         let waited_s = now_ns.saturating_sub(since_ns) as f64 / 1e9;
-        let mut writes = backend.acknowledged_writes().into_iter();
+        let (count, wanted) =
+            (backend.write_count() - self.writes_before, awaited.writes.unwrap_or(0));
+        let mut writes =
+            backend.acknowledged_writes().into_iter().filter(|_| count >= wanted.into());
         let effect = match writes.find(|(node, at)| *at >= since_ns && !self.nodes.contains(node)) {
             Some((node, _)) => {
                 self.failover_ns = Some(now_ns);
@@ -323,7 +347,11 @@ impl ActiveFault {
             None if now_ns < since_ns + awaited.within_ms * MILLISECOND => return true,
             None => format!("no other node acknowledged a write within {waited_s:.1} s"),
         };
-        self.record.effects.push(effect);
+        self.record.effects.push(if wanted > 0 {
+            format!("{count} writes were acknowledged in {waited_s:.1} s")
+        } else {
+            effect
+        });
         (self.awaited, self.has_waited) = (None, true);
         self.has_timed_out |= self.failover_ns.is_none();
         false
@@ -389,7 +417,7 @@ impl ActiveFault {
             return;
         }
         // In a sequence, the wait only paces the stages, and no majority may be left.
-        let is_test = self.has_waited && self.planned.stage.is_none();
+        let is_test = self.has_waited && self.planned.stage.is_none() && !self.counts_writes();
         let failed_over = is_test.then_some(self.failover_ns.is_some());
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,

@@ -63,6 +63,9 @@ pub(crate) trait FaultBackend {
     /// For each node, when the latest write that it acknowledged was invoked.
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64>;
 
+    /// How many writes have been acknowledged.
+    fn write_count(&self) -> u64;
+
     /// The end of the machine's latest stall, or 0 if there was none.
     fn stalled_ns(&self) -> u64 {
         0

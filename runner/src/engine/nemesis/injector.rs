@@ -222,6 +222,13 @@ impl Injector {
         {
             let cancelled = self.sequencer.cancel_queued(|it| it.optional);
             self.note_skipped(cancelled, &SkipReason::OutOfTime);
+            // They would disturb the closing sequence.
+            let armed = self
+                .waiting
+                .extract_if(.., |it| it.planned.is_background() && it.is_armed())
+                .map(|it| it.planned)
+                .collect();
+            self.note_skipped(armed, &SkipReason::OutOfTime);
         }
         let is_up = |end_ms: &mut u64| {
             let limit_ms = *end_ms + OVERTIME_MS + *end_ms / OVERTIME_SHARE;

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
     use crate::engine::cluster::durability::{CrashPoint, Side};
     use crate::engine::nemesis::tests::execute_with;
-    use crate::engine::nemesis::{Injector, Trigger, WAIT};
+    use crate::engine::nemesis::{Injector, LivenessDemand, Trigger, WAIT};
 
     fn staged(
         id: u32,
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_stage_waits_for_the_effect_of_the_previous_one_and_no_gap_opens_between_them() {
-        let until_failover = Some(UntilFailover { after_ms: 0, within_ms: 5_000 });
+        let until_failover = Some(UntilFailover { writes: None, after_ms: 0, within_ms: 5_000 });
         let faults = [
             PlannedFault {
                 until_failover,
@@ -299,6 +299,22 @@ mod tests {
                 .map(|(ms, node)| (ms, TriggerEvent::new(0, node, TriggerEventKind::Voted)));
             let (backend, records) = execute_on(serving_from(0), &faults, &votes);
             assert_eq!((backend.starts, records.len()), (vec![(220, node)], 1));
+        }
+    }
+
+    #[test]
+    fn an_idle_cluster_is_left_alone_until_it_has_caught_up_or_its_bound_has_passed() {
+        let trigger =
+            Some(Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::CaughtUp, 100) });
+        let mut fault = PlannedFault { trigger, ..planned(1, "kill-random", (0, 10)) };
+        fault.stage_mut().load = Some(Load::Stopped);
+        // The sequence begins during a pause, because it would not begin on a healthy cluster with a lagging node.
+        let faults = [planned(2, "pause-follower", (0, 50)), PlannedFault { at_ms: 10, ..fault }];
+        for (lags_until_ms, expected_ms) in [(3_000, 3_000), (50_000, 51 + 6_500)] {
+            let (mut backend, mut injector) = (serving_from(0), Injector::new(&faults, 4, 0));
+            backend.lags_until_ms = lags_until_ms;
+            injector.demand(LivenessDemand { bound_ms: Some(5_000), ..Default::default() });
+            assert_eq!(times(&execute_with(backend, &mut injector, &[]).1[1]).0, expected_ms);
         }
     }
 }

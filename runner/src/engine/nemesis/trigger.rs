@@ -98,11 +98,14 @@ pub(crate) struct UntilFailover {
     pub(crate) after_ms: u64,
     /// How long to wait for the write, from the start of the fault.
     pub(crate) within_ms: u64,
+    /// The number of writes that the cluster must have acknowledged too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) writes: Option<u32>,
 }
 
 impl UntilFailover {
     pub(crate) fn usual(election_ms: u64, after_ms: u64) -> Self {
-        Self { after_ms, within_ms: FAILOVER_ELECTIONS * election_ms }
+        Self { after_ms, writes: None, within_ms: FAILOVER_ELECTIONS * election_ms }
     }
 }
 

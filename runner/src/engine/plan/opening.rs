@@ -38,7 +38,7 @@ pub(super) fn faults(
     let timing = cluster.timing;
     let mut planned = Vec::new();
     for entry @ (family, fault) in entries {
-        let until = UntilFailover { after_ms: duration_ms, within_ms };
+        let until = UntilFailover { writes: None, after_ms: duration_ms, within_ms };
         planned.push(PlannedFault {
             fault: fault.slug.to_owned(),
             at_ms,

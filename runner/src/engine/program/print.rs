@@ -86,7 +86,8 @@ fn statement(fault: &PlannedFault) -> String {
     }
     words.extend(clause("for", fault.duration_ms));
     if let Some(until) = fault.until_failover {
-        words.push(format!("until write within {}", time(until.within_ms)));
+        let writes = until.writes.map_or("write".into(), |count| format!("{count} writes"));
+        words.push(format!("until {writes} within {}", time(until.within_ms)));
         words.extend(clause("plus", until.after_ms));
     }
     words.extend(clause("then", stage.wait_ms));

@@ -8,6 +8,9 @@ use crate::engine::timing::Timing;
 /// The expected time after a sequence until a write and a poll show that the cluster has recovered.
 const GAP_MS: u64 = 100;
 
+/// The throughput of a fast server under a heavy load.
+const WRITES_PER_MS: u64 = 3;
+
 /// Statements that begin on a healthy cluster, and share their roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sequence {
@@ -93,7 +96,11 @@ fn expected_ms(planned: &PlannedFault, timing: Timing) -> u64 {
         planned.roles().iter().any(|it| matches!(it, Role::Leader | Role::CurrentLeader))
             || fault.is_some_and(|it| it.victims.has_leader == Some(true));
     let election_ms = if hits_leader { timing.election_ms } else { 0 };
-    let failover_ms = planned.until_failover.map_or(0, |it| election_ms + it.after_ms);
+    let failover_ms = planned.until_failover.map_or(0, |it| {
+        election_ms
+            + it.after_ms
+            + it.within_ms.min(u64::from(it.writes.unwrap_or(0)) / WRITES_PER_MS)
+    });
     let trigger_ms =
         planned.trigger.map_or(0, |it| timing.election_ms.min(it.within_ms / 3) + it.after_ms);
     let boot_ms =

@@ -22,6 +22,7 @@ const CLAUSES: [&str; 12] = [
     "pick",
     "optional",
 ];
+const WRITES_MAX: u32 = 1_000_000_000;
 /// The default limit of a wait for an event.
 const EVENT_WITHIN_MS: u64 = 10_000;
 
@@ -92,10 +93,16 @@ impl StatementParser<'_> {
                     .validate()?;
             }
             "until" => {
-                words.require("`write`")?;
+                let writes = match words.skip("write") {
+                    true => None,
+                    false => Some(words.read("`write`, or a number of writes", |it| {
+                        it.parse().ok().filter(|it| *it <= WRITES_MAX)
+                    })?),
+                };
+                writes.map(|_| words.require("`writes`")).transpose()?;
                 let usual = UntilFailover::usual(self.times.election_ms, 0);
                 let (within_ms, after_ms) = self.limit_and_delay(words, usual.within_ms)?;
-                fault.until_failover = Some(UntilFailover { after_ms, within_ms });
+                fault.until_failover = Some(UntilFailover { after_ms, within_ms, writes });
             }
             "at-once" => fault.at_once = true,
             "burst" => fault.burst = true,

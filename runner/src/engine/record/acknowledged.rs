@@ -11,6 +11,7 @@ pub(crate) struct AcknowledgedWrites {
     open: HashMap<u64, u64>,
     /// For each node, the latest invocation time of a write that it acknowledged.
     pub(crate) latest: BTreeMap<u32, u64>,
+    pub(crate) count: u64,
 }
 
 impl AcknowledgedWrites {
@@ -28,6 +29,7 @@ impl AcknowledgedWrites {
         let invoked_ns = self.open.remove(&process).filter(|_| event.kind == EventType::Ok);
         let node = event.node.as_deref().and_then(|name| name.strip_prefix('n')?.parse().ok());
         if let Some((invoked_ns, node)) = invoked_ns.zip(node) {
+            self.count += 1;
             let latest = self.latest.entry(node).or_default();
             *latest = invoked_ns.max(*latest);
         }

@@ -177,6 +177,10 @@ impl Recorder {
         self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).latest.clone()
     }
 
+    pub(crate) fn write_count(&self) -> u64 {
+        self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).count
+    }
+
     fn served(&self) -> MutexGuard<'_, Option<Event>> {
         self.files.served.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -38,8 +38,6 @@ pub(crate) enum Load {
     Usual,
     /// The burst clients write too, so that logs are compacted and backlogs form within one term.
     Heavy,
-    /// The burst clients write as fast as they can, for servers that keep thousands of entries.
-    Flood,
     /// No new entry can repair a node or advance its commit index. A workload without reads ignores it.
     ReadOnly,
     /// No client starts an operation. Some servers append an entry or send a heartbeat even for a read.
@@ -47,8 +45,7 @@ pub(crate) enum Load {
 }
 
 impl Load {
-    pub(crate) const ALL: [Load; 5] =
-        [Load::Usual, Load::Heavy, Load::Flood, Load::ReadOnly, Load::Stopped];
+    pub(crate) const ALL: [Load; 4] = [Load::Usual, Load::Heavy, Load::ReadOnly, Load::Stopped];
 
     pub(crate) fn has_writes(self) -> bool {
         !matches!(self, Load::ReadOnly | Load::Stopped)

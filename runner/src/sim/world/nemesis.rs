@@ -308,6 +308,10 @@ impl FaultBackend for World<'_> {
         self.nemesis.leaders.iter().copied().filter(|led| led.at_ns >= since_ns).collect()
     }
 
+    fn write_count(&self) -> u64 {
+        self.nemesis.writes.count
+    }
+
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
         self.nemesis.writes.latest.clone()
     }

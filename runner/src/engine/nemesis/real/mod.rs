@@ -268,6 +268,10 @@ impl FaultBackend for &RealBackend {
         self.observer.leaders_since(since_ns)
     }
 
+    fn write_count(&self) -> u64 {
+        self.cluster.recorder().write_count()
+    }
+
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
         self.cluster.recorder().acknowledged_writes()
     }

@@ -7,7 +7,9 @@ use super::mix::{Ending, MINORITIES, Occasion};
 use super::soundness::{impact, leaves_majority};
 use super::{Chain, Generator};
 use crate::engine::nemesis::effects::{HALT, ISOLATE_EACH, Impact, STALL};
-use crate::engine::nemesis::{PlannedFault, Role, Stage, Trigger, TriggerKind, WAIT};
+use crate::engine::nemesis::{
+    PlannedFault, Role, Stage, Trigger, TriggerKind, UntilFailover, WAIT,
+};
 use crate::engine::program::library;
 use crate::engine::workload::Load;
 
@@ -17,6 +19,8 @@ pub(super) const ANY: &[Impact] =
 const AWAY: &[Impact] = &[Impact::Crash, Impact::Absence];
 /// How long a fault waits for an event that needs no election.
 const SOON_MS: u64 = 600;
+/// A slow server gets fewer writes in a flood.
+const FLOOD_WITHIN_MS: u64 = 12_000;
 
 /// The stage after the last statement.
 pub(super) fn next_stage(faults: &[PlannedFault]) -> u32 {
@@ -161,10 +165,12 @@ impl Generator<'_> {
                     number: stage,
                     until: Some(stage + 1),
                     roles: vec![Role::Chosen],
-                    load: Some(Load::Flood),
+                    load: Some(Load::Heavy),
                     ..Stage::default()
                 });
-                (cause.duration_ms, cause.until_failover) = (self.rng.between(6_000, 12_000), None);
+                let writes = Some(self.rng.between(5_000, 8_000) as u32);
+                (cause.duration_ms, cause.until_failover) =
+                    (0, Some(UntilFailover { writes, after_ms: 0, within_ms: FLOOD_WITHIN_MS }));
             }
             Occasion::Boot => cause.stage_mut().until = Some(stage + 1),
         }

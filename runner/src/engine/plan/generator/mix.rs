@@ -101,7 +101,7 @@ pub(in crate::engine::plan) struct Mix {
     /// How often a fault outlasts an election.
     pub(super) long_percent: u64,
     pub(super) occasions_max: u64,
-    /// Whether the run has one catch-up after a flood, which takes as much work as the rest of the run.
+    /// Whether the run has one catch-up after a flood of writes, which takes as much work as the rest of the run.
     pub(in crate::engine::plan) has_flood: bool,
 }
 
@@ -149,7 +149,7 @@ impl Mix {
             overlap_percent: rng.between(10, 70),
             long_percent: rng.between(10, 50),
             occasions_max: rng.between(1, 4),
-            has_flood: rng.one_in(3),
+            has_flood: rng.one_in(2),
         }
     }
 }

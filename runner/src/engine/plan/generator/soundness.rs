@@ -7,6 +7,7 @@ use crate::engine::nemesis::effects::{self, Impact};
 use crate::engine::nemesis::{PlannedFault, Requirement, Role, find};
 use crate::engine::plan::pools::ClusterTraits;
 use crate::engine::program::Sequence;
+use crate::engine::workload::Load;
 
 /// A longer sequence would take too much of a run, and be hard to understand.
 const STATEMENTS_MAX: usize = 12;
@@ -53,9 +54,21 @@ pub(super) fn endangers_rejoin(sequence: &Sequence, cluster: ClusterTraits) -> b
 pub(super) fn is_sound(sequence: &Sequence, cluster: ClusterTraits) -> bool {
     let faults = &sequence.faults;
     let removals = faults.iter().filter(|it| has_scope(it, Scope::Members)).count();
+    let has_writes = |stage| {
+        faults
+            .iter()
+            .filter(|it| it.stage_number() <= stage)
+            .filter_map(PlannedFault::load)
+            .next_back()
+            .is_none_or(Load::has_writes)
+    };
     let is_possible = |fault: &PlannedFault| match impact(fault) {
         Impact::Exclusive => faults.len() == 1,
-        Impact::Request => !faults.iter().any(|other| blocks_request(other, fault)),
+        // Only a write shows that a leader works again after a request.
+        Impact::Request => {
+            has_writes(fault.stage_number())
+                && !faults.iter().any(|other| blocks_request(other, fault))
+        }
         // Nothing would be left on the other side.
         _ if has_scope(fault, Scope::LinksCut) && fault.roles() == [Role::All] => {
             effects::CUTS_OF_ALL.contains(&fault.fault.as_str())

@@ -39,9 +39,7 @@ impl Client {
         let wait = Step::Wait { until_ns: now_ns + POLL_NS };
         let (node, deadline_ns) = match self.next_in_burst(now_ns, context.shared.burst) {
             Some((node, deadline_ns)) => (Some(node), deadline_ns),
-            None if matches!(context.shared.load, Load::Heavy | Load::Flood)
-                && !context.shared.patience.is_slow() =>
-            {
+            None if context.shared.load == Load::Heavy && !context.shared.patience.is_slow() => {
                 (None, now_ns + self.heavy_timeout_ns())
             }
             None => return wait,

@@ -5,7 +5,7 @@ use whitewater_target::Change;
 
 use super::invocation::{Invocation, Origin};
 use super::{Client, RETRY_PAUSE_NS, Step, StepContext};
-use crate::engine::workload::{Action, Load, Method, Operation, Outcome, Task, Work, transactions};
+use crate::engine::workload::{Action, Method, Operation, Outcome, Task, Work, transactions};
 
 /// The tries of each final operation.
 const FINAL_TRIES: u32 = 3;
@@ -55,6 +55,10 @@ impl Client {
             }
         }
         self.pending_release = pending_release(operation, outcome);
+        // A burst client has no rate, so it would spin on a node that refuses at once.
+        if self.burst.is_some() && *outcome == Outcome::Fail {
+            return Step::Wait { until_ns: context.now_ns + RETRY_PAUSE_NS };
+        }
         self.wait_until_due(context)
     }
 
@@ -129,9 +133,7 @@ impl Client {
         let previous = self.acknowledged_by.replace(node);
         let once_in = u64::from(self.setup.probing.reads_back_once_in);
         let has_reads = context.shared.generator.has_reads();
-        // A flood is meant to fill the log.
-        let is_load = context.shared.work == Work::Load
-            && (self.burst.is_none() || context.shared.load != Load::Flood);
+        let is_load = context.shared.work == Work::Load;
         if once_in == 0 || self.setup.nodes == 1 || !has_reads || !is_load {
             return None;
         }

@@ -3,24 +3,20 @@
 use whitewater_checker::internal::MILLISECOND;
 
 use super::{Client, ClientSetup, Step, StepContext};
-use crate::engine::workload::{Load, Work};
+use crate::engine::workload::Work;
 
 /// A client that falls further behind schedule than this does not catch up. The rate is an upper
 /// limit, and a burst after each fault would be an extra load.
 const LAG_MAX_NS: u64 = 100 * MILLISECOND;
 /// Clients that run transactions start them in groups of this size. Two of each group write.
 const GROUP_SIZE: u32 = 4;
-/// Limits a flood to 2,000 writes a second, which keeps the history of a fast server small.
-const FLOOD_PAUSE_NS: u64 = 4 * MILLISECOND;
 
 impl Client {
     /// Waits until the next operation is due.
     pub(super) fn wait_until_due(&mut self, context: &StepContext<'_>) -> Step {
         let now_ns = context.now_ns;
         let is_load = context.shared.work == Work::Load;
-        let floods = self.burst.is_some() && context.shared.load == Load::Flood;
-        self.due_ns +=
-            if floods { self.setup.pause_ns.min(FLOOD_PAUSE_NS) } else { self.setup.pause_ns };
+        self.due_ns += self.setup.pause_ns;
         if self.due_ns + LAG_MAX_NS < now_ns || !is_load {
             self.due_ns = now_ns;
         }
