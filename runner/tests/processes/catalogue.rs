@@ -33,7 +33,7 @@ fn execute(sequences: &[Vec<Value>], nodes: u32, flags: &str) {
         "time_ms": (sequences.len() as u64 + 10) * FAULT_MS,
         "workload": {
             "name": "append", "clients": 6, "keys": 4, "rate": 100, "operation_deadline_ms": 1_000,
-            "operations_per_key": 300, "unknown_per_key": 20,
+            "operations_per_key": 300, "unknown_per_key": 20, "scrutiny": {"burst_clients": 4},
         },
         "families": required, "extras": extras, "faults": faults,
         "requirements": {"operations_ok_min": {}, "fault_kinds": []},
@@ -71,7 +71,17 @@ fn inject_every_fault(mode: &str) {
         let other = (family["family"] == "swap").then(|| format!("--other-server {WHITEWATER}"));
         // A bridge blocks nothing if it is the leader, so it is tried with several nodes.
         let names = names.flat_map(|it| vec![it; if it == "partition-bridge" { 4 } else { 1 }]);
-        let sequences: Vec<_> = names.map(|it| vec![fault(it, FAULT_MS)]).collect();
+        let sequence = |name| {
+            if name != "link-stall-transfer" {
+                return vec![fault(name, FAULT_MS)];
+            }
+            // The end of a hold makes a large transfer.
+            let mut both = vec![fault(name, 5_000), fault("partition-hold-incoming", 4_000)];
+            both.iter_mut().for_each(|it| it["stage"]["roles"] = json!(["chosen"]));
+            both[0]["stage"]["load"] = json!("heavy");
+            both
+        };
+        let sequences: Vec<_> = names.map(sequence).collect();
         execute(&sequences, 5, &format!("{mode} {}", other.unwrap_or_default()));
     }
 }
@@ -80,9 +90,12 @@ fn fire_every_trigger(mode: &str) {
     let mut deaf = fault("partition-hold-incoming", 4_000);
     deaf["stage"]["roles"] = json!(["chosen"]);
     let causes = [
-        (None, "append new-file renamed-file removed-file step sync"),
+        (None, "append new-file renamed-file removed-file step sync new-step"),
         (Some(fault("kill-leader", 1_500)), "new-leader election vote"),
-        (Some(fault("kill-follower", 2_000)), "snapshot-sent restart served-again next-step"),
+        (
+            Some(fault("kill-follower", 2_000)),
+            "snapshot-sent restart served-again next-step caught-up",
+        ),
         (Some(deaf), "behind catch-up"),
     ];
     for (cause, triggers) in causes {

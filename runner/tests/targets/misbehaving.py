@@ -68,6 +68,12 @@ class Handler(minimal.Handler):
             return self.answer(200, b'{"swapped":true}')
         if self.habit == "forgets" and self.command == "PUT":
             return self.answer(200, b'{"done":true}')
+        if self.habit == "refuses-long" and len(body) > 2000:
+            return self.answer(413, b'{"error":"too long"}')
+        if self.habit == "cuts-long":
+            body = body[:2000]
+        if self.habit == "numbers-only" and self.command == "PUT":
+            body = str(int(body)) if body.isdigit() else os._exit(1)
         content = self.store.handle(self.command, key, body)
         if self.habit == "stale" and is_read:
             content["value"] = self.store.before.get(key)

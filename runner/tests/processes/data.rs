@@ -1,0 +1,70 @@
+//! Choices, cold keys and large values on real servers.
+
+use std::fs;
+
+use crate::deterministic;
+use crate::harness::{Bench, Outcome, lines};
+use crate::misbehaviour::FILES;
+
+const TARGET: &str = r#"
+ports = ["http"]
+command = "python3 {here}/misbehaving.py {choice.habit} {id} {dir} {all.http}"
+
+[choices]
+habit = ["none", "refuses-long", "cuts-long", "numbers-only"]
+
+[client.http]
+read = { get = "/keys/{key}", value = "/value" }
+write = { put = "/keys/{key}", body = "{value}" }
+"#;
+
+fn run(bench: &Bench, habit: &str) -> Outcome {
+    for (name, text) in FILES.into_iter().chain([("t.toml", TARGET)]) {
+        fs::write(bench.path(name), text).unwrap();
+    }
+    let choices =
+        format!("--choice habit={habit} --choice value_bytes=200000 --choice cold_keys=100");
+    let target = bench.path("t.toml");
+    bench.run_decided(&format!(
+        "--target {} --nodes 1 --faults none --seed 1 --clients 4 --rate 100 --time 3s {choices}",
+        target.display()
+    ))
+}
+
+#[test]
+fn data_that_a_server_refuses_is_left_out_with_a_note() {
+    for (habit, note) in
+        [("refuses-long", "values of more than"), ("numbers-only", "values other than numbers")]
+    {
+        let bench = Bench::new();
+        run(&bench, habit).expect(0);
+        assert!(
+            bench.read("run.json").contains(note)
+                && bench.read("history.jsonl").contains("k800000001"),
+            "{habit}"
+        );
+    }
+    run(&Bench::new(), "exits").expect(2);
+}
+
+/// On a busy machine a long value can be left out for being slow, so these runs use virtual time.
+#[test]
+fn a_damaged_value_is_a_violation_and_the_history_stays_small() {
+    let Some(bench) = deterministic::bench() else { return };
+    run(&bench, "cuts-long --deterministic").expect(1);
+    run(&bench, "none --deterministic").expect(0);
+    let history = bench.read("history.jsonl");
+    assert!(history.contains("k90000000") && history.lines().all(|it| it.len() < 1_000));
+}
+
+#[test]
+fn deleted_keys_stay_deleted_across_restarts() {
+    let Some(bench) = deterministic::bench() else { return };
+    bench.run_decided("--deterministic --nodes 3 --seed 1 --faults kill --time 8s --choice cold_keys=400 --choice value_bytes=100").expect(0);
+    let history = lines(&bench.latest().join("history.jsonl"));
+    let mut deleted = history.iter().filter(|it| it["f"] == "delete" && it["type"] == "ok");
+    assert!(deleted.any(|delete| {
+        let last = history.iter().rfind(|it| it["key"] == delete["key"]).unwrap();
+        last["f"] == "read" && last["type"] == "ok" && last["value"].is_null()
+    }));
+}

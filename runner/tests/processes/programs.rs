@@ -1,0 +1,77 @@
+//! Fault programs on real processes.
+
+use std::fs;
+
+use crate::deterministic::{self, modes};
+use crate::harness::{Bench, Outcome, lines};
+
+fn run(bench: &Bench, program: &str, flags: &str) -> Outcome {
+    let path = bench.path("it.faults");
+    fs::write(&path, program).unwrap();
+    let settings = "--target black-box --nodes 3 --seed 1 --rate 200 --choice value_bytes=0";
+    bench.run_decided(&format!("{settings} --program {} {flags}", path.display()))
+}
+
+#[test]
+fn the_manuals_example_exposes_its_bug_and_replays_without_its_file() {
+    let Some(bench) = deterministic::bench() else { return };
+    let example = include_str!("../../../docs/programs.md")
+        .split("```")
+        .nth(1)
+        .unwrap()
+        .trim_start_matches("faults");
+    // Not every machine has power losses, and a failed sync loses unsynced data too.
+    let example = example.replace("crash chosen on sync plus 60ms", "fail-sync chosen for 300ms");
+    run(&bench, &example, "--deterministic").expect(0);
+    run(&bench, &example, "--deterministic --mutant fsync-ignored").expect(1);
+    fs::remove_file(bench.path("it.faults")).unwrap();
+    bench.call("replay").expect(1);
+}
+
+#[test]
+fn nothing_commits_while_the_followers_syncs_are_held() {
+    for (mode, effect) in modes().flat_map(|mode| [(mode, "hang-disk"), (mode, "halt-thread")]) {
+        let bench = Bench::new();
+        run(
+            &bench,
+            &format!("{effect} followers for 1.5s"),
+            &format!("{mode} --snapshot-entries 100000"),
+        )
+        .expect(0);
+        let fault = &lines(&bench.latest().join("faults.jsonl"))[0];
+        let from_ns = fault["effective_at_ns"].as_u64().unwrap();
+        let mut history = lines(&bench.latest().join("history.jsonl"));
+        history.retain(|it| {
+            it["f"] == "write"
+                && (from_ns..from_ns + 1_400_000_000).contains(&it["time_ns"].as_u64().unwrap())
+        });
+        let invoked: Vec<_> =
+            history.iter().filter(|it| it["type"] == "invoke").map(|it| &it["value"]).collect();
+        assert!(
+            !history.iter().any(|it| it["type"] == "ok" && invoked.contains(&&it["value"])),
+            "{effect} {mode}"
+        );
+    }
+}
+
+#[test]
+fn a_node_catches_up_while_idle_after_its_snapshot_was_held_open() {
+    let program = "
+        start down: kill chosen for 2s
+        start halt: halt-thread chosen on next-step within 30s replacing down
+        kill leader for 100ms
+        load stopped
+        wait on caught-up within 30s replacing halt";
+    for mode in modes() {
+        run(&Bench::new(), program, &format!("{mode} --snapshot-entries 40")).expect(0);
+    }
+}
+
+#[test]
+fn a_program_that_did_not_happen_as_written_does_not_pass() {
+    let bench = Bench::new();
+    run(&bench, "wait on restart within 200ms", "").expect(3);
+    run(&bench, "kill chosen\npause on restart within 200ms", "").expect(3);
+    let stderr = run(&bench, "kill n1\nkill n4", "").expect(2).stderr;
+    assert!(stderr.contains("it.faults:2"), "{stderr}");
+}
