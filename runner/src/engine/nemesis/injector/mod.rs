@@ -1,26 +1,25 @@
-//! Injects each fault of a plan at its time or trigger, and records the observed effects. This
-//! module only makes decisions; a [`FaultBackend`] applies them.
+//! The interpreter of fault programs. It injects each fault of a plan at its time, stage or trigger, and
+//! records the observed effects. It only makes decisions; a [`FaultBackend`] applies them.
+
+mod events;
+mod injection;
 
 use std::collections::BTreeMap;
 use std::mem;
 
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
-use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 
 use super::act::ActiveActs;
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
-use super::catalogue::{ResolvedFault, Roster, SkipReason, Targeting, effects, find};
+use super::catalogue::{SkipReason, Targeting, find};
 use super::outage_wait::{LivenessDemand, OutageWait, Situation};
 use super::pending_fault::PendingFault;
-use super::recovery::{Readiness, RecoveryWait, lag_since};
-use super::roles::{Role, Roles};
+use super::recovery::{Readiness, RecoveryWait};
+use super::roles::Roles;
 use super::sequencer::Sequencer;
-use super::trigger::{PlannedFault, TriggerKind};
+use super::trigger::PlannedFault;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
-use crate::engine::cluster::ProcessState;
-use crate::engine::cluster::durability::{StepChoice, StepWait};
-use crate::engine::node::node_name;
 use crate::engine::rng::SeededRng;
 use crate::engine::timing::Samples;
 use crate::engine::workload::Load;
@@ -108,61 +107,9 @@ impl Injector {
         self.waiting.is_empty() && self.live.is_empty() && self.sequencer.is_over()
     }
 
-    /// The triggers that are currently armed.
-    pub(crate) fn awaited(&self) -> impl Iterator<Item = TriggerKind> {
-        let armed = self.waiting.iter().filter(|it| it.is_armed());
-        armed.filter_map(|it| Some(it.planned.trigger?.on))
-    }
-
-    /// The first armed trigger that waits for a durability step. Background faults come last.
-    pub(crate) fn awaited_step(&self) -> Option<StepWait> {
-        let armed = |is_background| {
-            self.waiting
-                .iter()
-                .filter(move |it| it.is_armed() && it.planned.is_background() == is_background)
-        };
-        armed(false).chain(armed(true).filter(|it| !self.must_give_way(&it.planned))).find_map(
-            |it| {
-                let trigger = it.planned.trigger.filter(|trigger| trigger.on.is_step())?;
-                let from_ns = it.armed_ns?;
-                Some(StepWait {
-                    fault: it.planned.id,
-                    nodes: self.named_nodes(&it.planned),
-                    choice: match trigger.on {
-                        TriggerKind::Sync => StepChoice::AnySync,
-                        TriggerKind::NextStep => StepChoice::Next {
-                            sequence: it.planned.stage.as_ref().map(|it| it.sequence),
-                        },
-                        TriggerKind::NewStep => StepChoice::New,
-                        _ => StepChoice::Rarest,
-                    },
-                    holds_thread: it.planned.fault == effects::HALT,
-                    span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,
-                })
-            },
-        )
-    }
-
-    /// Whether a background fault has to let its event pass, because it could rescue or harm a correct cluster.
-    fn must_give_way(&self, planned: &PlannedFault) -> bool {
-        planned.is_background()
-            && (self.outage.is_waiting()
-                || self.lags_since_ns.is_some()
-                || self.live.iter().any(|it| it.excludes(planned, &[])))
-    }
-
     /// For each named sequence, how often all its faults had an effect.
     pub(crate) fn completed_sequences(&self) -> &BTreeMap<String, u64> {
         &self.sequencer.completed
-    }
-
-    /// The nodes that a fault names, by number or by role. `None` if it selects them itself.
-    fn named_nodes(&self, planned: &PlannedFault) -> Option<Vec<u32>> {
-        if !planned.nodes.is_empty() {
-            return Some(planned.nodes.clone());
-        }
-        let roles = Some(planned.roles()).filter(|roles| !roles.is_empty())?;
-        Some(self.sequencer.roles()?.nodes(roles))
     }
 
     pub(crate) fn take_updates(&mut self) -> Vec<FaultUpdate> {
@@ -172,31 +119,6 @@ impl Injector {
             }
         }
         mem::take(&mut self.notes)
-    }
-
-    /// Handles a cluster event. Returns true if it fired a trigger, in which case the next step is
-    /// due.
-    pub(crate) fn on_event(&mut self, now_ns: u64, trigger_event: &TriggerEvent) -> bool {
-        let over_ns = self.over_ns;
-        let is_met = |it: &PendingFault| {
-            let trigger =
-                it.planned.trigger.filter(|_| it.is_armed() && !self.must_give_way(&it.planned));
-            // Clients succeed all the time. Only the first success after a fault that ended during
-            // the wait counts.
-            let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;
-            let has_role =
-                || self.named_nodes(&it.planned).is_none_or(|it| it.contains(&trigger_event.node));
-            // Other faults hit their nodes at the event of any node.
-            let is_about_own_nodes = it.planned.awaits_step() || it.planned.is_wait();
-            trigger.is_some_and(|it| {
-                it.is_fired_by(trigger_event) && (!is_about_own_nodes || has_role())
-            }) && (trigger_event.kind != TriggerEventKind::Served || is_again())
-        };
-        // An event fires one trigger, and a sequence needs it more than a background fault does.
-        let met = (0..self.waiting.len())
-            .filter(|at| is_met(&self.waiting[*at]))
-            .min_by_key(|at| self.waiting[*at].planned.is_background());
-        met.map(|at| self.waiting[at].fired = Some((now_ns, trigger_event.clone()))).is_some()
     }
 
     /// Cancels the remaining faults. Active ones are healed in the next step.
@@ -312,33 +234,6 @@ impl Injector {
             )));
         }
         is_waiting
-    }
-
-    /// Fires `caught-up`, or returns true if the schedule must stand still. The next write or fault
-    /// would repair a member that is stuck, before the liveness bound has passed.
-    fn waits_for_laggard(&mut self, backend: &dyn FaultBackend) -> bool {
-        let (since_ns, now_ns) = (self.lags_since_ns.take(), backend.now_ns());
-        let is_due = |it: &PendingFault| it.fired.is_some();
-        if !self.awaited().any(|it| it == TriggerKind::CaughtUp)
-            || !self.live.is_empty()
-            || self.waiting.iter().any(is_due)
-        {
-            return false;
-        }
-        match lag_since(self.over_ns, backend) {
-            Some((leader, false)) => {
-                _ = self.on_event(
-                    now_ns,
-                    &TriggerEvent::new(now_ns, leader, TriggerEventKind::CaughtUp),
-                )
-            }
-            Some((_, true)) => self.lags_since_ns = since_ns.or(Some(now_ns)),
-            None => self.lags_since_ns = since_ns,
-        }
-        let Some(since_ns) = self.lags_since_ns.filter(|_| self.load == Load::Stopped) else {
-            return false;
-        };
-        now_ns < since_ns + self.outage.demand.proof_ms() * MILLISECOND
     }
 
     /// Begins the next sequence if it is due and the cluster has recovered. Otherwise returns the
@@ -514,171 +409,6 @@ impl Injector {
             .map(PlannedFault::end_ms);
         let mut live = self.live.iter().map(|live| live.plan_end_ms);
         waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
-    }
-
-    fn inject(&mut self, waiting: &PendingFault, backend: &dyn FaultBackend) {
-        let planned = &waiting.planned;
-        let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
-        let mut roster = self.roster(trigger_event, backend);
-        self.sequencer.move_roles(roster.leader.map(|it| it.0), None);
-        if planned.hits_same_node {
-            roster.subject = self.last_hit.or(roster.subject);
-        }
-        roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
-        let resolved = match self.resolve(waiting, &roster, backend) {
-            Ok(resolved) => resolved,
-            Err(reason) => return self.skip(waiting, &reason),
-        };
-        if !planned.is_background() {
-            self.last_hit = resolved.nodes.first().copied().or(roster.subject).or(self.last_hit);
-        }
-        self.sequencer.move_roles(None, self.last_hit.filter(|_| planned.stage.is_some()));
-        let now_ns = backend.now_ns();
-        let mut record = FaultRecord {
-            nodes: resolved.nodes.iter().copied().map(node_name).collect(),
-            detail: resolved.detail.clone(),
-            leader_hit: resolved.leader_hit,
-            started_at_ns: Some(now_ns),
-            effects: waiting.trigger_description(now_ns).into_iter().collect(),
-            ..self.record(waiting)
-        };
-        match planned.is_wait() {
-            true => record.effective_at_ns = Some(now_ns),
-            false => self.notes.push(FaultUpdate::Begins(record.clone())),
-        }
-        self.injected += 1;
-        let mut active = ActiveFault::new(self.injected, planned, resolved, record, backend);
-        // The node is already writing its files.
-        active.at_once |= trigger_event.is_some_and(|trigger_event| {
-            matches!(
-                trigger_event.kind,
-                TriggerEventKind::FileChanged(..) | TriggerEventKind::Halted(_)
-            )
-        });
-        active.has_timed_out = planned.trigger.is_some() && trigger_event.is_none();
-        self.live.push(active);
-    }
-
-    /// Chooses the nodes and the acts of a fault.
-    fn resolve(
-        &self,
-        waiting: &PendingFault,
-        roster: &Roster,
-        backend: &dyn FaultBackend,
-    ) -> Result<ResolvedFault, SkipReason> {
-        let planned = &waiting.planned;
-        if planned.is_wait() {
-            return Ok(ResolvedFault::default());
-        }
-        let (_, fault) = find(&planned.fault).ok_or(SkipReason::UnknownFault)?;
-        let rng = &mut SeededRng::new(planned.pick, 0);
-        let resolved = match self.named_nodes(planned) {
-            None => fault.resolve(roster, rng),
-            // Only the node that has reached the step is hit.
-            Some(nodes) if planned.awaits_step() && !nodes.is_empty() => {
-                let node = waiting.fired.as_ref().map_or(rng.choose(&nodes), |it| it.1.node);
-                fault.resolve_on(vec![node], roster, rng)
-            }
-            Some(nodes) => fault.resolve_on(nodes, roster, rng),
-        }?;
-        if let Some(other) = self.live.iter().find(|it| it.excludes(planned, &resolved.acts)) {
-            return Err(SkipReason::Overlap(other.planned.id));
-        }
-        self.if_recoverable(resolved, backend)
-    }
-
-    /// Skips a fault if all its nodes have twice failed to recover, because it would only wait for
-    /// the same timeout again.
-    fn if_recoverable(
-        &self,
-        resolved: ResolvedFault,
-        backend: &dyn FaultBackend,
-    ) -> Result<ResolvedFault, SkipReason> {
-        let answers = backend.view().answers;
-        let is_missing = |node: &u32| {
-            let answered_ns = answers.get(node).map_or(0, |(time_ns, _)| *time_ns);
-            let since = self.given_up.iter().filter(|it| it.0 == *node && it.1 > answered_ns);
-            // A node that exited on its own is restarted by the next fault.
-            matches!(backend.process(*node), ProcessState::Runs(_)) && since.count() > 1
-        };
-        match resolved.nodes.iter().all(is_missing) {
-            true => Err(SkipReason::NotRecovered {
-                nodes: resolved.nodes.into_iter().map(node_name).collect(),
-            }),
-            false => Ok(resolved),
-        }
-    }
-
-    fn roster(&self, trigger_event: Option<&TriggerEvent>, backend: &dyn FaultBackend) -> Roster {
-        let view = backend.view();
-        // A leader that was just elected may not appear in the polled status yet.
-        let new_leader = trigger_event.and_then(|trigger_event| match trigger_event.kind {
-            TriggerEventKind::Led { term } => Some((trigger_event.node, term)),
-            _ => None,
-        });
-        let leader = self.leader(backend).into_iter().chain(new_leader).max_by_key(|it| it.1);
-        let led = leader.and_then(|(leader, _)| view.answers.get(&leader));
-        // Only voters are worth hitting. If the target does not report its voters, all nodes count.
-        let nodes = match led.map(|(_, status)| &status.members.voters) {
-            Some(voters) if !voters.is_empty() => voters.iter().copied().collect(),
-            _ => backend.nodes(),
-        };
-        let is_faulted = |node: &u32| self.live.iter().any(|live| live.nodes.contains(node));
-        let faulted = nodes.iter().copied().filter(is_faulted).collect();
-        let subject = trigger_event.map(|trigger_event| trigger_event.node);
-        let size = backend.nodes().len() as u32;
-        let clients = self.clients;
-        Roster {
-            nodes,
-            size,
-            clients,
-            leader,
-            subject,
-            faulted,
-            next_swap: backend.next_swap(),
-            custom: None,
-        }
-    }
-
-    fn record(&self, waiting: &PendingFault) -> FaultRecord {
-        let (family, fault) = find(&waiting.planned.fault).unzip();
-        let label = match waiting.planned.roles() {
-            _ if waiting.planned.nodes.len() == 1 => "a node",
-            _ if waiting.planned.nodes.len() > 1 => "several nodes",
-            [] => fault.map_or("", |fault| fault.victims.label),
-            [Role::Followers] if waiting.planned.awaits_step() => "a follower",
-            roles => Role::describe(roles),
-        };
-        FaultRecord {
-            id: waiting.planned.id,
-            kind: family.map_or("unknown", |family| family.name).into(),
-            scope: family.map(|family| family.scope),
-            name: (waiting.planned.name.clone().or(fault.map(|it| it.name_for(label))))
-                .unwrap_or_else(|| waiting.planned.fault.clone()),
-            target: label.into(),
-            planned_at_ns: self.origin_ns + waiting.planned.at_ms * MILLISECOND,
-            ..FaultRecord::default()
-        }
-    }
-
-    fn skip(&mut self, waiting: &PendingFault, reason: &SkipReason) {
-        if waiting.planned.is_wait() {
-            if let (SkipReason::NoTrigger(missed), false) = (reason, waiting.planned.optional) {
-                self.notes.push(FaultUpdate::Incomplete(format!(
-                    "a `wait` of the plan timed out: {missed}"
-                )));
-            }
-            return;
-        }
-        let status = FaultStatus::Skipped { reason: reason.to_string() };
-        let record = FaultRecord { status, ..self.record(waiting) };
-        self.notes.push(FaultUpdate::Over(StoredFault {
-            repeats: waiting.planned.repeats,
-            skip: Some(reason.cause()),
-            // That is like a fault on a node that is already down: it counts as having had no effect.
-            optional: waiting.planned.optional || matches!(reason, SkipReason::Overlap(_)),
-            ..record.into()
-        }));
     }
 }
 

@@ -1,0 +1,110 @@
+//! Matches the events of the cluster with the triggers that wait for them.
+
+use whitewater_checker::internal::MILLISECOND;
+
+use super::Injector;
+use crate::engine::cluster::durability::{StepChoice, StepWait};
+use crate::engine::nemesis::backend::FaultBackend;
+use crate::engine::nemesis::catalogue::effects;
+use crate::engine::nemesis::pending_fault::PendingFault;
+use crate::engine::nemesis::recovery::lag_since;
+use crate::engine::nemesis::trigger::{PlannedFault, TriggerKind};
+use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
+use crate::engine::workload::Load;
+
+impl Injector {
+    /// The triggers that are currently armed.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = TriggerKind> {
+        let armed = self.waiting.iter().filter(|it| it.is_armed());
+        armed.filter_map(|it| Some(it.planned.trigger?.on))
+    }
+
+    /// The first armed trigger that waits for a durability step. Background faults come last.
+    pub(crate) fn awaited_step(&self) -> Option<StepWait> {
+        let armed = |is_background| {
+            self.waiting
+                .iter()
+                .filter(move |it| it.is_armed() && it.planned.is_background() == is_background)
+        };
+        armed(false).chain(armed(true).filter(|it| !self.must_give_way(&it.planned))).find_map(
+            |it| {
+                let trigger = it.planned.trigger.filter(|trigger| trigger.on.is_step())?;
+                let from_ns = it.armed_ns?;
+                Some(StepWait {
+                    fault: it.planned.id,
+                    nodes: self.named_nodes(&it.planned),
+                    choice: match trigger.on {
+                        TriggerKind::Sync => StepChoice::AnySync,
+                        TriggerKind::NextStep => StepChoice::Next {
+                            sequence: it.planned.stage.as_ref().map(|it| it.sequence),
+                        },
+                        TriggerKind::NewStep => StepChoice::New,
+                        _ => StepChoice::Rarest,
+                    },
+                    holds_thread: it.planned.fault == effects::HALT,
+                    span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,
+                })
+            },
+        )
+    }
+
+    /// Whether a background fault has to let its event pass, because it could rescue or harm a correct cluster.
+    fn must_give_way(&self, planned: &PlannedFault) -> bool {
+        planned.is_background()
+            && (self.outage.is_waiting()
+                || self.lags_since_ns.is_some()
+                || self.live.iter().any(|it| it.excludes(planned, &[])))
+    }
+
+    /// Handles a cluster event. Returns true if it fired a trigger, in which case the next step is
+    /// due.
+    pub(crate) fn on_event(&mut self, now_ns: u64, trigger_event: &TriggerEvent) -> bool {
+        let over_ns = self.over_ns;
+        let is_met = |it: &PendingFault| {
+            let trigger =
+                it.planned.trigger.filter(|_| it.is_armed() && !self.must_give_way(&it.planned));
+            // Clients succeed all the time. Only the first success after a fault that ended during
+            // the wait counts.
+            let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;
+            let has_role =
+                || self.named_nodes(&it.planned).is_none_or(|it| it.contains(&trigger_event.node));
+            // Other faults hit their nodes at the event of any node.
+            let is_about_own_nodes = it.planned.awaits_step() || it.planned.is_wait();
+            trigger.is_some_and(|it| {
+                it.is_fired_by(trigger_event) && (!is_about_own_nodes || has_role())
+            }) && (trigger_event.kind != TriggerEventKind::Served || is_again())
+        };
+        // An event fires one trigger, and a sequence needs it more than a background fault does.
+        let met = (0..self.waiting.len())
+            .filter(|at| is_met(&self.waiting[*at]))
+            .min_by_key(|at| self.waiting[*at].planned.is_background());
+        met.map(|at| self.waiting[at].fired = Some((now_ns, trigger_event.clone()))).is_some()
+    }
+
+    /// Fires `caught-up`, or returns true if the schedule must stand still. The next write or fault
+    /// would repair a member that is stuck, before the liveness bound has passed.
+    pub(super) fn waits_for_laggard(&mut self, backend: &dyn FaultBackend) -> bool {
+        let (since_ns, now_ns) = (self.lags_since_ns.take(), backend.now_ns());
+        let is_due = |it: &PendingFault| it.fired.is_some();
+        if !self.awaited().any(|it| it == TriggerKind::CaughtUp)
+            || !self.live.is_empty()
+            || self.waiting.iter().any(is_due)
+        {
+            return false;
+        }
+        match lag_since(self.over_ns, backend) {
+            Some((leader, false)) => {
+                _ = self.on_event(
+                    now_ns,
+                    &TriggerEvent::new(now_ns, leader, TriggerEventKind::CaughtUp),
+                )
+            }
+            Some((_, true)) => self.lags_since_ns = since_ns.or(Some(now_ns)),
+            None => self.lags_since_ns = since_ns,
+        }
+        let Some(since_ns) = self.lags_since_ns.filter(|_| self.load == Load::Stopped) else {
+            return false;
+        };
+        now_ns < since_ns + self.outage.demand.proof_ms() * MILLISECOND
+    }
+}

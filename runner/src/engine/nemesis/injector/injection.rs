@@ -1,0 +1,196 @@
+//! Injects a fault that is due: chooses its nodes, and begins its record or records why it was skipped.
+
+use whitewater_checker::internal::{MILLISECOND, StoredFault};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+
+use super::Injector;
+use crate::engine::cluster::ProcessState;
+use crate::engine::nemesis::active_fault::{ActiveFault, FaultUpdate};
+use crate::engine::nemesis::backend::FaultBackend;
+use crate::engine::nemesis::catalogue::{ResolvedFault, Roster, SkipReason, find};
+use crate::engine::nemesis::pending_fault::PendingFault;
+use crate::engine::nemesis::roles::Role;
+use crate::engine::nemesis::trigger::PlannedFault;
+use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
+use crate::engine::node::node_name;
+use crate::engine::rng::SeededRng;
+
+impl Injector {
+    pub(super) fn inject(&mut self, waiting: &PendingFault, backend: &dyn FaultBackend) {
+        let planned = &waiting.planned;
+        let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
+        let mut roster = self.roster(trigger_event, backend);
+        self.sequencer.move_roles(roster.leader.map(|it| it.0), None);
+        if planned.hits_same_node {
+            roster.subject = self.last_hit.or(roster.subject);
+        }
+        roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
+        let resolved = match self.resolve(waiting, &roster, backend) {
+            Ok(resolved) => resolved,
+            Err(reason) => return self.skip(waiting, &reason),
+        };
+        if !planned.is_background() {
+            self.last_hit = resolved.nodes.first().copied().or(roster.subject).or(self.last_hit);
+        }
+        self.sequencer.move_roles(None, self.last_hit.filter(|_| planned.stage.is_some()));
+        let now_ns = backend.now_ns();
+        let mut record = FaultRecord {
+            nodes: resolved.nodes.iter().copied().map(node_name).collect(),
+            detail: resolved.detail.clone(),
+            leader_hit: resolved.leader_hit,
+            started_at_ns: Some(now_ns),
+            effects: waiting.trigger_description(now_ns).into_iter().collect(),
+            ..self.record(waiting)
+        };
+        match planned.is_wait() {
+            true => record.effective_at_ns = Some(now_ns),
+            false => self.notes.push(FaultUpdate::Begins(record.clone())),
+        }
+        self.injected += 1;
+        let mut active = ActiveFault::new(self.injected, planned, resolved, record, backend);
+        // The node is already writing its files.
+        active.at_once |= trigger_event.is_some_and(|trigger_event| {
+            matches!(
+                trigger_event.kind,
+                TriggerEventKind::FileChanged(..) | TriggerEventKind::Halted(_)
+            )
+        });
+        active.has_timed_out = planned.trigger.is_some() && trigger_event.is_none();
+        self.live.push(active);
+    }
+
+    /// Chooses the nodes and the acts of a fault.
+    fn resolve(
+        &self,
+        waiting: &PendingFault,
+        roster: &Roster,
+        backend: &dyn FaultBackend,
+    ) -> Result<ResolvedFault, SkipReason> {
+        let planned = &waiting.planned;
+        if planned.is_wait() {
+            return Ok(ResolvedFault::default());
+        }
+        let (_, fault) = find(&planned.fault).ok_or(SkipReason::UnknownFault)?;
+        let rng = &mut SeededRng::new(planned.pick, 0);
+        let resolved = match self.named_nodes(planned) {
+            None => fault.resolve(roster, rng),
+            // Only the node that has reached the step is hit.
+            Some(nodes) if planned.awaits_step() && !nodes.is_empty() => {
+                let node = waiting.fired.as_ref().map_or(rng.choose(&nodes), |it| it.1.node);
+                fault.resolve_on(vec![node], roster, rng)
+            }
+            Some(nodes) => fault.resolve_on(nodes, roster, rng),
+        }?;
+        if let Some(other) = self.live.iter().find(|it| it.excludes(planned, &resolved.acts)) {
+            return Err(SkipReason::Overlap(other.planned.id));
+        }
+        self.if_recoverable(resolved, backend)
+    }
+
+    /// The nodes that a fault names, by number or by role. `None` if it selects them itself.
+    pub(super) fn named_nodes(&self, planned: &PlannedFault) -> Option<Vec<u32>> {
+        if !planned.nodes.is_empty() {
+            return Some(planned.nodes.clone());
+        }
+        let roles = Some(planned.roles()).filter(|roles| !roles.is_empty())?;
+        Some(self.sequencer.roles()?.nodes(roles))
+    }
+
+    /// Skips a fault if all its nodes have twice failed to recover, because it would only wait for
+    /// the same timeout again.
+    fn if_recoverable(
+        &self,
+        resolved: ResolvedFault,
+        backend: &dyn FaultBackend,
+    ) -> Result<ResolvedFault, SkipReason> {
+        let answers = backend.view().answers;
+        let is_missing = |node: &u32| {
+            let answered_ns = answers.get(node).map_or(0, |(time_ns, _)| *time_ns);
+            let since = self.given_up.iter().filter(|it| it.0 == *node && it.1 > answered_ns);
+            // A node that exited on its own is restarted by the next fault.
+            matches!(backend.process(*node), ProcessState::Runs(_)) && since.count() > 1
+        };
+        match resolved.nodes.iter().all(is_missing) {
+            true => Err(SkipReason::NotRecovered {
+                nodes: resolved.nodes.into_iter().map(node_name).collect(),
+            }),
+            false => Ok(resolved),
+        }
+    }
+
+    pub(super) fn roster(
+        &self,
+        trigger_event: Option<&TriggerEvent>,
+        backend: &dyn FaultBackend,
+    ) -> Roster {
+        let view = backend.view();
+        // A leader that was just elected may not appear in the polled status yet.
+        let new_leader = trigger_event.and_then(|trigger_event| match trigger_event.kind {
+            TriggerEventKind::Led { term } => Some((trigger_event.node, term)),
+            _ => None,
+        });
+        let leader = self.leader(backend).into_iter().chain(new_leader).max_by_key(|it| it.1);
+        let led = leader.and_then(|(leader, _)| view.answers.get(&leader));
+        // Only voters are worth hitting. If the target does not report its voters, all nodes count.
+        let nodes = match led.map(|(_, status)| &status.members.voters) {
+            Some(voters) if !voters.is_empty() => voters.iter().copied().collect(),
+            _ => backend.nodes(),
+        };
+        let is_faulted = |node: &u32| self.live.iter().any(|live| live.nodes.contains(node));
+        let faulted = nodes.iter().copied().filter(is_faulted).collect();
+        let subject = trigger_event.map(|trigger_event| trigger_event.node);
+        let size = backend.nodes().len() as u32;
+        let clients = self.clients;
+        Roster {
+            nodes,
+            size,
+            clients,
+            leader,
+            subject,
+            faulted,
+            next_swap: backend.next_swap(),
+            custom: None,
+        }
+    }
+
+    fn record(&self, waiting: &PendingFault) -> FaultRecord {
+        let (family, fault) = find(&waiting.planned.fault).unzip();
+        let label = match waiting.planned.roles() {
+            _ if waiting.planned.nodes.len() == 1 => "a node",
+            _ if waiting.planned.nodes.len() > 1 => "several nodes",
+            [] => fault.map_or("", |fault| fault.victims.label),
+            [Role::Followers] if waiting.planned.awaits_step() => "a follower",
+            roles => Role::describe(roles),
+        };
+        FaultRecord {
+            id: waiting.planned.id,
+            kind: family.map_or("unknown", |family| family.name).into(),
+            scope: family.map(|family| family.scope),
+            name: (waiting.planned.name.clone().or(fault.map(|it| it.name_for(label))))
+                .unwrap_or_else(|| waiting.planned.fault.clone()),
+            target: label.into(),
+            planned_at_ns: self.origin_ns + waiting.planned.at_ms * MILLISECOND,
+            ..FaultRecord::default()
+        }
+    }
+
+    pub(super) fn skip(&mut self, waiting: &PendingFault, reason: &SkipReason) {
+        if waiting.planned.is_wait() {
+            if let (SkipReason::NoTrigger(missed), false) = (reason, waiting.planned.optional) {
+                self.notes.push(FaultUpdate::Incomplete(format!(
+                    "a `wait` of the plan timed out: {missed}"
+                )));
+            }
+            return;
+        }
+        let status = FaultStatus::Skipped { reason: reason.to_string() };
+        let record = FaultRecord { status, ..self.record(waiting) };
+        self.notes.push(FaultUpdate::Over(StoredFault {
+            repeats: waiting.planned.repeats,
+            skip: Some(reason.cause()),
+            // That is like a fault on a node that is already down: it counts as having had no effect.
+            optional: waiting.planned.optional || matches!(reason, SkipReason::Overlap(_)),
+            ..record.into()
+        }));
+    }
+}
