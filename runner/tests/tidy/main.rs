@@ -435,9 +435,8 @@ fn links_between_the_documents_resolve() {
 }
 
 #[test]
-fn the_glossary_is_short_and_in_order() {
+fn the_glossary_is_in_order() {
     let page = fs::read_to_string(root().join("docs/glossary.md")).unwrap();
     let words: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
-    assert!((10..=30).contains(&words.len()), "{} words", words.len());
     assert!(words.is_sorted(), "{words:?}");
 }

@@ -17,7 +17,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use whitewater_processes::Child;
 
-use super::file_watch::{FileWatcher, folders};
+use super::file_watch::{FileMonitor, folders};
 
 /// The most files that are examined, so that a server with one file per key does not delay the
 /// kill.
@@ -57,7 +57,7 @@ pub(super) fn file(
 
 /// Waits until shortly after the node's next write, or until the timeout.
 pub(super) fn wait_for_work(folder: &Path, within: Duration) {
-    let Some(mut files) = FileWatcher::below([(0, folder.to_owned())], true) else { return };
+    let Some(mut files) = FileMonitor::below([(0, folder.to_owned())], true) else { return };
     if files.next(within).is_some_and(|changes| !changes.is_empty()) {
         thread::sleep(AFTER_WRITE);
     }

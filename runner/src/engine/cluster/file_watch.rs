@@ -33,13 +33,13 @@ pub(crate) struct FileEvent {
 }
 
 /// A stream of changes to the nodes' files.
-pub(super) struct FileWatcher {
+pub(super) struct FileMonitor {
     inotify: Inotify,
     changes: AddWatchFlags,
     folders: BTreeMap<WatchDescriptor, (u32, PathBuf)>,
 }
 
-impl FileWatcher {
+impl FileMonitor {
     /// Starts watching the given folder of each node, with its subfolders. Returns `None` if that
     /// fails.
     pub(super) fn below(
@@ -121,7 +121,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let own = |node: u32| (node, folder.path().join(format!("n{node}")));
         (1..=2).for_each(|node| fs::create_dir(own(node).1).unwrap());
-        let mut files = FileWatcher::below([own(1), own(2)], false).unwrap();
+        let mut files = FileMonitor::below([own(1), own(2)], false).unwrap();
         let mut next = || {
             let changes = files.next(Duration::from_secs(60)).unwrap();
             changes.into_iter().map(|it| (it.node, it.change, it.name)).collect::<Vec<_>>()

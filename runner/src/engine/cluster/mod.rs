@@ -629,7 +629,7 @@ impl Cluster {
         let folders = self.setups().into_iter().map(|(number, setup)| (number, setup.data_dir));
         let folders: Vec<(u32, PathBuf)> = folders.filter(|(_, folder)| folder.exists()).collect();
         let watch = move || {
-            let mut files = file_watch::FileWatcher::below(folders, false)?;
+            let mut files = file_watch::FileMonitor::below(folders, false)?;
             while !sender.is_closed() {
                 for changed in files.next(WATCH_INTERVAL)? {
                     let _ = sender.send(changed);

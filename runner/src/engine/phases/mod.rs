@@ -2,7 +2,7 @@
 //! deadline, and the notes recorded on a timeout.
 //!
 //! It has no clock, socket or task. A driver passes in observations ([`PhaseInput`]) and executes the
-//! returned [`PhaseStep`]. The driver is [`crate::engine::run`] for a real cluster, or the
+//! returned [`PhaseInstruction`]. The driver is [`crate::engine::run`] for a real cluster, or the
 //! simulator's event queue.
 
 mod extension;
@@ -157,7 +157,7 @@ pub(crate) enum PhaseCommand {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PhaseStep {
+pub(crate) enum PhaseInstruction {
     /// Execute this command, then call `step` again.
     Do(PhaseCommand),
     /// Call `step` again when something changes, or at this time at the latest.
@@ -292,7 +292,7 @@ impl<'a> Phases<'a> {
         input: PhaseInput,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> PhaseStep {
+    ) -> PhaseInstruction {
         let now_ns = input.now_ns;
         self.note_served(shared.tally.total().ok, now_ns);
         // Nothing can undo a certain violation, so skip the remaining phases. Active faults are
@@ -358,14 +358,14 @@ impl<'a> Phases<'a> {
                     || input.view.answers.values().any(|(_, it)| it.state_hash.is_some());
                 self.poll(!has_hashes || self.is_settled(input), is_late)
             }
-            Awaited::FinalPoll => Some(PhaseStep::Over(Ending::Complete)),
+            Awaited::FinalPoll => Some(PhaseInstruction::Over(Ending::Complete)),
             Awaited::Calm => {
                 let signature = self.certain.clone().unwrap_or_default();
                 (is_late || input.are_faults_over)
-                    .then_some(PhaseStep::Over(Ending::Certain(signature)))
+                    .then_some(PhaseInstruction::Over(Ending::Certain(signature)))
             }
         };
-        next.unwrap_or(PhaseStep::Wait { until_ns: self.until_ns })
+        next.unwrap_or(PhaseInstruction::Wait { until_ns: self.until_ns })
     }
 
     fn note_served(&mut self, ok: u64, now_ns: u64) {
@@ -374,9 +374,9 @@ impl<'a> Phases<'a> {
         }
     }
 
-    fn order(&mut self, order: PhaseCommand, awaited: Awaited, until_ns: u64) -> PhaseStep {
+    fn order(&mut self, order: PhaseCommand, awaited: Awaited, until_ns: u64) -> PhaseInstruction {
         (self.awaited, self.until_ns) = (awaited, until_ns);
-        PhaseStep::Do(order)
+        PhaseInstruction::Do(order)
     }
 
     fn warm_up(
@@ -385,7 +385,7 @@ impl<'a> Phases<'a> {
         is_late: bool,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         let is_healthy = self.is_healthy(input);
         if !is_healthy && !is_late && input.unexpected_exit.is_none() {
             return None;
@@ -397,7 +397,7 @@ impl<'a> Phases<'a> {
             // No fault has been injected yet, so this is a setup problem and not a violation.
             let trouble =
                 input.unexpected_exit.clone().unwrap_or_else(|| self.describe_unhealthy(input));
-            return Some(PhaseStep::Over(Ending::Environment(trouble)));
+            return Some(PhaseInstruction::Over(Ending::Environment(trouble)));
         }
         self.log.begin("warm-up", None, history);
         shared.work = Work::Load;
@@ -411,7 +411,7 @@ impl<'a> Phases<'a> {
         is_late: bool,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         // Faults start only once the workload is known to work. Otherwise later failures could not
         // be attributed to them.
         if self.has_served(shared, |minimum| minimum.before) {
@@ -442,8 +442,9 @@ impl<'a> Phases<'a> {
         }
         let within_s =
             now_ns.saturating_sub(self.log.phases.last()?.1).saturating_add(SECOND / 2) / SECOND;
-        (is_late && !self.extends(&shared.tally, now_ns))
-            .then(|| PhaseStep::Over(Ending::Environment(warm_up_error(&shared.tally, within_s))))
+        (is_late && !self.extends(&shared.tally, now_ns)).then(|| {
+            PhaseInstruction::Over(Ending::Environment(warm_up_error(&shared.tally, within_s)))
+        })
     }
 
     fn heal_when_done(
@@ -452,7 +453,7 @@ impl<'a> Phases<'a> {
         origin_ns: u64,
         is_late: bool,
         shared: &SharedWorkload,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         // More faults cannot test a cluster that is already down. The checks decide whether the
         // outage is a violation, but the run can no longer pass.
         if !self.is_cut_short
@@ -476,7 +477,7 @@ impl<'a> Phases<'a> {
         if input.are_faults_over && !self.is_cut_short && !self.plan.is_scripted {
             // The load goes on for the planned time, even if the faults have finished early.
             if input.now_ns < end_ns {
-                return Some(PhaseStep::Wait { until_ns: end_ns });
+                return Some(PhaseInstruction::Wait { until_ns: end_ns });
             }
             // A cluster that has stopped serving is left to the recovery phase.
             let is_serving =
@@ -484,7 +485,7 @@ impl<'a> Phases<'a> {
             if is_serving && self.lacks_operations(shared, input.now_ns) {
                 let until_ns = self.extension_end_ns(input.now_ns);
                 if input.now_ns < until_ns {
-                    return Some(PhaseStep::Wait { until_ns });
+                    return Some(PhaseInstruction::Wait { until_ns });
                 }
             }
         }
@@ -500,7 +501,7 @@ impl<'a> Phases<'a> {
         input: PhaseInput,
         shared: &SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         self.log.unhealed.extend(input.unhealed?);
         let within_ns = self.timing.recovers_within_ms() * MILLISECOND;
         self.log.begin("recovery", Some(within_ns), history);
@@ -517,7 +518,7 @@ impl<'a> Phases<'a> {
         is_late: bool,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         let (now_ns, is_healthy) = (input.now_ns, was_healthy || self.is_healthy(input));
         let commits = input.view.fresh(now_ns).map(|(_, status)| status.commit);
         self.committed = self.committed.or(commits.max());
@@ -554,7 +555,7 @@ impl<'a> Phases<'a> {
         now_ns: u64,
         is_late: bool,
         shared: &mut SharedWorkload,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         if shared.coordination.is_active() && !is_late {
             return None;
         }
@@ -570,7 +571,7 @@ impl<'a> Phases<'a> {
         input: &PhaseInput,
         is_late: bool,
         shared: &mut SharedWorkload,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         let view = &input.view;
         let now_ns = input.now_ns;
         let committed = self.committed.unwrap_or(0);
@@ -607,7 +608,7 @@ impl<'a> Phases<'a> {
         next: Awaited,
         now_ns: u64,
         shared: &mut SharedWorkload,
-    ) -> PhaseStep {
+    ) -> PhaseInstruction {
         shared.unanswered = 0;
         shared.work = Work::list(list);
         self.served.1 = now_ns;
@@ -622,10 +623,10 @@ impl<'a> Phases<'a> {
         from_ns: u64,
         now_ns: u64,
         shared: &mut SharedWorkload,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         (self.awaited, self.until_ns) = (Awaited::Rest(unchanged), from_ns);
         match self.reads.first().and_then(|read| read.node).filter(|_| self.rotates_leader) {
-            Some(node) => Some(PhaseStep::Do(PhaseCommand::Lead(node))),
+            Some(node) => Some(PhaseInstruction::Do(PhaseCommand::Lead(node))),
             None => self.final_reads(unchanged, now_ns, shared),
         }
     }
@@ -636,7 +637,7 @@ impl<'a> Phases<'a> {
         now_ns: u64,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         self.unread += unanswered(shared);
         if !self.reads.is_empty() {
             return self.next_reader(unchanged, now_ns, now_ns, shared);
@@ -650,7 +651,7 @@ impl<'a> Phases<'a> {
         unchanged: usize,
         now_ns: u64,
         shared: &mut SharedWorkload,
-    ) -> Option<PhaseStep> {
+    ) -> Option<PhaseInstruction> {
         if now_ns < self.until_ns {
             return None;
         }
@@ -688,7 +689,7 @@ impl<'a> Phases<'a> {
         now_ns: u64,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
-    ) -> PhaseStep {
+    ) -> PhaseInstruction {
         shared.work = Work::Nothing;
         self.log.begin("quiesce", None, history);
         self.order(PhaseCommand::AbortClients, Awaited::Agreement, now_ns + self.quiesce_ns())
@@ -701,7 +702,7 @@ impl<'a> Phases<'a> {
         input.view.is_settled(input.nodes.len(), input.now_ns)
     }
 
-    fn poll(&mut self, is_settled: bool, is_late: bool) -> Option<PhaseStep> {
+    fn poll(&mut self, is_settled: bool, is_late: bool) -> Option<PhaseInstruction> {
         if is_late && !is_settled {
             self.log.notes.push(format!(
                 "the nodes had not reached the same applied index {} s after the last operation",

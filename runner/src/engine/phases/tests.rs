@@ -132,12 +132,12 @@ impl Cluster {
             }
             let sight = self.sight(&phase, shared.work == Work::Load);
             match phases.step(sight, &mut shared, &mut History(self)) {
-                PhaseStep::Do(order) => self.orders.push(order),
-                PhaseStep::Wait { until_ns } => {
+                PhaseInstruction::Do(order) => self.orders.push(order),
+                PhaseInstruction::Wait { until_ns } => {
                     assert!(until_ns > self.now_ns, "a wait ends in the future: {phase}");
                     self.now_ns = until_ns.min(self.now_ns + 100 * MILLISECOND);
                 }
-                PhaseStep::Over(ending) => break ending,
+                PhaseInstruction::Over(ending) => break ending,
             }
         };
         phases.log.note(&ending, &mut History(self));

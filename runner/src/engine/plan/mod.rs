@@ -629,7 +629,12 @@ impl Plan {
             ),
             ("latency.sync_ms", self.latency.sync_ms, 0, LATENCY_MAX_MS),
             ("latency.link_ms", self.latency.link_ms, 0, LATENCY_MAX_MS),
-            ("workload.scrutiny.watchers", self.workload.probing.watchers.into(), 0, CLIENTS_MAX),
+            (
+                "workload.scrutiny.watchers",
+                self.workload.probing.leader_readers.into(),
+                0,
+                CLIENTS_MAX,
+            ),
         ];
         for (field, value, least, most) in limits {
             if !(least..=most).contains(&value) {

@@ -23,7 +23,7 @@ use crate::engine::error::{failed, target_file_hint};
 use crate::engine::nemesis::FaultUpdate;
 use crate::engine::node::node_name;
 use crate::engine::observe::ClusterView;
-use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, PhaseStep, Phases};
+use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseInstruction, PhaseLog, Phases};
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
 use crate::engine::timing::Timing;
@@ -118,12 +118,12 @@ pub(super) async fn live(
             progress.report(RunEvent::Phase(phase));
         }
         match step {
-            PhaseStep::Do(command) => {
+            PhaseInstruction::Do(command) => {
                 if let Err(reason) = run.execute(command, &mut phases.log).await {
                     return Ending::Environment(reason.to_string());
                 }
             }
-            PhaseStep::Wait { until_ns } => {
+            PhaseInstruction::Wait { until_ns } => {
                 if last_tick.elapsed() >= TICK {
                     last_tick = Instant::now();
                     let snapshot = run.snapshot(phases.faults_for_ns(monotonic_ns()));
@@ -136,7 +136,7 @@ pub(super) async fn live(
                 let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
                 sleep(left.min(if run.script_driver.is_some() { SCRIPT_POLL } else { POLL })).await;
             }
-            PhaseStep::Over(ending) => return ending,
+            PhaseInstruction::Over(ending) => return ending,
         }
     }
 }

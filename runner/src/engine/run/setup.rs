@@ -404,10 +404,10 @@ impl RunContext {
 
     pub(super) fn clients(&self, plan: &Plan) -> ClientPool {
         let clients = plan.workload.clients;
-        // With stdin/stdout nodes, a watcher cannot share the links of another client.
+        // With stdin/stdout nodes, a leader reader cannot share the links of another client.
         let probing = plan.workload.probing;
-        let watchers = clients..clients + probing.watchers;
-        let is_possible = |number: &u32| self.router.is_none() || !watchers.contains(number);
+        let leader_readers = clients..clients + probing.leader_readers;
+        let is_possible = |number: &u32| self.router.is_none() || !leader_readers.contains(number);
         let workers = (0..)
             .zip(actors(plan.for_clients(), None))
             .filter(|it| is_possible(&it.0))
@@ -415,9 +415,8 @@ impl RunContext {
                 client,
                 connections: match number < clients {
                     true => self.connections(number),
-                    false => {
-                        self.connections_by(number, |node| Routing::watcher_host(node, clients))
-                    }
+                    false => self
+                        .connections_by(number, |node| Routing::leader_reader_host(node, clients)),
                 },
                 recorder: self.recorder.clone(),
             });

@@ -1,17 +1,17 @@
 //! What a driver needs of a client, whatever its workload.
 
-use super::{Client, Input, SharedWorkload, Step};
+use super::{Client, Input, Instruction, SharedWorkload};
 use crate::engine::record::HistoryWriter;
 
 pub(crate) trait Actor: Send + std::fmt::Debug {
-    /// Handles an input and returns the next step.
+    /// Handles an input and returns the next instruction.
     fn step(
         &mut self,
         now_ns: u64,
         input: Input,
         shared: &mut SharedWorkload,
         history: &mut dyn HistoryWriter,
-    ) -> Step;
+    ) -> Instruction;
 
     /// Sets the timeout for the final operations, if it takes part in them.
     fn set_timeout(&mut self, _timeout_ns: u64) {}
@@ -27,7 +27,7 @@ impl Actor for Client {
         input: Input,
         shared: &mut SharedWorkload,
         history: &mut dyn HistoryWriter,
-    ) -> Step {
+    ) -> Instruction {
         Client::step(self, now_ns, input, shared, history)
     }
 

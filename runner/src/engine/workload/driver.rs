@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use whitewater_processes::monotonic_ns;
 
-use super::{Actor, Call, Input, Reply, SharedWorkload, Step, Work};
+use super::{Actor, Call, Input, Instruction, Reply, SharedWorkload, Work};
 use crate::engine::record::Recorder;
 
 /// A client with its connections and recorder.
@@ -76,15 +76,15 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker
         let Worker { client, recorder, .. } = &mut worker;
         let step = client.step(monotonic_ns(), input, &mut locked(&shared), recorder);
         input = match step {
-            Step::Idle => return worker,
-            Step::Wait { until_ns } => {
+            Instruction::Idle => return worker,
+            Instruction::Wait { until_ns } => {
                 match time_until(until_ns) {
                     Duration::ZERO => tokio::task::yield_now().await,
                     time => sleep(time).await,
                 }
                 Input::Woken
             }
-            Step::Send { node, request, deadline_ns } => {
+            Instruction::Send { node, request, deadline_ns } => {
                 let result =
                     send(&mut *worker.connections, node, request, time_until(deadline_ns)).await;
                 worker.client.note_redirect(worker.connections.assumed_redirect());

@@ -30,7 +30,7 @@ use whitewater_target::{Change, TransactionStep};
 pub(crate) use acceptance::DataProbe;
 pub(crate) use actor::Actor;
 use catalogue::number;
-pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Reply, Step};
+pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Instruction, Reply};
 pub(crate) use custom::{CustomOperation, CustomWorkload};
 pub(crate) use driver::{ClientPool, Worker};
 pub(crate) use generator::{ColdKeys, DataKinds};
@@ -187,9 +187,9 @@ impl Routing {
         }
     }
 
-    /// The client whose connection to `node` a watcher shares: the one pinned to that node, if any.
+    /// The client whose connection to `node` a leader reader shares: the one pinned to that node, if any.
     /// A node that is isolated with its clients is then still observed.
-    pub(crate) fn watcher_host(node: u32, clients: u32) -> u32 {
+    pub(crate) fn leader_reader_host(node: u32, clients: u32) -> u32 {
         let pinned = 2 * node - 1;
         if pinned < clients { pinned } else { 0 }
     }

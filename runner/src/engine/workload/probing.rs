@@ -16,7 +16,8 @@ pub(crate) struct Probing {
     pub(crate) hot_keys: u32,
     /// The number of extra readers that query the node that last acknowledged a write, and its
     /// predecessor.
-    pub(crate) watchers: u32,
+    #[serde(rename = "watchers")]
+    pub(crate) leader_readers: u32,
     /// One acknowledged write in this many is immediately read back from another node, and
     /// read-only clients prefer the most recently written key. 0 disables both.
     pub(crate) reads_back_once_in: u32,
@@ -50,13 +51,13 @@ pub(crate) struct Probing {
 }
 
 impl Probing {
-    /// Generates the settings from a seed. A run with few clients also gets few watchers.
+    /// Generates the settings from a seed. A run with few clients also gets few leader readers.
     pub(crate) fn from_seed(seed: u64, clients: u32) -> Self {
         let mut rng = Stream::Probing.of(seed);
         let mut between = |from, to| u32::try_from(rng.between(from, to)).unwrap_or(u32::MAX);
         Self {
             hot_keys: between(1, 4),
-            watchers: between(3, 5).min(clients / 2),
+            leader_readers: between(3, 5).min(clients / 2),
             reads_back_once_in: between(4, 12),
             trusting: between(1, 2),
             repeats_once_in: between(10, 50),
@@ -70,9 +71,9 @@ impl Probing {
         }
     }
 
-    /// The number of clients besides the ordinary ones: first the watchers, then the burst clients.
+    /// The number of clients besides the ordinary ones: first the leader readers, then the burst clients.
     pub(crate) fn extra_clients(&self) -> u32 {
-        self.watchers + self.burst_clients
+        self.leader_readers + self.burst_clients
     }
 
     pub(crate) fn is_none(&self) -> bool {

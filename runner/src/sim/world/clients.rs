@@ -14,7 +14,7 @@ use whitewater_server::transaction::{self, Verdict};
 use super::{Arrival, OPERATOR, SimEvent, World, coordination};
 use crate::engine::plan::Plan;
 use crate::engine::proxy::Endpoint;
-use crate::engine::workload::{self, Actor, IdlePeriod, Input, Routing, Step};
+use crate::engine::workload::{self, Actor, IdlePeriod, Input, Instruction, Routing};
 use crate::sim::conditions::Conditions;
 use crate::sim::host::{Call, Process, host_of};
 use whitewater_target::{
@@ -99,9 +99,9 @@ impl World<'_> {
         self.on_client_step(index);
         let worker = &mut self.clients[client];
         match step {
-            Step::Idle => worker.is_idle = true,
-            Step::Wait { until_ns } => self.later(client, until_ns, Input::Woken),
-            Step::Send { node, request, deadline_ns } => {
+            Instruction::Idle => worker.is_idle = true,
+            Instruction::Wait { until_ns } => self.later(client, until_ns, Input::Woken),
+            Instruction::Send { node, request, deadline_ns } => {
                 self.send_request(client, node, request, deadline_ns);
             }
         }
@@ -170,7 +170,7 @@ impl World<'_> {
         Endpoint::Client(if number < clients {
             number
         } else {
-            Routing::watcher_host(node, clients)
+            Routing::leader_reader_host(node, clients)
         })
     }
 

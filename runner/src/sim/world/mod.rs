@@ -33,7 +33,7 @@ use crate::engine::nemesis::DirectedLink;
 use crate::engine::nemesis::{FaultBackend, TriggerEvent};
 use crate::engine::node::node_name;
 use crate::engine::observe::{ClusterView, to_status_poll};
-use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseLog, PhaseStep, Phases};
+use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseInstruction, PhaseLog, Phases};
 use crate::engine::proxy::Endpoint;
 use crate::engine::record::HistoryWriter;
 use crate::engine::timing::Timing;
@@ -163,9 +163,9 @@ impl<'a> World<'a> {
             let sight = self.observe(phases.awaits_nodes());
             let mut history = self.recording.at(self.now_ns);
             match phases.step(sight, &mut self.shared, &mut history) {
-                PhaseStep::Do(order) => self.execute(order, &mut phases.log),
-                PhaseStep::Wait { until_ns } => self.run(until_ns),
-                PhaseStep::Over(ending) => break ending,
+                PhaseInstruction::Do(order) => self.execute(order, &mut phases.log),
+                PhaseInstruction::Wait { until_ns } => self.run(until_ns),
+                PhaseInstruction::Over(ending) => break ending,
             }
         };
         let mut log = phases.log;

@@ -476,7 +476,7 @@ pub(crate) fn from_witness(plan: &Plan, witness: &Witness) -> Plan {
     let processes = clients + u64::from(plan.workload.probing.extra_clients());
     let last = witness.operations.iter().map(|operation| operation.process % processes).max();
     let mut smaller = plan.clone();
-    // Watchers and burst clients are numbered after the others.
+    // Leader readers and burst clients are numbered after the others.
     smaller.workload.clients = last.map_or(clients, |last| (last + 1).min(clients)) as u32;
     // Keys are checked independently, so a witness has only one. Keep one key for each workload.
     smaller.workload.keys = specs(&plan.workload.name).len() as u32;

@@ -8,7 +8,7 @@
 use whitewater_checker::internal::MILLISECOND;
 
 use super::invocation::Origin;
-use super::{Client, NO_SESSION, Step, StepContext};
+use super::{Client, ClientContext, Instruction, NO_SESSION};
 use crate::engine::workload::{Burst, Load, Operation};
 
 /// The writes that each client sends in one burst. It waits only for the last one.
@@ -34,9 +34,9 @@ pub(super) struct BurstProgress {
 
 impl Client {
     /// Sends the next write of the current burst or of a heavy load, or waits for either.
-    pub(super) fn continue_burst(&mut self, context: &mut StepContext<'_>) -> Step {
+    pub(super) fn continue_burst(&mut self, context: &mut ClientContext<'_>) -> Instruction {
         let now_ns = context.now_ns;
-        let wait = Step::Wait { until_ns: now_ns + POLL_NS };
+        let wait = Instruction::Wait { until_ns: now_ns + POLL_NS };
         let (node, deadline_ns) = match self.next_in_burst(now_ns, context.shared.burst) {
             Some((node, deadline_ns)) => (Some(node), deadline_ns),
             None if context.shared.load == Load::Heavy && !context.shared.patience.is_slow() => {

@@ -4,7 +4,7 @@
 use whitewater_target::Change;
 
 use super::invocation::{Invocation, Origin};
-use super::{Client, RETRY_PAUSE_NS, Step, StepContext};
+use super::{Client, ClientContext, Instruction, RETRY_PAUSE_NS};
 use crate::engine::workload::{Action, Method, Operation, Outcome, Task, Work, transactions};
 
 /// The tries of each final operation.
@@ -14,13 +14,13 @@ const FINAL_TRIES: u32 = 3;
 pub(super) const DRAIN_TRIES: u32 = 10;
 
 impl Client {
-    /// Counts a recorded outcome, and returns the client's next step.
+    /// Counts a recorded outcome, and returns the client's next instruction.
     pub(super) fn follow_up(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: Invocation,
         outcome: &Outcome,
-    ) -> Step {
+    ) -> Instruction {
         context.shared.tally.count(invocation.operation.action.tally_name(), outcome);
         match invocation.origin {
             Origin::Load => self.follow_up_load(context, invocation, outcome),
@@ -33,10 +33,10 @@ impl Client {
 
     fn follow_up_load(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: Invocation,
         outcome: &Outcome,
-    ) -> Step {
+    ) -> Instruction {
         let is_ok = matches!(outcome, Outcome::Ok(_));
         if is_ok {
             self.maybe_save_duplicate(&invocation);
@@ -57,17 +57,17 @@ impl Client {
         self.pending_release = pending_release(operation, outcome);
         // A burst client has no rate, so it would spin on a node that refuses at once.
         if self.burst.is_some() && *outcome == Outcome::Fail {
-            return Step::Wait { until_ns: context.now_ns + RETRY_PAUSE_NS };
+            return Instruction::Wait { until_ns: context.now_ns + RETRY_PAUSE_NS };
         }
         self.wait_until_due(context)
     }
 
     fn follow_up_final(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         mut task: Task,
         outcome: &Outcome,
-    ) -> Step {
+    ) -> Instruction {
         let is_dequeue = task.operation.action.is_dequeue();
         match outcome {
             // The queue may have more elements.
@@ -101,17 +101,17 @@ impl Client {
     /// Requeues a final operation for the next free client, unless it has used up its tries.
     pub(super) fn requeue(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         task: Task,
         pause_ns: u64,
-    ) -> Step {
+    ) -> Instruction {
         let tried = task.tried + 1;
         let limit = if task.operation.action.is_dequeue() { DRAIN_TRIES } else { FINAL_TRIES };
         match &mut context.shared.work {
             Work::List(list) if tried < limit => list.push_back(Task { tried, ..task }),
             _ => context.shared.give_up(&task.operation, &self.last_error),
         }
-        Step::Wait { until_ns: context.now_ns + pause_ns }
+        Instruction::Wait { until_ns: context.now_ns + pause_ns }
     }
 
     /// Occasionally saves an acknowledged write, to resend it later. Only a session makes that
@@ -129,7 +129,7 @@ impl Client {
 
     /// Chooses another node from which to read back a write that `node` has just acknowledged, if
     /// any.
-    fn choose_read_back_node(&mut self, context: &StepContext<'_>, node: u32) -> Option<u32> {
+    fn choose_read_back_node(&mut self, context: &ClientContext<'_>, node: u32) -> Option<u32> {
         let previous = self.acknowledged_by.replace(node);
         let once_in = u64::from(self.setup.probing.reads_back_once_in);
         let has_reads = context.shared.generator.has_reads();

@@ -40,14 +40,15 @@ pub(crate) enum Reply {
 /// The event that ended a wait.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// A [`Step::Wait`] has elapsed.
+    /// An [`Instruction::Wait`] has elapsed.
     Woken,
-    /// The result of a [`Step::Send`].
+    /// The result of an [`Instruction::Send`].
     Response(Result<Reply, ClientError>),
 }
 
+/// What a client asks its driver to do next.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum Instruction {
     /// Send a request to a node, with this deadline.
     Send { node: u32, request: Call, deadline_ns: u64 },
     /// Wait until this time.

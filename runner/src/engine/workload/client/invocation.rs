@@ -46,7 +46,7 @@ pub(super) struct Invocation {
 }
 
 impl Invocation {
-    /// Whether this is a watcher's read, a read-back or part of a burst. It tests one specific node, so no other
+    /// Whether this is a leader reader's read, a read-back or part of a burst. It tests one specific node, so no other
     /// node's response matters.
     pub(super) fn is_probe(&self) -> bool {
         self.operation.node.is_some() && self.origin == Origin::Load

@@ -1,7 +1,7 @@
 //! A client: executes operations with retries and redirects, and records their outcomes.
 //!
 //! This is a state machine without a clock, socket or task. A driver passes in the time and an
-//! [`Input`], and executes the returned [`Step`]. The driver is [`super::driver`] for a real
+//! [`Input`], and executes the returned [`Instruction`]. The driver is [`super::driver`] for a real
 //! cluster, or the simulator's event queue.
 //!
 //! An operation passes through these modules:
@@ -37,7 +37,7 @@ use super::{Operation, Routing, SharedWorkload};
 use crate::engine::record::HistoryWriter;
 use crate::engine::rng::SeededRng;
 use burst::BurstProgress;
-pub(crate) use interface::{Call, Input, Reply, Step};
+pub(crate) use interface::{Call, Input, Instruction, Reply};
 use invocation::Invocation;
 use session::SessionRequest;
 pub(crate) use setup::{ClientSetup, IdlePeriod};
@@ -82,16 +82,16 @@ pub(crate) struct Client {
     pub(crate) setup: ClientSetup,
     /// The process number in the history. It changes after each `info`.
     process: u64,
-    /// The step between process numbers, chosen so that no two clients or watchers ever share one.
+    /// The step between process numbers, chosen so that no two clients or leader readers ever share one.
     process_step: u64,
     routing: Routing,
     /// The node to which the next operation goes first.
     node: u32,
     rng: SeededRng,
-    /// A watcher reads recently written keys from the node that acknowledges writes. It keeps
+    /// A leader reader reads recently written keys from the node that acknowledges writes. It keeps
     /// reading from that node after another takes over, because a deposed leader may not know it
     /// yet.
-    is_watcher: bool,
+    is_leader_reader: bool,
     /// Set for a client that only writes in bursts.
     burst: Option<BurstProgress>,
     /// This client waits for each write's response and does not retry after a definite error. The
@@ -127,7 +127,7 @@ pub(crate) struct Client {
 }
 
 /// What the driver lends to a client for one step.
-struct StepContext<'a> {
+struct ClientContext<'a> {
     now_ns: u64,
     shared: &'a mut SharedWorkload,
     history: &'a mut dyn HistoryWriter,
@@ -138,7 +138,7 @@ impl Client {
         let number = u64::from(setup.number);
         let routing = Routing::for_client(setup.number, setup.nodes);
         let processes = u64::from(setup.clients + setup.probing.extra_clients());
-        let paced = u64::from(setup.clients + setup.probing.watchers);
+        let paced = u64::from(setup.clients + setup.probing.leader_readers);
         let node = match routing {
             Routing::Pinned(node) => node,
             Routing::Roaming => setup.number % setup.nodes + 1,
@@ -154,7 +154,7 @@ impl Client {
             routing,
             node,
             rng: SeededRng::new(setup.seed, OPERATION_STREAM + number),
-            is_watcher: setup.number >= setup.clients && number < paced,
+            is_leader_reader: setup.number >= setup.clients && number < paced,
             burst: (number >= paced).then(BurstProgress::default),
             is_trusting: is_roaming && (1..=setup.probing.trusting).contains(&rank),
             is_sessionless: is_roaming
@@ -177,19 +177,19 @@ impl Client {
         }
     }
 
-    /// Handles an input and returns the next step.
+    /// Handles an input and returns the next instruction.
     pub(crate) fn step(
         &mut self,
         now_ns: u64,
         input: Input,
         shared: &mut SharedWorkload,
         history: &mut dyn HistoryWriter,
-    ) -> Step {
-        let context = &mut StepContext { now_ns, shared, history };
+    ) -> Instruction {
+        let context = &mut ClientContext { now_ns, shared, history };
         match (mem::take(&mut self.state), input) {
             (ClientState::New, Input::Woken) => {
                 self.due_ns += now_ns;
-                Step::Wait { until_ns: self.due_ns }
+                Instruction::Wait { until_ns: self.due_ns }
             }
             (ClientState::BetweenOperations, Input::Woken) => self.start_next(context),
             (ClientState::OpeningSession(request), Input::Response(result)) => {

@@ -9,7 +9,7 @@ use whitewater_history::event::{Event, EventType, ObservedValue};
 use whitewater_target::{Answer, Answered, ClientError, Committed, Next};
 
 use super::invocation::Invocation;
-use super::{Client, Step, StepContext};
+use super::{Client, ClientContext, Instruction};
 use crate::engine::node::node_name;
 use crate::engine::workload::{Action, Outcome, transactions};
 
@@ -17,10 +17,10 @@ impl Client {
     /// Records the response to a request about one key.
     pub(super) fn record_answer(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: Invocation,
         answer: Answer,
-    ) -> Step {
+    ) -> Instruction {
         let event = Event {
             node: Some(node_name(answer.node)),
             term: answer.term,
@@ -47,10 +47,10 @@ impl Client {
     /// Records that a transaction has committed.
     pub(super) fn record_commit(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         mut invocation: Invocation,
         committed: &Committed,
-    ) -> Step {
+    ) -> Instruction {
         let Action::Transaction(steps) = &invocation.operation.action else {
             unreachable!("only a transaction commits")
         };
@@ -76,10 +76,10 @@ impl Client {
     /// Records the result of a test's own operation.
     pub(super) fn record_custom(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: Invocation,
         value: Value,
-    ) -> Step {
+    ) -> Instruction {
         context.history.event(Event { value, ..invocation.event(self.process, EventType::Ok) });
         self.follow_up(context, invocation, &Outcome::Ok(None))
     }
@@ -87,10 +87,10 @@ impl Client {
     /// Records an operation that ends with an error.
     pub(super) fn record_error(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: Invocation,
         error: ClientError,
-    ) -> Step {
+    ) -> Instruction {
         let is_write = !invocation.operation.action.is_read_only();
         let (kind, outcome) = match (is_write, invocation.may_have_taken_effect) {
             // A read without a response had no effect and observed nothing.
@@ -118,7 +118,7 @@ impl Client {
     /// Records one request's error, whether or not the operation ends with it.
     pub(super) fn record_attempt(
         &self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: &Invocation,
         error: &ClientError,
     ) {
@@ -136,7 +136,7 @@ impl Client {
     /// Records a definitely refused transaction that is about to be invoked with new elements.
     pub(super) fn record_replaced_transaction(
         &self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: &Invocation,
         error: ClientError,
     ) {

@@ -2,7 +2,7 @@
 
 use whitewater_checker::internal::MILLISECOND;
 
-use super::{Client, ClientSetup, Step, StepContext};
+use super::{Client, ClientContext, ClientSetup, Instruction};
 use crate::engine::workload::Work;
 
 /// A client that falls further behind schedule than this does not catch up. The rate is an upper
@@ -13,7 +13,7 @@ const GROUP_SIZE: u32 = 4;
 
 impl Client {
     /// Waits until the next operation is due.
-    pub(super) fn wait_until_due(&mut self, context: &StepContext<'_>) -> Step {
+    pub(super) fn wait_until_due(&mut self, context: &ClientContext<'_>) -> Instruction {
         let now_ns = context.now_ns;
         let is_load = context.shared.work == Work::Load;
         self.due_ns += self.setup.pause_ns;
@@ -33,6 +33,6 @@ impl Client {
         {
             self.due_ns = now_ns + idle.for_ns;
         }
-        Step::Wait { until_ns: self.due_ns.max(now_ns) }
+        Instruction::Wait { until_ns: self.due_ns.max(now_ns) }
     }
 }

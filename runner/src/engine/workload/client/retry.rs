@@ -9,7 +9,7 @@ use whitewater_target::{ClientError, Next};
 use super::invocation::{Invocation, Origin};
 use super::progress::{CasLoopError, OperationProgress};
 use super::{ATTEMPT_MIN_NS, ATTEMPT_TIMEOUT_NS, RETRY_PAUSE_NS};
-use super::{Client, ClientState, Reply, Step, StepContext};
+use super::{Client, ClientContext, ClientState, Instruction, Reply};
 use crate::engine::workload::Routing;
 
 /// An impatient client waits at least this many times its usual latency for a write.
@@ -64,7 +64,7 @@ fn decide_retry(invocation: &Invocation, error: &ClientError) -> Retry {
 
 impl Client {
     /// Sends one attempt.
-    pub(super) fn send(&mut self, now_ns: u64, mut invocation: Invocation) -> Step {
+    pub(super) fn send(&mut self, now_ns: u64, mut invocation: Invocation) -> Instruction {
         invocation.attempts += 1;
         self.sent_ns = now_ns;
         let deadline_ns = match self.attempt_timeout_ns(&invocation) {
@@ -73,7 +73,8 @@ impl Client {
                 .min(now_ns.saturating_add(timeout_ns.max(invocation.patience_ns))),
             None => invocation.deadline_ns,
         };
-        let step = Step::Send { node: invocation.node, request: invocation.request(), deadline_ns };
+        let step =
+            Instruction::Send { node: invocation.node, request: invocation.request(), deadline_ns };
         self.state = ClientState::AwaitingResponse(invocation);
         step
     }
@@ -104,10 +105,10 @@ impl Client {
     /// Handles the result of an attempt: completes the operation, continues it or retries it.
     pub(super) fn handle_response(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: Invocation,
         result: Result<Reply, ClientError>,
-    ) -> Step {
+    ) -> Instruction {
         let timeout_ns = ATTEMPT_TIMEOUT_NS.max(invocation.patience_ns);
         let has_timed_out =
             result.is_err() && context.now_ns + ATTEMPT_MIN_NS >= self.sent_ns + timeout_ns;
@@ -124,10 +125,10 @@ impl Client {
 
     fn handle_reply(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         invocation: Invocation,
         reply: Reply,
-    ) -> Step {
+    ) -> Instruction {
         if invocation.command.is_some() {
             self.redirected_by = None;
             let took_ns = context.now_ns - self.sent_ns;
@@ -147,10 +148,10 @@ impl Client {
 
     fn handle_error(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         mut invocation: Invocation,
         error: ClientError,
-    ) -> Step {
+    ) -> Instruction {
         // A later refusal says nothing about an earlier attempt, which may still be in a log.
         invocation.may_have_taken_effect |= error.is_indefinite;
         let next_node = self.next_node(&invocation, &error.next);
@@ -196,7 +197,7 @@ impl Client {
                 self.state = ClientState::BeforeResend(invocation);
             }
         }
-        Step::Wait { until_ns: retry_ns }
+        Instruction::Wait { until_ns: retry_ns }
     }
 
     /// The node to try instead of one that cannot serve.
@@ -254,10 +255,10 @@ impl Client {
     /// Sends the next request of a CAS loop.
     fn continue_loop(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         mut invocation: Invocation,
         progress: OperationProgress,
-    ) -> Step {
+    ) -> Instruction {
         // The previous request was a read or a rejected CAS. That response also covers its earlier
         // attempts, because a CAS with an unknown outcome is only resent within a session.
         invocation.may_have_taken_effect = false;

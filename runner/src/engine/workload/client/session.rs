@@ -3,7 +3,9 @@
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_target::{Answer, Answered, ClientError, Next, Request};
 
-use super::{ATTEMPT_MIN_NS, Call, Client, ClientState, NO_SESSION, Reply, Step, StepContext};
+use super::{
+    ATTEMPT_MIN_NS, Call, Client, ClientContext, ClientState, Instruction, NO_SESSION, Reply,
+};
 use crate::engine::workload::Task;
 
 /// The timeout for opening a session, and the delay before trying again after a failure.
@@ -27,9 +29,9 @@ impl Client {
     /// necessary.
     pub(super) fn start_with_session(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         task: Option<Task>,
-    ) -> Step {
+    ) -> Instruction {
         if self.is_sessionless {
             self.session = Some((NO_SESSION, 0));
         }
@@ -48,19 +50,19 @@ impl Client {
         self.request_session(SessionRequest { node: self.node, deadline_ns, attempts: 0, task })
     }
 
-    fn request_session(&mut self, mut request: SessionRequest) -> Step {
+    fn request_session(&mut self, mut request: SessionRequest) -> Instruction {
         request.attempts += 1;
         let SessionRequest { node, deadline_ns, .. } = request;
         self.state = ClientState::OpeningSession(request);
-        Step::Send { node, request: Call::Single(Request::OpenSession), deadline_ns }
+        Instruction::Send { node, request: Call::Single(Request::OpenSession), deadline_ns }
     }
 
     pub(super) fn handle_session_response(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         request: SessionRequest,
         result: Result<Reply, ClientError>,
-    ) -> Step {
+    ) -> Instruction {
         let node = match result {
             Ok(Reply::Single(Answer { result: Answered::Opened(id), .. })) => {
                 self.session = Some((id, 0));
@@ -83,7 +85,11 @@ impl Client {
     }
 
     /// Starts the operation, once a session has been opened or could not be.
-    fn start_after_session(&mut self, context: &mut StepContext<'_>, task: Option<Task>) -> Step {
+    fn start_after_session(
+        &mut self,
+        context: &mut ClientContext<'_>,
+        task: Option<Task>,
+    ) -> Instruction {
         match (task, self.session) {
             // The load only reads while there is no session.
             (None, session) => self.start_generated(context, session.is_some()),

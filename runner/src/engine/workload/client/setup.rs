@@ -5,11 +5,11 @@ use whitewater_checker::internal::MILLISECOND;
 use crate::engine::workload::ClientPlan;
 use crate::engine::workload::Probing;
 
-/// A watcher sends requests this many times less often than a client. Most of its reads reveal
+/// A leader reader sends requests this many times less often than a client. Most of its reads reveal
 /// nothing.
-const WATCHER_SLOWDOWN: u64 = 5;
-/// The shortest interval between two reads of a watcher.
-const WATCHER_PAUSE_MIN_NS: u64 = 50 * MILLISECOND;
+const LEADER_READER_SLOWDOWN: u64 = 5;
+/// The shortest interval between two reads of a leader reader.
+const LEADER_READER_PAUSE_MIN_NS: u64 = 50 * MILLISECOND;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientSetup {
@@ -25,7 +25,7 @@ pub(crate) struct ClientSetup {
     /// Whether clients start their operations in groups. On a fast server, evenly spaced
     /// transactions would never overlap, and so would not test isolation.
     pub(crate) is_grouped: bool,
-    /// Extra client behaviours. Watchers are numbered after the ordinary clients.
+    /// Extra client behaviours. Leader readers are numbered after the ordinary clients.
     pub(crate) probing: Probing,
     /// Idle periods that let the session expire, if any.
     pub(crate) idle: Option<IdlePeriod>,
@@ -47,8 +47,8 @@ impl ClientSetup {
         };
         let pause_ns = match number < workload.clients {
             true => pause_ns,
-            false if number >= workload.clients + workload.probing.watchers => 0,
-            false => (pause_ns * WATCHER_SLOWDOWN).max(WATCHER_PAUSE_MIN_NS),
+            false if number >= workload.clients + workload.probing.leader_readers => 0,
+            false => (pause_ns * LEADER_READER_SLOWDOWN).max(LEADER_READER_PAUSE_MIN_NS),
         };
         Self {
             number,

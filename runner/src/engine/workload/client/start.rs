@@ -4,7 +4,7 @@ use whitewater_history::event::EventType;
 
 use super::invocation::{Invocation, Origin};
 use super::progress::OperationProgress;
-use super::{ATTEMPT_TIMEOUT_NS, Client, ClientState, RETRY_PAUSE_NS, Step, StepContext};
+use super::{ATTEMPT_TIMEOUT_NS, Client, ClientContext, ClientState, Instruction, RETRY_PAUSE_NS};
 use crate::engine::workload::{Action, Load, Operation, Task, Work};
 
 /// One read in this many is leader-only, as from a client that tracks the leader itself.
@@ -14,20 +14,20 @@ const OPERATIONS_BEFORE_DUPLICATE: u64 = 20;
 
 impl Client {
     /// Starts the next piece of the current work.
-    pub(super) fn start_next(&mut self, context: &mut StepContext<'_>) -> Step {
+    pub(super) fn start_next(&mut self, context: &mut ClientContext<'_>) -> Instruction {
         let only_reads = self.routing.only_reads() || context.shared.load == Load::ReadOnly;
         match &mut context.shared.work {
-            Work::Nothing => Step::Idle,
+            Work::Nothing => Instruction::Idle,
 
             Work::Load if context.shared.load == Load::Stopped => {
-                Step::Wait { until_ns: context.now_ns + RETRY_PAUSE_NS }
+                Instruction::Wait { until_ns: context.now_ns + RETRY_PAUSE_NS }
             }
 
             Work::Load if self.burst.is_some() => self.continue_burst(context),
 
-            // A watcher has no node to read from until one has acknowledged a write.
-            Work::Load if self.is_watcher => {
-                match context.shared.generator.next_watcher_read(&mut self.rng) {
+            // A leader reader has no node to read from until one has acknowledged a write.
+            Work::Load if self.is_leader_reader => {
+                match context.shared.generator.next_leader_read(&mut self.rng) {
                     Some(operation) => self.invoke(context, operation, Origin::Load),
                     None => self.wait_until_due(context),
                 }
@@ -49,19 +49,19 @@ impl Client {
                     Some(request) => {
                         self.state = ClientState::AwaitingDuplicate;
                         let deadline_ns = context.now_ns + ATTEMPT_TIMEOUT_NS;
-                        Step::Send { node: self.node, request, deadline_ns }
+                        Instruction::Send { node: self.node, request, deadline_ns }
                     }
                     None => self.start_with_session(context, None),
                 }
             }
 
-            Work::List(_) if self.is_watcher || self.burst.is_some() => Step::Idle,
+            Work::List(_) if self.is_leader_reader || self.burst.is_some() => Instruction::Idle,
             Work::List(list) => match list.pop_front() {
                 Some(task) if task.operation.action.is_read_only() => {
                     self.invoke_final(context, task)
                 }
                 Some(task) => self.start_with_session(context, Some(task)),
-                None => Step::Idle,
+                None => Instruction::Idle,
             },
         }
     }
@@ -69,9 +69,9 @@ impl Client {
     /// Starts the next operation of the load.
     pub(super) fn start_generated(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         may_write: bool,
-    ) -> Step {
+    ) -> Instruction {
         if !may_write && !context.shared.generator.has_reads() {
             return self.wait_until_due(context);
         }
@@ -85,17 +85,21 @@ impl Client {
         self.invoke(context, operation, Origin::Load)
     }
 
-    pub(super) fn invoke_final(&mut self, context: &mut StepContext<'_>, task: Task) -> Step {
+    pub(super) fn invoke_final(
+        &mut self,
+        context: &mut ClientContext<'_>,
+        task: Task,
+    ) -> Instruction {
         self.invoke(context, task.operation, Origin::Final { earlier_tries: task.tried })
     }
 
     /// Records an operation's invocation, and sends its first request.
     pub(super) fn invoke(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         operation: Operation,
         origin: Origin,
-    ) -> Step {
+    ) -> Instruction {
         let invocation = self.prepare(context, operation, origin);
         self.record_and_send(context, invocation)
     }
@@ -103,7 +107,7 @@ impl Client {
     /// Chooses the node, the deadline and the command number of an operation.
     pub(super) fn prepare(
         &mut self,
-        context: &StepContext<'_>,
+        context: &ClientContext<'_>,
         mut operation: Operation,
         origin: Origin,
     ) -> Invocation {
@@ -132,8 +136,8 @@ impl Client {
             operation,
         };
         // Ordinary clients do not wait long for a probed node, which may be paused. Half of the
-        // watchers' reads do, so that some are pending when the node resumes and others are recent.
-        if invocation.is_probe() && (!self.is_watcher || self.rng.one_in(2)) {
+        // leader readers' reads do, so that some are pending when the node resumes and others are recent.
+        if invocation.is_probe() && (!self.is_leader_reader || self.rng.one_in(2)) {
             invocation.deadline_ns =
                 invocation.deadline_ns.min(context.now_ns + ATTEMPT_TIMEOUT_NS.max(patience_ns));
         }
@@ -143,9 +147,9 @@ impl Client {
     /// The invocation is recorded first, so that the operation cannot take effect before it.
     pub(super) fn record_and_send(
         &mut self,
-        context: &mut StepContext<'_>,
+        context: &mut ClientContext<'_>,
         mut invocation: Invocation,
-    ) -> Step {
+    ) -> Instruction {
         invocation.invoked_at_ns =
             context.history.event(invocation.event(self.process, EventType::Invoke));
         self.send(context.now_ns, invocation)

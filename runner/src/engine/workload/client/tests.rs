@@ -107,7 +107,7 @@ struct Script {
     shared: SharedWorkload,
     now_ns: u64,
     /// The client's current step.
-    step: Step,
+    step: Instruction,
 }
 
 impl HistoryWriter for Vec<Event> {
@@ -129,7 +129,9 @@ impl goldenscript::Runner for Script {
     ) -> Result<String, Box<dyn Error>> {
         let input = match line {
             Line::Wake => {
-                let Step::Wait { until_ns } = self.step else { return Ok(self.step(Input::Woken)) };
+                let Instruction::Wait { until_ns } = self.step else {
+                    return Ok(self.step(Input::Woken));
+                };
                 self.now_ns = self.now_ns.max(until_ns);
                 Input::Woken
             }
@@ -153,7 +155,7 @@ impl goldenscript::Runner for Script {
             Line::Wrong => definite_error(Next::GiveUp, "invalid"),
             Line::Reset => Input::Response(Err(ClientError::unreachable(true, "connection reset"))),
             Line::Silent => {
-                let Step::Send { deadline_ns, .. } = self.step else {
+                let Instruction::Send { deadline_ns, .. } = self.step else {
                     return Err(NoPendingRequest.into());
                 };
                 let timeout = Duration::from_nanos(deadline_ns - self.now_ns);
@@ -175,7 +177,7 @@ impl Script {
         let probing = Probing { reads_back_once_in: 1, ..Probing::default() };
         let plan = WorkloadPlan { keys: 2, rate: 0, probing, ..WorkloadPlan::for_tests() };
         let shared = SharedWorkload::new(&plan, 3);
-        Self { client: client(0, 3), shared, now_ns: 0, step: Step::Idle }
+        Self { client: client(0, 3), shared, now_ns: 0, step: Instruction::Idle }
     }
 
     /// Handles the commands that are not inputs to the client.
@@ -200,7 +202,7 @@ impl Script {
                         reads_back_once_in: reads_back.unwrap_or_default(),
                         trusting: trusting.unwrap_or_default(),
                         repeats_once_in: repeats.unwrap_or_default(),
-                        watchers: u32::from(*number >= setup(*number, nodes).clients),
+                        leader_readers: u32::from(*number >= setup(*number, nodes).clients),
                         sessionless: sessionless.unwrap_or_default(),
                         ..Probing::default()
                     },
@@ -253,7 +255,7 @@ impl Script {
 
     /// A response from the requested node, in term 7.
     fn answer(&self, result: Answered) -> Input {
-        let Step::Send { node, .. } = self.step else { panic!("no request is pending") };
+        let Instruction::Send { node, .. } = self.step else { panic!("no request is pending") };
         Input::Response(Ok(Reply::Single(Answer { result, node, term: Some(7) })))
     }
 
@@ -267,9 +269,11 @@ impl Script {
     fn next(&self) -> String {
         let now = self.now_ns / MILLISECOND;
         match &self.step {
-            Step::Idle => format!("{now}: rest"),
-            Step::Wait { until_ns } => format!("{now}: wait until {}", until_ns / MILLISECOND),
-            Step::Send { node, request, deadline_ns } => {
+            Instruction::Idle => format!("{now}: rest"),
+            Instruction::Wait { until_ns } => {
+                format!("{now}: wait until {}", until_ns / MILLISECOND)
+            }
+            Instruction::Send { node, request, deadline_ns } => {
                 let request = match request {
                     Call::Transaction(Transaction { steps, command, .. }) => {
                         format!("{} as {command:?}", transactions::to_history(steps, &[]))
@@ -346,7 +350,7 @@ fn grouped_clients_are_due_together_even_if_one_was_delayed() {
         let mut client = Client { due_ns: due_ms * MILLISECOND, ..Client::new(setup) };
         let now_ns = client.due_ns;
         let history = &mut Vec::new();
-        client.wait_until_due(&StepContext { now_ns, shared: &mut shared, history });
+        client.wait_until_due(&ClientContext { now_ns, shared: &mut shared, history });
         client.due_ns / MILLISECOND
     };
     assert_eq!([next_due(0, 100), next_due(2, 107)], [110, 110]);
@@ -392,7 +396,7 @@ scripts! {
     a_transaction_in_a_session_is_resent_unchanged
     a_transaction_without_a_session_is_never_sent_twice
     a_trusting_client_does_not_retry_after_an_error
-    a_watcher_reads_from_the_current_and_previous_leader
+    a_leader_reader_reads_from_the_current_and_previous_leader
     a_write_follows_a_redirect_with_the_same_command
     a_write_is_read_back_from_the_previous_leader
     an_acknowledged_write_is_resent_and_recorded_once
@@ -444,12 +448,12 @@ fn drained(responses: &[Option<&'static str>]) -> SharedWorkload {
     script.change("k1", Change::Dequeue);
     let mut responses = responses.iter();
     script.step(Input::Woken);
-    while script.step != Step::Idle {
+    while script.step != Instruction::Idle {
         let input = match &script.step {
-            Step::Send { request: Call::Single(Request::OpenSession), .. } => {
+            Instruction::Send { request: Call::Single(Request::OpenSession), .. } => {
                 script.answer(Answered::Opened(NO_SESSION))
             }
-            Step::Send { .. } => match responses.next().expect("no more dequeues") {
+            Instruction::Send { .. } => match responses.next().expect("no more dequeues") {
                 Some("") => script.answer(Answered::Value(None)),
                 Some(element) => script.answer(Answered::Value(Some((*element).into()))),
                 None => Input::Response(Err(ClientError::unreachable(true, "reset"))),
@@ -487,7 +491,7 @@ fn a_burst_client_abandons_its_first_writes_and_waits_for_its_last() {
         let mut deadlines = Vec::new();
         for _ in 0..100 {
             let input = match &script.step {
-                Step::Send { node, request, deadline_ns } => {
+                Instruction::Send { node, request, deadline_ns } => {
                     assert!(*node == 3 && request.is_write());
                     deadlines.push(*deadline_ns);
                     Input::Response(Err(ClientError::silence(true, Duration::ZERO)))
@@ -511,9 +515,9 @@ fn a_roaming_client_does_not_stay_at_a_node_that_knows_no_leader() {
         script.shared.work = Work::Load;
         for _ in 0..1_000 {
             let input = match script.step {
-                Step::Send { node: 1, .. } => definite_error(Next::Later, "no leader"),
-                Step::Send { .. } => break,
-                Step::Wait { until_ns } => {
+                Instruction::Send { node: 1, .. } => definite_error(Next::Later, "no leader"),
+                Instruction::Send { .. } => break,
+                Instruction::Wait { until_ns } => {
                     script.now_ns = until_ns;
                     Input::Woken
                 }
@@ -536,11 +540,11 @@ fn the_load_decides_which_clients_write() {
         (script.shared.work, script.shared.load) = (Work::Load, load);
         (0..200).any(|_| {
             script.step(match script.step {
-                Step::Send { .. } => definite_error(Next::Later, "no leader"),
+                Instruction::Send { .. } => definite_error(Next::Later, "no leader"),
                 _ => Input::Woken,
             });
             script.now_ns += 400 * MILLISECOND;
-            matches!(&script.step, Step::Send { request, .. } if request.is_write())
+            matches!(&script.step, Instruction::Send { request, .. } if request.is_write())
         })
     };
     let loads = [Load::ReadOnly, Load::Usual, Load::Heavy];
@@ -558,19 +562,19 @@ fn a_writer_leaves_a_minority_that_redirects_to_its_old_leader() {
         loop {
             assert!(script.now_ns < 2_500 * MILLISECOND, "it stays with n{old} and n{follower}");
             let input = match script.step {
-                Step::Send { node, .. } if node != old && node != follower => break,
-                Step::Send { node, deadline_ns, .. } if node == old => {
+                Instruction::Send { node, .. } if node != old && node != follower => break,
+                Instruction::Send { node, deadline_ns, .. } if node == old => {
                     script.now_ns = deadline_ns;
                     Input::Response(Err(ClientError::silence(true, Duration::ZERO)))
                 }
-                Step::Send { .. } => {
+                Instruction::Send { .. } => {
                     definite_error(Next::Leader { node: old, address: String::new() }, "redirect")
                 }
-                Step::Wait { until_ns } => {
+                Instruction::Wait { until_ns } => {
                     script.now_ns = script.now_ns.max(until_ns);
                     Input::Woken
                 }
-                Step::Idle => unreachable!("the load has no end"),
+                Instruction::Idle => unreachable!("the load has no end"),
             };
             script.step(input);
         }

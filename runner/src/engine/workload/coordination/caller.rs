@@ -8,7 +8,7 @@ use whitewater_target::{ClientError, Next};
 use super::shared::{Coordination, MARGIN_NS, RequestTally};
 use crate::engine::record::HistoryWriter;
 use crate::engine::rng::SeededRng;
-use crate::engine::workload::{Call, Step};
+use crate::engine::workload::{Call, Instruction};
 
 /// The pause after an error.
 pub(super) const RETRY_PAUSE_NS: u64 = 30 * MILLISECOND;
@@ -78,7 +78,7 @@ impl Turn<'_> {
     }
 
     /// Records and sends a request that has one response.
-    pub(super) fn call(&mut self, entry: Entry, request: Request) -> Step {
+    pub(super) fn call(&mut self, entry: Entry, request: Request) -> Instruction {
         self.begin(entry);
         let is_hasty = self.shared.finish.is_none() && self.one_in(2);
         self.send(
@@ -92,7 +92,7 @@ impl Turn<'_> {
     }
 
     /// Deletes a key, or puts a new value.
-    pub(super) fn write(&mut self, key: String, is_delete: bool) -> Step {
+    pub(super) fn write(&mut self, key: String, is_delete: bool) -> Instruction {
         self.shared.writes += 1;
         let value = self.shared.writes.to_string();
         match is_delete {
@@ -104,16 +104,16 @@ impl Turn<'_> {
         }
     }
 
-    pub(super) fn send(&self, request: Request, timeout_ns: u64) -> Step {
-        Step::Send {
+    pub(super) fn send(&self, request: Request, timeout_ns: u64) -> Instruction {
+        Instruction::Send {
             node: self.caller.node,
             request: Call::Coordinate(request),
             deadline_ns: self.now_ns + timeout_ns.max(self.patience_ns),
         }
     }
 
-    pub(super) fn wait(&self, for_ns: u64) -> Step {
-        Step::Wait { until_ns: self.now_ns + for_ns }
+    pub(super) fn wait(&self, for_ns: u64) -> Instruction {
+        Instruction::Wait { until_ns: self.now_ns + for_ns }
     }
 
     /// Records the outcome of [`Self::call`]. Returns `None` after an error.

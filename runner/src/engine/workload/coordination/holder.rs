@@ -11,7 +11,7 @@ use whitewater_target::{ClientError, Next};
 use super::Role;
 use super::caller::{RETRY_PAUSE_NS, Turn};
 use super::shared::{Finish, MARGIN_NS};
-use crate::engine::workload::Step;
+use crate::engine::workload::Instruction;
 
 /// Many servers restart all timers at each election, so an abandoned lock can stay held for as long as the faults last.
 /// With this many locks, holders still find a free one.
@@ -157,9 +157,9 @@ impl Holder {
 }
 
 impl Role for Holder {
-    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Instruction {
         if turn.shared.finish.is_some_and(|it| !self.wind_down(turn, it)) {
-            return Step::Idle;
+            return Instruction::Idle;
         }
         if turn.now_ns < self.due_ns {
             return turn.wait((self.due_ns - turn.now_ns).min(MARGIN_NS / 10));

@@ -15,7 +15,7 @@ use whitewater_checker::internal::coordination::{Entry, Record, Start};
 use whitewater_target::coordination::Response;
 use whitewater_target::{ClientError, Reads};
 
-use super::{Actor, Input, Reply, SharedWorkload, Step, Work};
+use super::{Actor, Input, Instruction, Reply, SharedWorkload, Work};
 use crate::engine::record::HistoryWriter;
 use crate::engine::rng::SeededRng;
 use crate::engine::workload::ClientPlan;
@@ -36,8 +36,8 @@ const HOLDERS: [(Rivalry, usize); 3] =
 
 /// What one kind of client does.
 trait Role: Send + std::fmt::Debug {
-    /// Returns [`Step::Idle`] when it has finished for good.
-    fn act(&mut self, turn: &mut Turn<'_>) -> Step;
+    /// Returns [`Instruction::Idle`] when it has finished for good.
+    fn act(&mut self, turn: &mut Turn<'_>) -> Instruction;
 
     /// Handles a response, and returns how long to wait before the next action.
     fn learn(&mut self, turn: &mut Turn<'_>, response: Result<Response, ClientError>) -> u64;
@@ -111,8 +111,8 @@ impl Actor for Participant {
         input: Input,
         shared: &mut SharedWorkload,
         history: &mut dyn HistoryWriter,
-    ) -> Step {
-        let Some(role) = &mut self.role else { return Step::Idle };
+    ) -> Instruction {
+        let Some(role) = &mut self.role else { return Instruction::Idle };
         let (number, patience_ns) =
             (self.caller.number, shared.patience.least(self.caller.timeout_ns));
         let (is_working, is_quiet) = (shared.work == Work::Load, !shared.load.has_writes());
@@ -125,10 +125,10 @@ impl Actor for Participant {
         let turn =
             &mut Turn { now_ns, patience_ns, is_quiet, caller: &mut self.caller, shared, history };
         let response = match input {
-            Input::Woken if !is_working => return Step::Idle,
+            Input::Woken if !is_working => return Instruction::Idle,
             Input::Woken => {
                 let step = role.act(turn);
-                if step == Step::Idle {
+                if step == Instruction::Idle {
                     turn.shared.active.remove(&number);
                     self.role = None;
                 }
@@ -139,6 +139,6 @@ impl Actor for Participant {
             Input::Response(Err(error)) => Err(error),
         };
         turn.count(&response);
-        Step::Wait { until_ns: now_ns + role.learn(turn, response) }
+        Instruction::Wait { until_ns: now_ns + role.learn(turn, response) }
     }
 }

@@ -13,7 +13,7 @@ use super::Role;
 use super::caller::{RETRY_PAUSE_NS, Turn};
 use super::shared::{MARGIN_NS, RequestTally, Wakeup};
 use super::watcher::{WAIT_NS, Watcher};
-use crate::engine::workload::Step;
+use crate::engine::workload::Instruction;
 
 /// The time for a poll to reach its node. A write that comes first has nobody to wake.
 const HEAD_START_NS: u64 = 300 * MILLISECOND;
@@ -54,7 +54,7 @@ impl Sleeper {
         }
     }
 
-    fn ask_for_next(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn ask_for_next(&mut self, turn: &mut Turn<'_>) -> Instruction {
         let has_deletes = tally(turn, &Entry::Delete { key: String::new() }).successes > 0;
         let writes = if self.is_prefix { PREFIX_WRITES } else { KEY_WRITES };
         let next = writes.get(self.asked).filter(|(_, is_delete)| has_deletes || !is_delete);
@@ -65,15 +65,15 @@ impl Sleeper {
         turn.wait(0)
     }
 
-    fn end(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn end(&mut self, turn: &mut Turn<'_>) -> Instruction {
         self.watcher.close(turn, Entry::Closed);
         turn.shared.sleepers.remove(&turn.caller.number);
-        Step::Idle
+        Instruction::Idle
     }
 }
 
 impl Role for Sleeper {
-    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Instruction {
         let number = turn.caller.number;
         let wakeup = *turn.shared.sleepers.entry(number).or_default();
         let Some(finish) = turn.shared.finish else { return turn.wait(WAIT_NS) };
@@ -124,12 +124,12 @@ pub(super) struct Waker {
 }
 
 impl Role for Waker {
-    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Instruction {
         if turn.shared.finish.is_none() {
             return turn.wait(WAIT_NS);
         }
         if turn.shared.sleepers.is_empty() {
-            return Step::Idle;
+            return Instruction::Idle;
         }
         let mut wakeups =
             turn.shared.sleepers.iter().filter_map(|(number, it)| Some((*number, (*it)?)));

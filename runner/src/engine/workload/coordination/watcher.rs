@@ -16,7 +16,7 @@ use whitewater_target::{ClientError, Next};
 use super::Role;
 use super::caller::{RETRY_PAUSE_NS, Turn};
 use super::shared::{Finish, KEYS, MARGIN_NS};
-use crate::engine::workload::Step;
+use crate::engine::workload::Instruction;
 
 const PREFIXES: [&str; 3] = ["watch-", "watch-a", "watch-b"];
 pub(super) const WAIT_NS: u64 = 200 * MILLISECOND;
@@ -89,7 +89,7 @@ impl Watcher {
     }
 
     /// Asks for the next notifications, in a new watch if none is open.
-    pub(super) fn poll(&mut self, turn: &mut Turn<'_>, wait_ns: u64) -> Step {
+    pub(super) fn poll(&mut self, turn: &mut Turn<'_>, wait_ns: u64) -> Instruction {
         let open = self.open.take().unwrap_or_else(|| self.open(turn));
         self.watch.wants_progress = open.asks_for_progress && turn.one_in(4);
         (self.open, self.watch.wait) = (Some(open), Duration::from_nanos(wait_ns));
@@ -272,10 +272,10 @@ fn next_revision(turn: &Turn<'_>) -> u64 {
 }
 
 impl Role for Watcher {
-    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Instruction {
         if self.has_failed || turn.shared.finish.is_some_and(|it| self.is_done(turn, it)) {
             self.close(turn, Entry::Closed);
-            return Step::Idle;
+            return Instruction::Idle;
         }
         match (&self.open, turn.shared.finish) {
             // After lost packets, TCP may wait for minutes. Only a new connection shows whether the node is stuck.

@@ -10,7 +10,7 @@ use whitewater_target::coordination::{Request, Response};
 use super::Role;
 use super::caller::{RETRY_PAUSE_NS, Turn};
 use super::shared::KEYS;
-use crate::engine::workload::Step;
+use crate::engine::workload::Instruction;
 
 const DELETE_ONCE_IN: u64 = 3;
 /// Watches and compactions go back by at most this many writes.
@@ -42,7 +42,7 @@ impl Writer {
 }
 
 impl Role for Writer {
-    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Instruction {
         // A delete may have no revision or no event, so a watcher cannot wait for it. Each key therefore ends with a put.
         let ending = turn.shared.finish.filter(|it| turn.now_ns > it.since_ns + LAST_WRITES_NS);
         let restored = ending
@@ -50,7 +50,7 @@ impl Role for Writer {
             .and(self.deleted.first().copied());
         if ending.is_some() && restored.is_none() {
             turn.shared.writers.remove(&turn.caller.number);
-            return Step::Idle;
+            return Instruction::Idle;
         }
         turn.shared.writers.insert(turn.caller.number);
         if turn.is_quiet {
@@ -86,9 +86,9 @@ pub(super) struct Compactor {
 }
 
 impl Role for Compactor {
-    fn act(&mut self, turn: &mut Turn<'_>) -> Step {
+    fn act(&mut self, turn: &mut Turn<'_>) -> Instruction {
         if turn.shared.finish.is_some() {
-            return Step::Idle;
+            return Instruction::Idle;
         }
         let is_due = turn.now_ns >= self.due_ns && !turn.is_quiet;
         let Some(revision) = turn.past_revision().filter(|_| is_due) else {

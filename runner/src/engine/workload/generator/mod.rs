@@ -285,10 +285,10 @@ impl Generator {
         }
     }
 
-    /// A watcher's next read, sent to the node that most recently acknowledged a write or to its
+    /// A leader reader's next read, sent to the node that most recently acknowledged a write or to its
     /// predecessor. A paused leader thus has connections from before the election, and gets reads on
     /// them of values that it cannot know. Returns `None` if there is no such node.
-    pub(crate) fn next_watcher_read(&mut self, rng: &mut SeededRng) -> Option<Operation> {
+    pub(crate) fn next_leader_read(&mut self, rng: &mut SeededRng) -> Option<Operation> {
         let Acknowledged { node, node_before, .. } = self.acknowledged;
         let node = node_before.filter(|_| rng.one_in(2)).or(node);
         let node = node.filter(|_| self.has_reads())?;
