@@ -27,6 +27,18 @@ impl Stream {
     }
 }
 
+/// The value of a named choice for a seed. Each name has a stream of its own.
+///
+/// People run seeds from 1 on, and a few independent draws often miss a value or repeat one. So each
+/// block of as many seeds as there are values has every value once, in a random order.
+pub(crate) fn stratified<T: Clone>(seed: u64, name: &str, values: &[T]) -> T {
+    let (position, count) = (seed.wrapping_sub(1), values.len() as u64);
+    let mut order = values.to_vec();
+    SeededRng::new(position / count, 1 << 32 | u64::from(crc32fast::hash(name.as_bytes())))
+        .shuffle(&mut order);
+    order.swap_remove((position % count) as usize)
+}
+
 /// A deterministic random number generator.
 #[derive(Debug)]
 pub(crate) struct SeededRng(ChaCha8Rng);
@@ -131,5 +143,12 @@ mod tests {
         assert_eq!(items, (0..50).collect::<Vec<_>>());
         let seen: std::collections::BTreeSet<u64> = (0..100).map(|_| rng.between(3, 5)).collect();
         assert_eq!(seen.into_iter().collect::<Vec<_>>(), [3, 4, 5]);
+    }
+
+    #[test]
+    fn each_block_of_seeds_has_every_value_once() {
+        let drawn = Vec::from_iter((1..=300).map(|seed| stratified(seed, "it", &[1, 2, 4])));
+        assert!(drawn.chunks(3).all(|block| block.iter().sum::<u32>() == 7));
+        assert_eq!(std::collections::BTreeSet::from_iter(drawn.chunks(3)).len(), 6);
     }
 }

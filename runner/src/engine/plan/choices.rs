@@ -10,7 +10,7 @@ use whitewater_target::description::suggest_names;
 
 use super::Plan;
 use super::server_settings::snapshot_interval;
-use crate::engine::rng::SeededRng;
+use crate::engine::rng::stratified;
 
 /// The values of the built-in settings, unless the target lists others. The size of the cluster is not
 /// among them, because a target file may depend on it.
@@ -63,10 +63,8 @@ pub(super) fn validate(chosen: &Chosen, listed: &Choices) -> Result<(), ChoiceEr
 
 /// Each setting has its own stream, so fixing or adding one does not change what a seed draws for the others.
 pub(super) fn draw(seed: u64, listed: &Choices, fixed: &Chosen) -> Chosen {
-    let draw = |(name, mut values): (String, Vec<String>)| {
-        let stream = 1 << 32 | u64::from(crc32fast::hash(name.as_bytes()));
-        (name, values.swap_remove(SeededRng::new(seed, stream).index(values.len())))
-    };
+    let draw =
+        |(name, values): (String, Vec<String>)| (name.clone(), stratified(seed, &name, &values));
     let mut chosen: Chosen =
         with_usual(listed).into_iter().map(draw).chain(fixed.clone()).collect();
     let [entries, bytes] =

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::engine::nemesis::effects::{EFFECTS, Impact, NamedEffect};
 use crate::engine::nemesis::{FAMILIES, Role};
-use crate::engine::rng::{SeededRng, Stream};
+use crate::engine::rng::{SeededRng, Stream, stratified};
 use crate::engine::workload::Load;
 
 /// Each is a largest minority, so the rest is a bare majority.
@@ -120,15 +120,15 @@ impl Mix {
         victims.0.iter_mut().filter(|it| Role::count(it.0, 3) == 1).for_each(|it| it.1 *= 3);
         let shares = [
             (Source::Library, 60),
-            (Source::Crashes, rng.choose(&[5, 10, 15, 30])),
-            (Source::Composed, rng.choose(&[10, 20, 20, 40, 60, 300])),
+            (Source::Crashes, stratified(seed, "crashes", &[5, 10, 15, 30])),
+            (Source::Composed, stratified(seed, "composed", &[10, 20, 20, 40, 60, 300])),
             (Source::Single, 3),
         ];
         Self {
             shares: shares.into(),
             families: FAMILIES.iter().map(|it| (it.name, rng.choose(&[1, 2, 4]))).collect(),
-            core_weight: rng.choose(&[1, 8, 16, 32]),
-            mutated_percent: rng.choose(&[10, 20, 30, 70]),
+            core_weight: stratified(seed, "core", &[1, 8, 16, 32]),
+            mutated_percent: stratified(seed, "mutated", &[10, 20, 30, 70]),
             effects,
             victims,
             occasions: Weights::subset(
@@ -149,7 +149,7 @@ impl Mix {
             overlap_percent: rng.between(10, 70),
             long_percent: rng.between(10, 50),
             occasions_max: rng.between(1, 4),
-            has_flood: rng.one_in(2),
+            has_flood: stratified(seed, "flood", &[false, true]),
         }
     }
 }
