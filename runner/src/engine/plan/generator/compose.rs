@@ -87,7 +87,8 @@ impl Generator<'_> {
         faults: &mut Vec<PlannedFault>,
     ) -> Option<()> {
         use TriggerKind::*;
-        let soon_ms = SOON_MS + self.available.cluster.timing.boot_ms;
+        // A leader backs off from a follower that was down, for up to about an election.
+        let soon_ms = SOON_MS + self.available.cluster.timing.boot_ms + self.elections_ms(1.0, 1.0);
         let (events, within_ms): (&[_], _) = match occasion {
             Occasion::Any | Occasion::Request => (&[Append, Sync, Step, NewFile], SOON_MS),
             Occasion::Election => {
@@ -118,6 +119,8 @@ impl Generator<'_> {
                 if must_recur { &[Impact::Crash] } else { ANY },
                 fault.stage_number() + 1,
             )?;
+            // A node that is held in a window has no next write to crash in.
+            inside.at_once = impact(&inside) == Impact::Crash;
             if must_recur || self.rng.one_in(3) {
                 inside.stage_mut().roles = vec![Role::Previous];
             }
