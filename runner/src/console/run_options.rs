@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use whitewater_checker::internal::StartedBy;
 use whitewater_checker::internal::{FaultCoverage, text_of};
-use whitewater_checker::store::run_folder::RunLine;
 use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
 
 use crate::console::exit::{SetupError, usage};
@@ -18,15 +17,11 @@ use crate::console::flags::{
 };
 use crate::console::invocation::program;
 use crate::console::plan_file::{read_plan, read_program};
-use crate::console::progress::print_error;
 use crate::engine::error::reason;
 use crate::engine::nemesis::{Requirement, family};
-use crate::engine::plan::for_target::{
-    PlanOptions, check_fits, complete_plan, generate_plan, random_seed,
-};
+use crate::engine::plan::for_target::{check_fits, complete_plan, generate_plan, random_seed};
 use crate::engine::plan::{Plan, ServerSettings};
 use crate::engine::run::{Recipe, RunConfig, relative_to_cwd};
-use crate::sim::search;
 
 /// The flags whose files are part of a [`Recipe`].
 const FILE_FLAGS: [&str; 3] = ["plan", "covered", "program"];
@@ -127,7 +122,6 @@ pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<d
     }
     let plan = match &arguments.plan {
         Some(path) => read_plan(path)?,
-        None if arguments.search => search_plan(arguments, &options, &*target)?,
         None => generate_plan(&options, &*target, arguments.seed.unwrap_or_else(random_seed))?,
     };
     let plan = complete_plan(plan, &options, &*target)?;
@@ -136,33 +130,6 @@ pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<d
 
 pub(crate) fn load_target(name: &str, build: &ServerBuild) -> Result<Arc<dyn Target>, SetupError> {
     by_name(name, build).map_err(SetupError::Usage)
-}
-
-/// Picks the candidate plan most likely to reach states that no run in the runs folder has covered.
-fn search_plan(
-    arguments: &RunArguments,
-    options: &PlanOptions,
-    target: &dyn Target,
-) -> anyhow::Result<Plan> {
-    let seed = arguments.seed.unwrap_or_else(random_seed);
-    let seeds = search::candidates(seed);
-    let plans = seeds.map(|seed| generate_plan(options, target, seed));
-    let plans = plans.collect::<Result<Vec<_>, _>>()?;
-    let earlier = RunLine::read_all(&arguments.store.runs_dir, &mut Vec::new())?;
-    let seen = earlier.into_iter().flat_map(|run| run.figures.situations).collect();
-    let found = search::choose(plans, &seen);
-    let (plan, forecast) = found.expect("there is a plan for each seed");
-    if !arguments.quiet {
-        print_error(&format!(
-            "search: simulated {} plans and chose seed {}, which adds the most coverage: {} of \
-             its {} cluster states are new",
-            search::CANDIDATES,
-            plan.seed,
-            forecast.new,
-            forecast.covered,
-        ));
-    }
-    Ok(plan)
 }
 
 /// Makes a path absolute without resolving symlinks, because an interpreter finds its packages
@@ -197,6 +164,9 @@ fn repeating_flags(arguments: &RunArguments, plan: &Plan) -> ExplicitFlags {
         let filled =
             PLAN_FLAGS.into_iter().filter(|key| *key != "time" || !arguments.ends_with_program());
         given.fill_defaults(&flags::RUN, &Vec::from_iter(filled));
+        if let Some(file) = arguments.covered.as_ref().and_then(|it| it.canonicalize().ok()) {
+            given.set("covered", relative_to_cwd(&file).display());
+        }
         given.set("seed", plan.seed);
         given.set("nodes", plan.nodes);
         given.set("rate", arguments.rate);

@@ -16,14 +16,10 @@ mod host;
 mod network;
 mod record;
 mod rng;
-pub(crate) mod search;
 mod volume;
 mod world;
 
-use std::collections::BTreeSet;
-
 use whitewater_checker::internal::coordination::check_recorded_with;
-use whitewater_checker::store::statistics::{Recording as Cluster, StateCoverage, Statistics};
 use whitewater_checker::{Options, Recorded};
 use whitewater_history::analysis::Analysis;
 use whitewater_server::AnyMutant;
@@ -56,13 +52,6 @@ impl Simulated {
     pub(crate) fn hash(&self) -> u64 {
         self.recording.hash()
     }
-
-    /// The state coverage of the run.
-    pub(crate) fn state_coverage(&self) -> StateCoverage {
-        let Recording { trace, processes, .. } = &self.recording;
-        let faults = &self.recording.fault_records();
-        Statistics::of_recording(&Cluster::of_cluster(trace, processes, faults)).situations
-    }
 }
 
 pub(crate) fn simulate(plan: &Plan, mutant: Option<AnyMutant>) -> Simulated {
@@ -84,11 +73,6 @@ fn run_world(plan: &Plan, mutant: Option<AnyMutant>, journals: Option<Journals>)
     // Running processes flush their journals when they are dropped.
     drop(world);
     Simulated { recording, ending, log, journals, simulated_ns, events: happened }
-}
-
-/// Simulates a plan and returns the names of the cluster states that it covers.
-pub(crate) fn covered_states(plan: &Plan) -> BTreeSet<String> {
-    simulate(plan, None).state_coverage().met
 }
 
 /// Checks a run with the same checker as real runs, but in memory.

@@ -75,3 +75,17 @@ fn a_program_that_did_not_happen_as_written_does_not_pass() {
     let stderr = run(&bench, "kill n1\nkill n4", "").expect(2).stderr;
     assert!(stderr.contains("it.faults:2"), "{stderr}");
 }
+
+#[test]
+fn a_search_learns_from_stored_runs_and_its_command_names_what_it_has_learned() {
+    let bench = Bench::new();
+    let read = |name| -> serde_json::Value {
+        serde_json::from_slice(&fs::read(bench.latest().join(name)).unwrap()).unwrap()
+    };
+    run(&bench, "sequence takeover {\nkill chosen for 100ms\n}", "").expect(0);
+    bench
+        .run_decided("--target black-box --nodes 3 --seed 1 --rate 200 --time 10s --search")
+        .expect(0);
+    assert!(read("plan.json")["covered"]["sequences"]["takeover"].as_u64().unwrap() > 0);
+    assert!(read("run.json")["settings"]["command"].as_str().unwrap().contains("/covered/"));
+}

@@ -93,8 +93,7 @@ pub(crate) struct NightlyArguments {
     /// they expire
     #[arg(long, help_heading = "Campaign")]
     allow_known: bool,
-    /// Choose each new plan as `run --search` does, to reach cluster states that no campaign has
-    /// covered
+    /// Not needed: every campaign prefers what earlier runs have not covered
     #[arg(long, help_heading = "Campaign")]
     search: bool,
     /// Length of every run's fault phase, overriding the configuration file
@@ -571,7 +570,6 @@ impl Driver<'_> {
             Some(plan) => format!("--plan={}", plan.display()),
             None => format!("--seed={}", run.seed),
         });
-        words.extend(self.agenda.is_searched(run).then(|| "--search".to_owned()));
         if let Some(target) = self.covered_target(run).filter(|_| run.again.is_none()) {
             match self.coverage.write_for(&target, (&run.scenario, run.seed), &self.folder()) {
                 Ok(file) => words.extend(file.map(|it| format!("--covered={}", it.display()))),

@@ -108,7 +108,7 @@ impl CampaignPlan {
         self.scenarios.iter().find(|scenario| scenario.name == name)
     }
 
-    /// Whether the run's plan is chosen by search. Controls and retries keep their plans.
+    /// Whether the run's record has a `chosen_seed`, which programs expect with `--search`.
     pub(crate) fn is_searched(&self, run: &CampaignRun) -> bool {
         self.searches && is_new(run)
     }

@@ -2,6 +2,7 @@
 
 mod display;
 mod interrupt;
+mod search;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -79,7 +80,7 @@ pub(crate) fn continue_under_tracer() {
 
 fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
     arguments.tier.acquire_privileges()?;
-    let mut config = run_config(arguments)?;
+    let mut config = run_config(&search::resolved(arguments)?)?;
     arguments.tier.leave_host_network()?;
     let display = Arc::new(Mutex::new(Display::new(arguments.verbosity())));
     if arguments.journal {

@@ -29,7 +29,7 @@ use crate::engine::run::{KeepData, RunOptions};
 use crate::engine::timing::{DurationError, parse_duration as duration};
 use crate::engine::workload;
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_help = RUN_EXAMPLES)]
 pub(crate) struct RunArguments {
     #[command(flatten)]
@@ -47,8 +47,7 @@ pub(crate) struct RunArguments {
     /// This lowers the default --rate to 200
     #[arg(long, env = "WHITEWATER_DETERMINISTIC", help_heading = "Faults")]
     pub(crate) deterministic: bool,
-    /// Generate several plans, simulate them, and run the one that reaches the most cluster states
-    /// not yet covered by the runs in --runs-dir
+    /// Like --covered, with the total of this target's runs in --runs-dir
     #[arg(long, conflicts_with = "plan", help_heading = "Faults")]
     pub(crate) search: bool,
     /// Prefer the fault sequences and durability steps that this coverage.json of an earlier run lacks
