@@ -346,6 +346,18 @@ impl Plan {
         }
     }
 
+    /// Adds crashes and partitions at Raft events throughout the fault phase. The simulator can afford the
+    /// many seeds that such noise needs.
+    pub(crate) fn add_background_faults(&mut self) {
+        let cluster = self.cluster();
+        let names = self.families.iter().chain(&self.extras);
+        let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
+        let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
+        self.faults.extend(generator.at_events(&(cluster.gap_ms()..self.time_ms)));
+        self.faults.sort_by_key(|fault| fault.at_ms);
+        self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+    }
+
     fn drop_unused_extras(&mut self) {
         let used: Vec<_> = self.faults.iter().filter_map(|it| find(&it.fault)).collect();
         self.extras.retain(|name| used.iter().any(|(family, _)| family.name == name));

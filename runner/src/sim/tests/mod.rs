@@ -165,7 +165,10 @@ fn every_injected_fault_is_in_the_plan() {
         let count = |seed| {
             let plan = batch.plan(seed).unwrap();
             assert_eq!((plan.is_calm, plan.validate()), (is_calm, Ok(())));
-            assert_eq!(simulate(&plan, None).recording.faults.len(), plan.faults.len());
+            assert_eq!(
+                simulate(&plan, None).recording.faults.len(),
+                plan.faults.iter().filter(|it| !it.is_wait()).count()
+            );
             plan.faults.len()
         };
         batch.seeds.clone().map(count).sum::<usize>()

@@ -67,7 +67,7 @@ impl Generator<'_> {
     }
 
     /// Short faults on the node of an event, such as a vote, that a sequence happens to cause.
-    fn at_events(&mut self, span_ms: &Range<u64>) -> Vec<PlannedFault> {
+    pub(in crate::engine::plan) fn at_events(&mut self, span_ms: &Range<u64>) -> Vec<PlannedFault> {
         use TriggerKind::*;
         let (mut faults, mut at_ms) = (Vec::new(), span_ms.start);
         while let Some(mut fault) = self.statement(&[Impact::Crash, Impact::Absence], 0) {
@@ -86,7 +86,8 @@ impl Generator<'_> {
                 ],
                 within_ms,
             );
-            let fault = PlannedFault { at_ms, stage: None, until_failover: None, ..fault };
+            let fault =
+                PlannedFault { at_ms, stage: None, until_failover: None, optional: true, ..fault };
             if fault.end_ms() > span_ms.end {
                 break;
             }
