@@ -17,6 +17,8 @@ use crate::engine::timing::Timing;
 
 /// A run of at least this length is extended if the restarts or a family would otherwise be missing.
 const FULL_RUN_MS: u64 = 30_000;
+/// The time for the short fault of a missing family, without a restart.
+const BRIEF_MS: u64 = 500;
 /// The schedule is full when this many sequences in a row have not fitted.
 const MISFITS_MAX: u32 = 10;
 
@@ -49,6 +51,9 @@ impl Schedule<'_> {
             if self.timeline.at_ms >= from_ms.midpoint(end_ms) || misfits > 0 {
                 self.add_missing(extended_ms);
             }
+            // A long sequence must not take the time of the missing families.
+            let end_ms =
+                end_ms.saturating_sub(self.missing.len() as u64 * (BRIEF_MS + self.timing.boot_ms));
             if self.timeline.at_ms >= from_ms + end_ms.saturating_sub(from_ms) / 4
                 && time_ms >= FULL_RUN_MS
                 && std::mem::take(&mut self.generator.mix.has_flood)

@@ -318,12 +318,13 @@ fn requested_families_share_the_time() {
         })
         .unwrap();
         let sequences = sequences_of(&plan);
-        let own = sequences
-            .windows(2)
-            .filter(|pair| pair[0].iter().any(|it| it.fault.starts_with(family)));
-        let own_ms: u64 = own.map(|pair| pair[1][0].at_ms - pair[0][0].at_ms).sum();
-        // The sequences that were drawn for kills can have the other family too.
-        assert!((20_000..50_000).contains(&own_ms), "seed {seed}: {own_ms} ms of {family}");
+        for family in ["kill", family] {
+            let own = sequences
+                .windows(2)
+                .filter(|pair| pair[0].iter().any(|it| it.fault.starts_with(family)));
+            let own_ms: u64 = own.map(|pair| pair[1][0].at_ms - pair[0][0].at_ms).sum();
+            assert!(own_ms >= 20_000, "seed {seed}: {own_ms} ms of {family}");
+        }
     }
 }
 
@@ -392,7 +393,7 @@ fn a_slow_server_gets_every_family_within_the_time() {
         let plan = measured(seed, nodes, (1_500, 500));
         assert_eq!((plan.validate(), &plan.provisional), (Ok(()), &None));
         assert!(plan.extras.len() >= 6, "seed {seed}: {:?}", plan.extras);
-        assert!(plan.faults.iter().all(|it| it.end_ms() <= plan.time_ms));
+        assert!(plan.faults.iter().all(|it| it.end_ms() <= plan.time_ms), "seed {seed}");
     }
 }
 
