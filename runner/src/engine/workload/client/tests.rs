@@ -387,6 +387,7 @@ scripts! {
     a_failed_session_is_not_retried_immediately
     a_final_operation_is_tried_three_times
     a_final_write_is_never_sent_without_a_session
+    a_leader_reader_reads_from_the_current_and_previous_leader
     a_pinned_client_only_reads_and_waits_for_its_node
     a_pinned_client_returns_to_its_node
     a_refused_write_fails_with_its_reason
@@ -396,7 +397,6 @@ scripts! {
     a_transaction_in_a_session_is_resent_unchanged
     a_transaction_without_a_session_is_never_sent_twice
     a_trusting_client_does_not_retry_after_an_error
-    a_leader_reader_reads_from_the_current_and_previous_leader
     a_write_follows_a_redirect_with_the_same_command
     a_write_is_read_back_from_the_previous_leader
     an_acknowledged_write_is_resent_and_recorded_once
