@@ -268,11 +268,18 @@ impl Run<'_> {
             value_bytes,
         };
         if kinds != DataKinds::default() {
-            let mut probe =
-                DataProbe { connections: self.context.connections(0), node, notes: Vec::new() };
+            let mut probe = DataProbe {
+                connections: self.context.connections(0),
+                node,
+                notes: Vec::new(),
+                damaged_bytes: None,
+            };
             kinds = probe.accepted(kinds).await;
             probe.notes.iter().for_each(|note| self.progress.info(note));
             log.notes.extend(probe.notes);
+            log.incomplete.extend(probe.damaged_bytes.map(|bytes| {
+                format!("before the faults, the server acknowledged a value of {bytes} bytes and returned another one")
+            }));
         }
         self.clients
             .with_shared(|it| it.generator.cold = ColdKeys::new(keys, kinds, self.plan.time_ms));

@@ -39,6 +39,8 @@ pub(crate) struct DataProbe {
     pub(crate) node: u32,
     /// For each kind of data that is left out, a sentence with the reason.
     pub(crate) notes: Vec<String>,
+    /// The length of a value that the server has acknowledged and damaged.
+    pub(crate) damaged_bytes: Option<usize>,
 }
 
 impl DataProbe {
@@ -75,8 +77,11 @@ impl DataProbe {
             let result = self.store(&length.to_string(), Some(padded(1, length))).await;
             self.overwrite(&length.to_string()).await;
             let result = match result {
-                // The server has acknowledged a value and damaged it. The workload will get that into the history.
-                Err(Refusal::Different) if largest > 0 => return length,
+                // The workload is likely to get the same damage into the history.
+                Err(Refusal::Different) if largest > 0 => {
+                    self.damaged_bytes = Some(length);
+                    return length;
+                }
                 Ok(time) if time > 2 * usual + SLOWDOWN_MAX => Err(Refusal::Slow(time)),
                 other => other,
             };
@@ -115,6 +120,7 @@ impl DataProbe {
             refusal = match self.ask(Request::Get { key: key.clone(), leader_only: false }).await? {
                 Answered::Value(stored) if stored == value => return Ok(time),
                 Answered::Value(None) => Refusal::Absent,
+                Answered::Value(Some(stored)) if stored.is_empty() => Refusal::Absent,
                 _ => Refusal::Different,
             };
             sleep(RETRY_PAUSE).await;

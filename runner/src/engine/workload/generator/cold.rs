@@ -47,6 +47,8 @@ pub(crate) struct ColdKeys {
     large_due_ns: u64,
     /// The part of `time_ns` that the large writes have used up.
     large_spent_ns: u64,
+    /// The large keys take turns, and each is read before it is overwritten.
+    large_operations: usize,
 }
 
 impl ColdKeys {
@@ -54,13 +56,14 @@ impl ColdKeys {
         Self { keys, kinds, time_ns: time_ms.max(PACED_MS) * MILLISECOND, ..Self::default() }
     }
 
-    /// The key and the change that are due, if any. `fresh` is an unused number.
+    /// The key and the change that are due, if any. Without a change, the key is to be read.
+    /// `fresh` is an unused number.
     pub(super) fn next(
         &mut self,
         now_ns: u64,
         fresh: u64,
         rng: &mut SeededRng,
-    ) -> Option<(String, Change)> {
+    ) -> Option<(String, Option<Change>)> {
         let is_large_due = self.kinds.value_bytes > SMALL_BYTES
             && now_ns >= self.large_due_ns
             && self.large_spent_ns < self.time_ns;
@@ -77,17 +80,22 @@ impl ColdKeys {
         })
     }
 
-    fn large(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Change) {
+    fn large(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Option<Change>) {
+        let key = format!("k{}", LARGE_BASE + 1 + self.large_operations / 2 % LARGE_KEYS);
+        self.large_operations += 1;
+        if self.large_operations.is_multiple_of(2) {
+            return (key, None);
+        }
         let longest = self.kinds.value_bytes >> rng.choose(&[0, 0, 0, 1, 3, 6]);
         let length = longest - rng.index(longest / 4 + 1);
         let share_ns = self.time_ns / LARGE_WRITES_MAX.min(LARGE_TOTAL_BYTES / length as u64);
         // Writes pause whenever the cluster is down, so they go twice as fast while it is not.
         self.large_due_ns = now_ns + rng.between(0, share_ns);
         self.large_spent_ns += share_ns;
-        (format!("k{}", LARGE_BASE + 1 + rng.index(LARGE_KEYS)), Change::Put(padded(fresh, length)))
+        (key, Some(Change::Put(padded(fresh, length))))
     }
 
-    fn small(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Change) {
+    fn small(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Option<Change>) {
         self.small_due_ns = now_ns + self.time_ns / (3 * self.keys);
         // Keys pile up before they change again, so that a snapshot is often taken in between.
         let is_new = self.created < self.keys
@@ -106,7 +114,7 @@ impl ColdKeys {
             0 => Change::Put(bytes(fresh)),
             longest => Change::Put(padded(fresh, 1 + rng.index(longest))),
         };
-        (format!("k{}", COLD_BASE + key), change)
+        (format!("k{}", COLD_BASE + key), Some(change))
     }
 }
 
@@ -119,7 +127,10 @@ mod tests {
     /// The changes of ten minutes, in a run that was planned for one.
     fn changes(kinds: DataKinds) -> Vec<(String, Change)> {
         let (mut cold, rng) = (ColdKeys::new(100, kinds, 60_000), &mut SeededRng::new(1, 0));
-        (0..60_000).filter_map(|at| cold.next(at * 10 * MILLISECOND, at, rng)).collect()
+        (0..60_000)
+            .filter_map(|at| cold.next(at * 10 * MILLISECOND, at, rng))
+            .filter_map(|(key, change)| Some((key, change?)))
+            .collect()
     }
 
     #[test]

@@ -156,13 +156,16 @@ impl Generator {
         operation
     }
 
-    /// The change of a cold key that is due, if any.
+    /// The operation on a cold key that is due, if any.
     pub(super) fn next_cold(&mut self, now_ns: u64, rng: &mut SeededRng) -> Option<Operation> {
         let (name, change) = self.cold.next(now_ns, self.values + 1, rng)?;
         self.values += 1;
         let key = if self.keys.specs.len() > 1 { format!("{DEFAULT}-{name}") } else { name };
         self.adopt(&key);
-        Some(Operation { action: Action::Change(change), ..Operation::read(key) })
+        Some(Operation {
+            action: change.map_or(Action::Read, Action::Change),
+            ..Operation::read(key)
+        })
     }
 
     /// Generates an operation that changes a key and needs no other to follow it.
