@@ -26,7 +26,13 @@ const NAMED_MAX: usize = 5;
 /// The state and finding for keys that are stuck at the end of the history, if there are any.
 /// `healed_ns` is when the last fault was healed.
 pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Finding)> {
-    let all = (0..history.keys() as u32).filter_map(|key| Stuck::of(history, key, healed_ns));
+    // A server can answer polls before it takes writes. Until then, writes to every key fail.
+    let served = writes(history.operations.iter())
+        .filter(|it| it.outcome == Outcome::Ok)
+        .map(|it| it.invoked_at_ns);
+    let resumed_ns = served.filter(|at_ns| *at_ns >= healed_ns).min().unwrap_or(healed_ns);
+    let all =
+        (0..history.keys() as u32).filter_map(|key| Stuck::of(history, key, healed_ns, resumed_ns));
     let mut keys: Vec<Stuck> = all.collect();
     // The baseline failure rate must exclude the suspect keys.
     let suspects: HashSet<u32> = keys.iter().map(|it| it.key).collect();
@@ -80,7 +86,7 @@ struct Stuck {
 }
 
 impl Stuck {
-    fn of(history: &History, key: u32, healed_ns: u64) -> Option<Stuck> {
+    fn of(history: &History, key: u32, healed_ns: u64, resumed_ns: u64) -> Option<Stuck> {
         let own = history.by_key().operations(key).iter();
         let own = own.map(|at| &history.operations[*at as usize]);
         // Fast path: on most keys the last write succeeded, so the reads do not matter.
@@ -106,7 +112,7 @@ impl Stuck {
         tail.reverse();
         let span_ns = (tail.first()?.invoked_at_ns, tail.last()?.invoked_at_ns);
         let late = tail.iter().filter(|it| it.invoked_at_ns >= healed_ns).count();
-        if late < LATE_MIN {
+        if tail.iter().filter(|it| it.invoked_at_ns >= resumed_ns).count() < LATE_MIN {
             return None;
         }
         let tries_ns = tail.into_iter().filter(is_served).map(|it| it.invoked_at_ns).collect();
@@ -259,6 +265,13 @@ mod tests {
         // A write with an unknown outcome counts as failed if no read ever returns its value.
         let unknown = |line: &str, _| Some(line.replace("fail", "info"));
         assert_eq!(checked(12, unknown).unwrap().0, CheckState::Broken);
+    }
+
+    #[test]
+    fn a_key_that_was_hardly_tried_after_writes_resumed_is_not_stuck() {
+        let late_start =
+            |line: &str, at_s| (line != "b write ok" || at_s != 28).then(|| line.to_owned());
+        assert_eq!(checked(12, late_start), None);
     }
 
     /// Clients move on to new keys and return to this one at the end.
