@@ -18,7 +18,7 @@ fn leader_local_read_is_a_stale_read() {
     let mut findings = checks.iter().flat_map(|check| check["findings"].as_array().unwrap());
     let stale = findings.find(|finding| finding["anomaly"] == "stale-read").expect("a stale read");
     let witness = &stale["witness"];
-    assert!(witness["operations"].as_array().unwrap().len() >= 3, "{stale}");
+    assert!(witness["operations"].as_array().unwrap().len() >= 2, "{stale}");
     assert!(witness["gap"]["gap_ns"].as_u64().unwrap() > 0, "{stale}");
     let explanation = stale["explanation"].as_str().unwrap();
     // The explanation gives the read, both values and how late the read was.

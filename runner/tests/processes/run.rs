@@ -114,7 +114,7 @@ pub(crate) fn every_fault_is_recorded_with_its_effect(bench: &Bench) {
 pub(crate) fn all_states_are_equal_at_the_end(bench: &Bench) {
     let mut last = lines(&bench.latest().join("status.jsonl"));
     last.retain(|poll| poll["is_final"] == true);
-    assert_eq!(last.len(), 5);
+    assert_eq!(last.len(), bench.record()["settings"]["nodes"]);
     for poll in &last {
         assert_eq!(poll["applied"], last[0]["applied"]);
         assert_eq!(poll["state_hash"], last[0]["state_hash"]);
