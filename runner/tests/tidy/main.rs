@@ -146,7 +146,7 @@ fn the_engines_modules_are_layered() {
 #[test]
 fn the_engine_does_not_print_exit_or_handle_signals() {
     // That file is the main function of other processes.
-    let subprocess = "runner/src/engine/cluster/subprocess.rs";
+    let subprocess = "runner/src/engine/machine/subprocess.rs";
     assert_no_source("process-wide effects in the engine", |path, text| {
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
         let effects =
