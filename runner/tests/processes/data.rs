@@ -11,11 +11,12 @@ ports = ["http"]
 command = "python3 {here}/misbehaving.py {choice.habit} {id} {dir} {all.http}"
 
 [choices]
-habit = ["none", "refuses-long", "cuts-long", "numbers-only"]
+habit = ["none", "refuses-long", "cuts-long", "numbers-only", "undeletes"]
 
 [client.http]
 read = { get = "/keys/{key}", value = "/value" }
 write = { put = "/keys/{key}", body = "{value}" }
+delete = { delete = "/keys/{key}" }
 "#;
 
 fn run(bench: &Bench, habit: &str) -> Outcome {
@@ -23,10 +24,11 @@ fn run(bench: &Bench, habit: &str) -> Outcome {
         fs::write(bench.path(name), text).unwrap();
     }
     let choices =
-        format!("--choice habit={habit} --choice value_bytes=200000 --choice cold_keys=100");
+        format!("--choice habit={habit} --choice value_bytes=200000 --choice cold_keys=20");
+    let time = if habit.contains("--deterministic") { "20s" } else { "3s" };
     let target = bench.path("t.toml");
     bench.run_decided(&format!(
-        "--target {} --nodes 1 --faults none --seed 1 --clients 4 --rate 100 --time 3s {choices}",
+        "--target {} --nodes 1 --faults none --seed 1 --clients 4 --rate 100 --time {time} {choices}",
         target.display()
     ))
 }
@@ -49,9 +51,10 @@ fn data_that_a_server_refuses_is_left_out_with_a_note() {
 
 /// On a busy machine a long value can be left out for being slow, so these runs use virtual time.
 #[test]
-fn a_damaged_value_is_a_violation_and_the_history_stays_small() {
+fn a_damaged_or_undeleted_value_is_a_violation_and_the_history_stays_small() {
     let Some(bench) = deterministic::bench() else { return };
     run(&bench, "cuts-long --deterministic").expect(1);
+    run(&bench, "undeletes --deterministic").expect(1);
     run(&bench, "none --deterministic").expect(0);
     let history = bench.read("history.jsonl");
     assert!(history.contains("k90000000") && history.lines().all(|it| it.len() < 1_000));

@@ -70,6 +70,10 @@ class Handler(minimal.Handler):
             return self.answer(200, b'{"done":true}')
         if self.habit == "refuses-long" and len(body) > 2000:
             return self.answer(413, b'{"error":"too long"}')
+        if self.command == "DELETE":
+            if self.habit != "undeletes" or key.startswith("probe"):
+                self.store.handle("PUT", key, None)
+            return self.answer(200, b'{"done":true}')
         if self.habit == "cuts-long":
             body = body[:2000]
         if self.habit == "numbers-only" and self.command == "PUT":

@@ -134,7 +134,7 @@ impl Reader<'_> {
             lease_ttl_ms: has(LEASE).then_some(DEFAULT_TTL_MS),
             lock_delay_ms: None,
         };
-        if let Some(name) = ["watch_prefix", "delete", "compact"]
+        if let Some(name) = ["watch_prefix", "compact"]
             .into_iter()
             .find(|it| has(it) && watches.is_none())
         {
