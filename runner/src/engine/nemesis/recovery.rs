@@ -81,6 +81,8 @@ pub(super) fn lag_since(since_ns: u64, backend: &dyn FaultBackend) -> Option<(u3
     let commit = |node| view.answers.get(node).filter(|it| it.0 >= since_ns).map(|it| it.1.commit);
     let mut commits: Vec<u64> = members.iter().map(commit).collect::<Option<_>>()?;
     commits.sort_unstable();
+    // A status without a commit index does not show that anything has caught up.
+    commits.last().filter(|it| **it > 0)?;
     Some((view.leader(now_ns)?.0, *commits.first()? < commits[(commits.len() - 1) / 2]))
 }
 

@@ -3,10 +3,10 @@
 //! Many leaders only resend entries when they have a new one, which a steady load hides. This examines the
 //! times without clients, faults or stalls of the host. Only a commit index that does not move at all counts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_history::analysis::Finding;
-use whitewater_history::history::History;
+use whitewater_history::history::{History, Outcome};
 use whitewater_history::internal::seconds;
 
 use crate::recording::fault::FaultRecord;
@@ -14,6 +14,7 @@ use crate::recording::observation::StatusPoll;
 use crate::recording::spans::{Span, without};
 use crate::recording::starvation::{Starvation, unproven};
 use crate::run::observed::Observed;
+use crate::run::observed::stuck::writes;
 
 /// The violations, and the findings that stalls of the host may explain. The clients were stopped during `idle`.
 pub(super) fn laggards(
@@ -28,7 +29,10 @@ pub(super) fn laggards(
         calm = without(calm, &[fault]);
     }
     let starvation = Starvation::from_history(Some(history));
-    let find = |span| laggard(observed.status.as_deref()?, span, bound_ns);
+    let find = |span: Span| {
+        let polls = observed.status.as_deref()?;
+        laggard(polls, span, announced_commit(polls, history, span.0)?, bound_ns)
+    };
     let [mut broken, mut late] = [Vec::new(), Vec::new()];
     for span in calm.into_iter().filter(|it| it.1 - it.0 > bound_ns) {
         match starvation.free(span).into_iter().find_map(find) {
@@ -41,7 +45,23 @@ pub(super) fn laggards(
     [broken, late]
 }
 
-fn laggard(polls: &[(u32, StatusPoll)], (from_ns, to_ns): Span, bound_ns: u64) -> Option<Finding> {
+/// The commit index from before the last write. Some leaders send their commit index only together with
+/// entries, so a follower that has every entry need not know a later one.
+fn announced_commit(polls: &[(u32, StatusPoll)], history: &History, idle_ns: u64) -> Option<u64> {
+    let acknowledged = writes(history.operations.iter()).filter(|it| it.outcome == Outcome::Ok);
+    let last_ns = acknowledged.map(|it| it.invoked_at_ns).filter(|it| *it < idle_ns).max()?;
+    polls.iter().filter(|it| it.1.time_ns < last_ns).map(|it| it.1.commit).max()
+}
+
+fn laggard(
+    polls: &[(u32, StatusPoll)],
+    (from_ns, to_ns): Span,
+    announced: u64,
+    bound_ns: u64,
+) -> Option<Finding> {
+    // A witness only votes, and never reports a commit index.
+    let replicas =
+        BTreeSet::from_iter(polls.iter().filter(|it| it.1.commit > 0).map(|it| &it.1.node));
     let mut latest: BTreeMap<&str, &StatusPoll> = BTreeMap::new();
     // For each lagging node, its first poll with its present commit index.
     let mut stuck: BTreeMap<&str, &StatusPoll> = BTreeMap::new();
@@ -58,7 +78,7 @@ fn laggard(polls: &[(u32, StatusPoll)], (from_ns, to_ns): Span, bound_ns: u64) -
         let first = stuck.remove(&*poll.node).filter(|it| it.commit == poll.commit).unwrap_or(poll);
         let Some(leader) = leader else { continue };
         let lasted_ns = poll.time_ns.saturating_sub(first.time_ns);
-        if lasted_ns > bound_ns {
+        if lasted_ns > bound_ns && poll.commit < announced && replicas.contains(&poll.node) {
             let explanation = format!(
                 "{} stayed at commit index {} for more than {}, while a majority was further, and the leader {} \
                  was at {}. No fault was active, and the clients were stopped.",

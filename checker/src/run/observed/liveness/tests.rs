@@ -433,4 +433,10 @@ fn an_idle_follower_must_not_stay_behind_a_majority() {
     assert_eq!(found(|at_s| [90, 90, at_s], &[]), "", "it is only slow");
     assert_eq!(found(|at_s| [90, 90, if at_s < 16 { 5 } else { 90 }], &[]), "");
     assert_eq!(found(|_| [91, 90, 90], &[]), "", "only the leader is ahead");
+    assert_eq!(found(|_| [90, 90, 0], &[]), "", "it is a witness");
+    assert_eq!(
+        found(|at_s| if at_s < 10 { [89; 3] } else { [90, 90, 89] }, &[]),
+        "",
+        "the next entry tells it"
+    );
 }

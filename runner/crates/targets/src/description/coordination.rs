@@ -134,9 +134,8 @@ impl Reader<'_> {
             lease_ttl_ms: has(LEASE).then_some(DEFAULT_TTL_MS),
             lock_delay_ms: None,
         };
-        if let Some(name) = ["watch_prefix", "compact"]
-            .into_iter()
-            .find(|it| has(it) && watches.is_none())
+        if let Some(name) =
+            ["watch_prefix", "compact"].into_iter().find(|it| has(it) && watches.is_none())
         {
             return Err(self
                 .error(
