@@ -72,6 +72,8 @@ fn a_program_that_did_not_happen_as_written_does_not_pass() {
     let bench = Bench::new();
     run(&bench, "wait on restart within 200ms", "").expect(3);
     run(&bench, "kill chosen\npause on restart within 200ms", "").expect(3);
+    run(&bench, "pause followers until 9999 writes within 200ms", "").expect(3);
+    run(&bench, "pause followers until 9999 writes within 200ms anyway", "").expect(0);
     let stderr = run(&bench, "kill n1\nkill n4", "").expect(2).stderr;
     assert!(stderr.contains("it.faults:2"), "{stderr}");
 }

@@ -162,6 +162,13 @@ impl ActiveFault {
         }
     }
 
+    /// Whether a write that the plan requires has not come in time.
+    pub(super) fn has_missed_required_write(&self) -> bool {
+        let is_required =
+            self.planned.until_failover.is_some_and(|it| it.is_required) && !self.planned.optional;
+        is_required && self.has_waited && self.failover_ns.is_none()
+    }
+
     /// Ends the fault as soon as it has been injected.
     pub(super) fn end_soon(&mut self) {
         if matches!(self.state, State::Installing | State::Active) {

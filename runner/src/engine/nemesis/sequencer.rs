@@ -198,7 +198,8 @@ mod tests {
 
     #[test]
     fn a_stage_waits_for_the_effect_of_the_previous_one_and_no_gap_opens_between_them() {
-        let until_failover = Some(UntilFailover { writes: None, after_ms: 0, within_ms: 5_000 });
+        let until_failover =
+            Some(UntilFailover { is_required: false, writes: None, after_ms: 0, within_ms: 5_000 });
         let faults = [
             PlannedFault {
                 until_failover,

@@ -551,7 +551,8 @@ fn the_healer_undoes_all_active_faults() {
 
 #[test]
 fn a_fault_lasts_until_another_node_acknowledges_a_write() {
-    let until_failover = Some(UntilFailover { writes: None, after_ms: 100, within_ms: 5_000 });
+    let until_failover =
+        Some(UntilFailover { is_required: false, writes: None, after_ms: 100, within_ms: 5_000 });
     let fault = PlannedFault { until_failover, ..planned(1, "pause-leader", (0, 300)) };
     for (writer, from_ms, healed_ms) in [(2, 1_000, 1_100), (2, 50, 300), (1, 1_000, 5_000)] {
         let backend =

@@ -101,11 +101,19 @@ pub(crate) struct UntilFailover {
     /// The number of writes that the cluster must have acknowledged too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) writes: Option<u32>,
+    /// Whether the run is undecided if the wait times out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_required: bool,
 }
 
 impl UntilFailover {
     pub(crate) fn usual(election_ms: u64, after_ms: u64) -> Self {
-        Self { after_ms, writes: None, within_ms: FAILOVER_ELECTIONS * election_ms }
+        Self {
+            after_ms,
+            writes: None,
+            is_required: false,
+            within_ms: FAILOVER_ELECTIONS * election_ms,
+        }
     }
 }
 

@@ -38,7 +38,8 @@ pub(super) fn faults(
     let timing = cluster.timing;
     let mut planned = Vec::new();
     for entry @ (family, fault) in entries {
-        let until = UntilFailover { writes: None, after_ms: duration_ms, within_ms };
+        let until =
+            UntilFailover { is_required: false, writes: None, after_ms: duration_ms, within_ms };
         planned.push(PlannedFault {
             fault: fault.slug.to_owned(),
             at_ms,

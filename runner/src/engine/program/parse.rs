@@ -53,7 +53,12 @@ pub(crate) fn parse(
 ) -> Result<Program, ProgramError> {
     let times = Times { election_ms: environment.election_ms, ..Times::default() };
     let mut parser = Parser {
-        statements: StatementParser { times, rng, unusable_reason: environment.unusable_reason },
+        statements: StatementParser {
+            times,
+            rng,
+            is_strict: environment.is_strict,
+            unusable_reason: environment.unusable_reason,
+        },
         environment,
         program: Program::default(),
         open: OpenSequence::default(),

@@ -89,6 +89,7 @@ fn statement(fault: &PlannedFault) -> String {
         let writes = until.writes.map_or("write".into(), |count| format!("{count} writes"));
         words.push(format!("until {writes} within {}", time(until.within_ms)));
         words.extend(clause("plus", until.after_ms));
+        words.extend((!until.is_required).then(|| "anyway".into()));
     }
     words.extend(clause("then", stage.wait_ms));
     let flags = [

@@ -29,6 +29,8 @@ const EVENT_WITHIN_MS: u64 = 10_000;
 /// What the parts of a statement depend on.
 pub(super) struct StatementParser<'a> {
     pub(super) times: Times,
+    /// Whether the program is a user's. The library's waits for writes may all time out.
+    pub(super) is_strict: bool,
     pub(super) rng: &'a mut SeededRng,
     pub(super) unusable_reason: &'a dyn Fn(&PlannedFault) -> Option<String>,
 }
@@ -102,7 +104,9 @@ impl StatementParser<'_> {
                 writes.map(|_| words.require("`writes`")).transpose()?;
                 let usual = UntilFailover::usual(self.times.election_ms, 0);
                 let (within_ms, after_ms) = self.limit_and_delay(words, usual.within_ms)?;
-                fault.until_failover = Some(UntilFailover { after_ms, within_ms, writes });
+                let is_required = !words.skip("anyway") && self.is_strict;
+                fault.until_failover =
+                    Some(UntilFailover { is_required, after_ms, within_ms, writes });
             }
             "at-once" => fault.at_once = true,
             "burst" => fault.burst = true,
@@ -116,7 +120,7 @@ impl StatementParser<'_> {
             "within" | "plus" | "anyway" => {
                 return Err(Mistake::Misplaced(
                     "this word belongs to a wait; write `on EVENT within TIME plus TIME anyway` or \
-                     `until write within TIME plus TIME`, in this order",
+                     `until write within TIME plus TIME anyway`, in this order",
                 ));
             }
             _ => return Err(Mistake::unknown("clause", clause, &CLAUSES)),

@@ -314,6 +314,12 @@ impl Injector {
         for over in self.live.extract_if(.., |live| live.is_over()) {
             over.add_samples(&mut self.samples, backend);
             self.election_ms = Some(backend.timing().measured(&self.samples).election_ms);
+            if over.has_missed_required_write() {
+                self.notes.push(FaultUpdate::Incomplete(format!(
+                    "the `until` of statement {} ({}) timed out; if that is expected, raise its `within` or add `anyway`",
+                    over.planned.id, over.record.name
+                )));
+            }
             self.sequencer.note_end(&over, backend.now_ns());
             let started_ns = over.record.started_at_ns.unwrap_or(self.origin_ns);
             self.executed.push(PlannedFault {

@@ -172,8 +172,15 @@ impl Generator<'_> {
                     ..Stage::default()
                 });
                 let writes = Some(self.rng.between(5_000, 8_000) as u32);
-                (cause.duration_ms, cause.until_failover) =
-                    (0, Some(UntilFailover { writes, after_ms: 0, within_ms: FLOOD_WITHIN_MS }));
+                (cause.duration_ms, cause.until_failover) = (
+                    0,
+                    Some(UntilFailover {
+                        is_required: false,
+                        writes,
+                        after_ms: 0,
+                        within_ms: FLOOD_WITHIN_MS,
+                    }),
+                );
             }
             Occasion::Boot => cause.stage_mut().until = Some(stage + 1),
         }
