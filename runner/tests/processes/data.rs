@@ -11,7 +11,7 @@ ports = ["http"]
 command = "python3 {here}/misbehaving.py {choice.habit} {id} {dir} {all.http}"
 
 [choices]
-habit = ["none", "refuses-long", "cuts-long", "numbers-only", "undeletes"]
+habit = ["none", "refuses-long", "cuts-long", "numbers-only", "undeletes", "drops-long"]
 
 [client.http]
 read = { get = "/keys/{key}", value = "/value" }
@@ -51,9 +51,10 @@ fn data_that_a_server_refuses_is_left_out_with_a_note() {
 
 /// On a busy machine a long value can be left out for being slow, so these runs use virtual time.
 #[test]
-fn a_damaged_or_undeleted_value_is_a_violation_and_the_history_stays_small() {
+fn a_damaged_lost_or_undeleted_value_is_a_violation_and_the_history_stays_small() {
     let Some(bench) = deterministic::bench() else { return };
     run(&bench, "cuts-long --deterministic").expect(1);
+    run(&bench, "drops-long --deterministic").expect(1);
     run(&bench, "undeletes --deterministic").expect(1);
     run(&bench, "none --deterministic").expect(0);
     let history = bench.read("history.jsonl");

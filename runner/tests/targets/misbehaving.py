@@ -71,8 +71,10 @@ class Handler(minimal.Handler):
         if self.habit == "refuses-long" and len(body) > 2000:
             return self.answer(413, b'{"error":"too long"}')
         if self.command == "DELETE":
-            if self.habit != "undeletes" or key.startswith("probe"):
+            if self.habit != "undeletes":
                 self.store.handle("PUT", key, None)
+            return self.answer(200, b'{"done":true}')
+        if self.habit == "drops-long" and len(body) > 2000:
             return self.answer(200, b'{"done":true}')
         if self.habit == "cuts-long":
             body = body[:2000]

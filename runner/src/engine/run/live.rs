@@ -273,6 +273,7 @@ impl Run<'_> {
                 node,
                 notes: Vec::new(),
                 damaged_bytes: None,
+                has_watches: capabilities.coordination.watches.is_some(),
             };
             kinds = probe.accepted(kinds).await;
             probe.notes.iter().for_each(|note| self.progress.info(note));

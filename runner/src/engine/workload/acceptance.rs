@@ -37,6 +37,8 @@ pub(crate) struct DataProbe {
     pub(crate) connections: Box<dyn Client>,
     /// A node that has acknowledged a write.
     pub(crate) node: u32,
+    /// If so, a shim's `delete` may be meant only for the keys of watches.
+    pub(crate) has_watches: bool,
     /// For each kind of data that is left out, a sentence with the reason.
     pub(crate) notes: Vec<String>,
     /// The length of a value that the server has acknowledged and damaged.
@@ -53,7 +55,9 @@ impl DataProbe {
                 self.store("delete", None).await
             }
             .await;
-            accepted.deletes = self.note("deletes", "a delete", result).is_some();
+            // Whether an ignored delete is a bug is for the checker to say.
+            let is_ignored = matches!(result, Err(Refusal::Different)) && !self.has_watches;
+            accepted.deletes = is_ignored || self.note("deletes", "a delete", result).is_some();
         }
         if wanted.value_bytes == 0 {
             return accepted;
@@ -82,6 +86,8 @@ impl DataProbe {
                     self.damaged_bytes = Some(length);
                     return length;
                 }
+                // So it is with a lost value. That may only have been a stale read, which the checker can tell.
+                Err(Refusal::Absent) if largest > 0 => return length,
                 Ok(time) if time > 2 * usual + SLOWDOWN_MAX => Err(Refusal::Slow(time)),
                 other => other,
             };
@@ -129,7 +135,7 @@ impl DataProbe {
     }
 
     async fn ask(&mut self, request: Request) -> Result<Answered, Refusal> {
-        let mut tries = 1..TRIES;
+        let (mut tries, start) = (1..TRIES, Instant::now());
         loop {
             match self.connections.ask(self.node, request.clone(), WITHIN).await {
                 Ok(answer) => return Ok(answer.result),
@@ -138,8 +144,9 @@ impl DataProbe {
                 {
                     self.node = node
                 }
-                Err(ClientError { next: Next::Later, is_indefinite: false, .. })
-                    if tries.next().is_some() =>
+                // Only after a quick error, because a value that timed out may be too much for the server.
+                Err(ClientError { next: Next::Later, .. })
+                    if start.elapsed() < WITHIN / 2 && tries.next().is_some() =>
                 {
                     sleep(RETRY_PAUSE).await
                 }

@@ -87,7 +87,11 @@ impl ColdKeys {
             return (key, None);
         }
         let longest = self.kinds.value_bytes >> rng.choose(&[0, 0, 0, 1, 3, 6]);
-        let length = longest - rng.index(longest / 4 + 1);
+        // Even a short run tests the largest size.
+        let length = match self.large_operations {
+            1 | 3 => self.kinds.value_bytes,
+            _ => longest - rng.index(longest / 4 + 1),
+        };
         let share_ns = self.time_ns / LARGE_WRITES_MAX.min(LARGE_TOTAL_BYTES / length as u64);
         // Writes pause whenever the cluster is down, so they go twice as fast while it is not.
         self.large_due_ns = now_ns + rng.between(0, share_ns);
