@@ -102,7 +102,10 @@ pub(super) async fn live(
         // During warm-up no fault is active, so a rejected request shows a mistake in the target
         // file. Later it could be the effect of a fault.
         let file_error = context.target.file_error().filter(|_| phases.is_warming_up());
-        if let Some(error) = file_error.or_else(|| context.cluster.explain_service_exit()) {
+        if let Some(error) = file_error
+            .or_else(|| context.cluster.explain_service_exit())
+            .or_else(|| run.explain_full_quota())
+        {
             return Ending::Environment(error);
         }
         run.add_cold_keys(&mut phases.log).await;
@@ -284,6 +287,14 @@ impl Run<'_> {
         }
         self.clients
             .with_shared(|it| it.generator.cold = ColdKeys::new(keys, kinds, self.plan.time_ms));
+    }
+
+    fn explain_full_quota(&self) -> Option<String> {
+        let error = self.clients.with_shared(|it| it.quota.exceeded.take())?;
+        Some(format!(
+            "the run's large values seem to have filled a quota of the server ({error}); raise the quota, or \
+             put `value_bytes = [0, 100, 5000]` under [choices] in the target file"
+        ))
     }
 
     fn poll_nemesis(&mut self, log: &mut PhaseLog) {

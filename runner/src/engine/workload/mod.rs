@@ -15,6 +15,7 @@ mod generator;
 mod patience;
 mod plan;
 mod probing;
+mod quota;
 mod roster;
 pub(crate) mod scripted;
 mod shared;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::coordination::Coordination;
 use super::generator::Generator;
 use super::patience::Patience;
+use super::quota::QuotaWatch;
 use super::{Operation, Tally, WorkloadPlan};
 
 /// The most failed final operations that are described in the report.
@@ -27,6 +28,7 @@ pub(crate) struct SharedWorkload {
     pub(crate) burst: Option<Burst>,
     pub(crate) load: Load,
     pub(crate) patience: Patience,
+    pub(crate) quota: QuotaWatch,
     pub(crate) coordination: Coordination,
 }
 
@@ -90,6 +92,7 @@ impl SharedWorkload {
             failures: Vec::new(),
             burst: None,
             load: Load::Usual,
+            quota: QuotaWatch::default(),
             patience: Patience::default(),
             coordination: Coordination::new(plan.coordination()),
         }

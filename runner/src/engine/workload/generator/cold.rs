@@ -56,6 +56,11 @@ impl ColdKeys {
         Self { keys, kinds, time_ns: time_ms.max(PACED_MS) * MILLISECOND, ..Self::default() }
     }
 
+    /// Whether the large values add up to more than a MiB.
+    pub(crate) fn may_fill_quota(&self) -> bool {
+        self.large_operations / 2 * self.kinds.value_bytes > 1 << 20
+    }
+
     /// The key and the change that are due, if any. Without a change, the key is to be read.
     /// `fresh` is an unused number.
     pub(super) fn next(
