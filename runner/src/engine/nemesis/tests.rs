@@ -110,8 +110,9 @@ impl FaultBackend for FakeBackend {
             let role = if *node == 1 { "leader" } else { "follower" };
             let mut status = NodeStatus { role: role.into(), term: 1, ..NodeStatus::default() };
             self.membership.iter().for_each(|it| it.add_to(&mut status, *node, self.now_ns));
-            if self.now_ns < self.lags_until_ms * MS {
-                status.commit = if *node == 3 { 5 } else { 9 };
+            if self.lags_until_ms > 0 {
+                let lags = *node == 3 && self.now_ns < self.lags_until_ms * MS;
+                status.commit = if lags { 5 } else { 9 };
             }
             let every_ns = self.poll_every_ms.max(1) * MS;
             (*node, (self.now_ns / every_ns * every_ns, status))

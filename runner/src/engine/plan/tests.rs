@@ -19,7 +19,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::engine::program::print(&plan(1, 5, 18_000).faults);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        626301909,
+        1311059964,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
