@@ -241,7 +241,8 @@ catalogue! {
         broken: "a follower commits beyond the last entry in the message",
         rule: "Figure 2",
         expose: "reconnect an old leader that has uncommitted entries",
-        leads: &["append-entries"],
+        // The first is only proven if the follower removes the entry within the same term.
+        leads: &["append-entries", "commit-immutable"],
         bug: bug!(Rules {
             fn follower_commit(&self, own: Index, leader: Index, _last_in_message: Index) -> Index {
                 own.max(leader)

@@ -87,7 +87,7 @@ const LATE: [(&str, CheckLevel); 28] = [
 /// The order of simultaneous server-side findings. Rules for a single node come first, in the order
 /// in which an entry moves through the cluster. Cluster-wide invariants follow, and unlisted checks
 /// come last. An entry of the form `check/anomaly` gives one anomaly class its own position.
-const STEPS: [&str; 27] = [
+const STEPS: [&str; 28] = [
     "monotonic/term-went-back",
     "boot-equals-disk",
     "durable-first",
@@ -103,14 +103,18 @@ const STEPS: [&str; 27] = [
     "answered-after-commit",
     "read-index",
     "snapshot",
-    "monotonic",
     "undisturbed-leader",
     "election-timeouts",
     // Cluster-wide invariants.
     "leader-per-term",
     "log-matching",
     "leader-completeness",
+    // A leader that lacks committed entries lowers its followers' commit indexes with its first message.
+    "monotonic",
     "commit-immutable",
+    // A follower that has committed a wrong entry acknowledges that index without storing the leader's entry.
+    // The other way round, it takes a crash and an election, which are not simultaneous.
+    "commit-rule/undurable-commit",
     "members-agree",
     "exactly-once",
     "state-machine-safety",
@@ -274,7 +278,8 @@ fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, CheckLeve
     let (moment_ns, position) = match standing {
         CheckLevel::Servers => {
             let class = class((check, finding));
-            let position = position(&STEPS, |step| *step == name || *step == class);
+            let own = STEPS.iter().position(|step| *step == class);
+            let position = own.unwrap_or_else(|| position(&STEPS, |step| *step == name));
             (finding.at_ns.unwrap_or(u64::MAX), position)
         }
         _ => (0, position(&LATE, |(late, _)| *late == name || *late == class((check, finding)))),
@@ -325,6 +330,25 @@ mod tests {
         }
         let session = of("G-single-process", Level::StrongSessionSerializable);
         assert_eq!(session, "isolation/G-single-process");
+    }
+
+    #[test]
+    fn a_lost_commit_comes_before_what_it_makes_other_nodes_do() {
+        let checks = vec![
+            broken("commit-rule", "undurable-commit", 1),
+            broken("commit-rule", "minority-commit", 1),
+            broken("commit-immutable", "commit-replaced", 1),
+            broken("monotonic", "commit-went-back", 1),
+            broken("leader-completeness", "leader-lacks-commit", 1),
+        ];
+        let expected = [
+            "minority-commit",
+            "leader-lacks-commit",
+            "commit-went-back",
+            "commit-replaced",
+            "undurable-commit",
+        ];
+        assert_eq!(order(checks), expected);
     }
 
     #[test]

@@ -575,8 +575,11 @@ fn check_main_finding(
             continue;
         }
         let (check, finding) = ranking::leading(&analysis).expect("a violation has a finding");
-        let line =
-            format!("whitewater sim --nodes 5 --seeds {seed} --time 30s --mutant {}", spec.name);
+        let line = format!(
+            "whitewater sim --nodes 5 --seeds {seed} --time 30s --faults {} --mutant {}",
+            batch.families.join(","),
+            spec.name
+        );
         return Some(match spec.leads.contains(&check.name.as_str()) {
             true => Ok(()),
             false => Err(WrongDetection::OtherCheck {
