@@ -68,6 +68,17 @@ fn a_node_catches_up_while_idle_after_its_snapshot_was_held_open() {
 }
 
 #[test]
+fn a_kill_lands_inside_a_write() {
+    for mode in modes() {
+        let bench = Bench::new();
+        // Every second kill is aimed at the log, once the files that a boot writes are no longer recent.
+        run(&bench, "repeat 8 {\nkill chosen for 50ms then 1s\n}", mode).expect(0);
+        let faults = bench.read("faults.jsonl");
+        assert!(faults.contains("exited with signal 9 as it wrote "), "{mode}: {faults}");
+    }
+}
+
+#[test]
 fn a_program_that_did_not_happen_as_written_does_not_pass() {
     let bench = Bench::new();
     run(&bench, "wait on restart within 200ms", "").expect(3);

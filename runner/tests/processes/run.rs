@@ -39,11 +39,6 @@ fn a_clean_server_passes_under_every_fault_family() {
     assert!(!run.join("data").exists(), "data folders of a pass are removed");
     assert_eq!(bench.servers(), [0; 0]);
     every_fault_is_recorded_with_its_effect(&bench);
-    let faults = bench.read("faults.jsonl");
-    assert!(
-        faults.contains("exited with signal 9 as it wrote "),
-        "no kill hit its crash point: {faults}"
-    );
     all_states_are_equal_at_the_end(&bench);
     assert_eq!(tier(&bench), "redirect", "the test machine must support redirection");
     let redirected = &dials(&bench).expect("dials are recorded")["redirected"];
