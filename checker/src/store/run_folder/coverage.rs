@@ -1,4 +1,4 @@
-//! The fault sequences and durability steps that a run has covered, or that several runs have together.
+//! The fault sequences, durability steps and situations that a run has covered, or that several runs have together.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,6 +16,9 @@ pub struct FaultCoverage {
     pub sequences: BTreeMap<String, u64>,
     /// The durability steps that the nodes took.
     pub steps: Vec<StepCoverage>,
+    /// Each combination of a fault and a state of the cluster in which that fault had an effect, and how often.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub situations: BTreeMap<String, u64>,
 }
 
 /// A kind of call with which a server makes its data durable.
@@ -62,17 +65,15 @@ impl FaultCoverage {
         super::read_optional(path, "expected the coverage of a run")
     }
 
-    /// Whether there is neither a sequence nor a step.
+    /// Whether there is no sequence, step or situation.
     pub fn is_empty(&self) -> bool {
-        self.sequences.is_empty() && self.steps.is_empty()
+        self.sequences.is_empty() && self.steps.is_empty() && self.situations.is_empty()
     }
 
     /// Adds the coverage of another run.
     pub fn add(&mut self, other: &Self) {
-        for (name, count) in &other.sequences {
-            let own = self.sequences.entry(name.clone()).or_default();
-            *own = own.saturating_add(*count);
-        }
+        add_counts(&mut self.sequences, &other.sequences);
+        add_counts(&mut self.situations, &other.situations);
         for theirs in &other.steps {
             let Some(own) = self.steps.iter_mut().find(|own| own.step == theirs.step) else {
                 self.steps.push(theirs.clone());
@@ -84,15 +85,32 @@ impl FaultCoverage {
         }
     }
 
-    /// For example, `31 of 52 fault sequences, and crashes at 9 of 14 durability steps`.
+    /// For example, `31 of 52 fault sequences, crashes at 9 of 14 durability steps, and 60 situations`.
     pub fn summary(&self) -> String {
         let covered = self.sequences.values().filter(|count| **count > 0).count();
         let hit = self.steps.iter().filter(|step| step.crashes() > 0).count();
-        let steps = format!("crashes at {hit} of {} durability steps", self.steps.len());
-        match (self.sequences.len(), self.steps.is_empty()) {
-            (0, _) => steps,
-            (all, true) => format!("{covered} of {all} fault sequences"),
-            (all, false) => format!("{covered} of {all} fault sequences, and {steps}"),
+        let [sequences, steps, situations] =
+            [self.sequences.len(), self.steps.len(), self.situations.len()];
+        let parts = [
+            (sequences, format!("{covered} of {sequences} fault sequences")),
+            (steps, format!("crashes at {hit} of {steps} durability steps")),
+            (
+                situations,
+                format!("{situations} situation{}", if situations == 1 { "" } else { "s" }),
+            ),
+        ];
+        let mut parts = Vec::from_iter(parts.into_iter().filter(|it| it.0 > 0).map(|it| it.1));
+        match parts.pop() {
+            None => "nothing".into(),
+            Some(last) if parts.is_empty() => last,
+            Some(last) => format!("{}, and {last}", parts.join(", ")),
         }
+    }
+}
+
+fn add_counts(total: &mut BTreeMap<String, u64>, counts: &BTreeMap<String, u64>) {
+    for (name, count) in counts {
+        let own = total.entry(name.clone()).or_default();
+        *own = own.saturating_add(*count);
     }
 }

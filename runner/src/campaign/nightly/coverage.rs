@@ -104,7 +104,7 @@ mod tests {
             let sequences = ["x", "y", "z"].map(str::to_owned).into_iter().zip(counts).collect();
             write_json(
                 &run.join(FaultCoverage::FILE),
-                &FaultCoverage { sequences, steps: Vec::new() },
+                &FaultCoverage { sequences, ..FaultCoverage::default() },
             )
             .unwrap();
             CoverageByTarget::default().add_run(target, &run, &campaign).unwrap();

@@ -1,6 +1,8 @@
 //! The life of one injected fault: installing its acts, holding them, healing them, and recording
 //! the observed effects.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
 use whitewater_checker::recording::fact::Fact;
@@ -52,6 +54,8 @@ pub(super) struct ActiveFault {
     has_waited: bool,
     /// Whether the wait for its trigger or for a write ended without one.
     pub(super) has_timed_out: bool,
+    /// The situations in which it was injected.
+    pub(super) situations: BTreeSet<String>,
     /// The latest end according to the plan.
     pub(super) plan_end_ms: u64,
     /// Kill immediately, instead of at the node's next disk write.
@@ -99,6 +103,7 @@ impl ActiveFault {
             failover_ns: None,
             has_waited: false,
             has_timed_out: false,
+            situations: BTreeSet::new(),
             plan_end_ms: planned.end_ms(),
             at_once: planned.at_once,
             kept_until: planned.kept_until(),

@@ -14,6 +14,7 @@ mod active_fault;
 mod backend;
 mod catalogue;
 mod execution;
+mod exploration;
 mod injector;
 mod outage_wait;
 mod pending_fault;
@@ -21,6 +22,7 @@ mod real;
 mod recovery;
 mod roles;
 mod sequencer;
+mod situation;
 mod supervisor;
 #[cfg(test)]
 mod tests;

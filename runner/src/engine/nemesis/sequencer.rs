@@ -9,6 +9,7 @@ use whitewater_checker::internal::MILLISECOND;
 
 use super::active_fault::ActiveFault;
 use super::backend::FaultBackend;
+use super::exploration::Exploration;
 use super::pending_fault::PendingFault;
 use super::roles::Roles;
 use super::trigger::PlannedFault;
@@ -19,8 +20,7 @@ pub(super) struct Sequencer {
     /// The faults of each sequence that has not begun.
     queued: VecDeque<Vec<PlannedFault>>,
     running: Option<RunningSequence>,
-    /// For each name, the number of sequences in which every fault had an effect and no wait timed out.
-    pub(super) completed: BTreeMap<String, u64>,
+    pub(super) exploration: Exploration,
 }
 
 #[derive(Debug)]
@@ -94,6 +94,9 @@ impl Sequencer {
 
     /// Notes that a fault has ended.
     pub(super) fn note_end(&mut self, fault: &ActiveFault, now_ns: u64) {
+        for situation in fault.situations.iter().filter(|_| fault.record.effective) {
+            *self.exploration.situations.entry(situation.clone()).or_default() += 1;
+        }
         let Some((running, stage)) = self.running.as_mut().zip(fault.planned.stage.as_ref()) else {
             return;
         };
@@ -158,7 +161,7 @@ impl Sequencer {
         }
         let Some(over) = self.running.take_if(|_| own.is_empty()) else { return false };
         if let Some(name) = over.name {
-            *self.completed.entry(name).or_default() += u64::from(over.unproven == 0);
+            *self.exploration.sequences.entry(name).or_default() += u64::from(over.unproven == 0);
         }
         true
     }
@@ -284,7 +287,10 @@ mod tests {
             let vote = has_event.then(|| (10, TriggerEvent::new(0, 2, TriggerEventKind::Voted)));
             let mut injector = Injector::new(&[fault], 4, 0);
             execute_with(backend, &mut injector, vote.as_slice());
-            assert_eq!(injector.completed_sequences()["it"], u64::from(has_event && has_write));
+            assert_eq!(
+                injector.take_exploration().sequences["it"],
+                u64::from(has_event && has_write)
+            );
         }
     }
 

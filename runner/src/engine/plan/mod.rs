@@ -337,6 +337,7 @@ impl Plan {
         let count =
             |name: String| (name.clone(), self.covered.sequences.get(&name).copied().unwrap_or(0));
         self.covered.sequences = names.into_iter().map(count).collect();
+        self.covered.situations.clear();
         // The counts of a long campaign could exceed what a plan file allows.
         self.covered.steps.iter_mut().for_each(|step| step.seen = 0);
         self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);

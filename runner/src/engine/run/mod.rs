@@ -204,7 +204,7 @@ async fn drive(
     Ok(Executed::new(config, context, ending, log))
 }
 
-/// Stores the sequences and durability steps that the run has covered, and those that it has not.
+/// Stores what the run has covered, and the sequences that it has not.
 fn save_coverage(plan: &Plan, context: &RunContext) -> anyhow::Result<()> {
     let mut coverage = context.backend.coverage();
     for name in plan.covered.sequences.keys() {

@@ -10,6 +10,7 @@ use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::catalogue::{ResolvedFault, Roster, SkipReason, find};
 use crate::engine::nemesis::pending_fault::PendingFault;
 use crate::engine::nemesis::roles::Role;
+use crate::engine::nemesis::situation::Moment;
 use crate::engine::nemesis::trigger::PlannedFault;
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::node::node_name;
@@ -56,6 +57,15 @@ impl Injector {
             )
         });
         active.has_timed_out = planned.trigger.is_some() && trigger_event.is_none();
+        let moment = Moment {
+            now_ns,
+            view: &backend.view(),
+            voters: roster.nodes.len(),
+            leader: roster.leader.map(|(node, _)| node),
+            event: trigger_event,
+            active: &self.live,
+        };
+        active.situations = moment.situations(planned, &active.nodes);
         self.live.push(active);
     }
 

@@ -4,7 +4,6 @@
 mod events;
 mod injection;
 
-use std::collections::BTreeMap;
 use std::mem;
 
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
@@ -13,6 +12,7 @@ use super::act::ActiveActs;
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
 use super::catalogue::{SkipReason, Targeting, find};
+use super::exploration::Exploration;
 use super::outage_wait::{LivenessDemand, OutageWait, Situation};
 use super::pending_fault::PendingFault;
 use super::recovery::{Readiness, RecoveryWait};
@@ -107,9 +107,9 @@ impl Injector {
         self.waiting.is_empty() && self.live.is_empty() && self.sequencer.is_over()
     }
 
-    /// For each named sequence, how often all its faults had an effect.
-    pub(crate) fn completed_sequences(&self) -> &BTreeMap<String, u64> {
-        &self.sequencer.completed
+    /// What the faults have reached since the last call.
+    pub(crate) fn take_exploration(&mut self) -> Exploration {
+        mem::take(&mut self.sequencer.exploration)
     }
 
     pub(crate) fn take_updates(&mut self) -> Vec<FaultUpdate> {

@@ -18,6 +18,7 @@ use super::act::{ActiveActs, DesiredState, DirectedLink};
 use super::active_fault::FaultUpdate;
 use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
 use super::execution::Healer;
+use super::exploration::Exploration;
 use super::injector::Injector;
 use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
@@ -50,8 +51,7 @@ pub(crate) struct RealBackend {
     observer: Arc<Observer>,
     timing: Mutex<Timing>,
     active_acts: Mutex<ActiveActs>,
-    /// How often each sequence was completed.
-    sequences: Mutex<BTreeMap<String, u64>>,
+    exploration: Mutex<Exploration>,
     /// Signals the nemesis to heal its faults and stop.
     stop_requested: Notify,
 }
@@ -74,7 +74,7 @@ impl RealBackend {
             observer,
             timing,
             active_acts,
-            sequences: Mutex::default(),
+            exploration: Mutex::default(),
             stop_requested,
         }
     }
@@ -156,9 +156,7 @@ impl RealBackend {
                 }
                 again_ns = monotonic_ns() + WATCH_NS;
             }
-            if *self.sequences() != *injector.completed_sequences() {
-                self.sequences().clone_from(injector.completed_sequences());
-            }
+            self.exploration().add(injector.take_exploration());
             for note in injector.take_updates() {
                 note.record(recorder);
                 // The receiver may be gone.
@@ -223,16 +221,14 @@ impl RealBackend {
         self.cluster.resume_all_now();
     }
 
-    /// The sequences and durability steps that the run has covered so far.
+    /// What the run has covered so far.
     pub(crate) fn coverage(&self) -> FaultCoverage {
-        FaultCoverage {
-            sequences: self.sequences().clone(),
-            steps: self.cluster.file_calls.coverage(),
-        }
+        let Exploration { sequences, situations } = self.exploration().clone();
+        FaultCoverage { sequences, steps: self.cluster.file_calls.coverage(), situations }
     }
 
-    fn sequences(&self) -> MutexGuard<'_, BTreeMap<String, u64>> {
-        self.sequences.lock().unwrap_or_else(PoisonError::into_inner)
+    fn exploration(&self) -> MutexGuard<'_, Exploration> {
+        self.exploration.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn active_acts(&self) -> MutexGuard<'_, ActiveActs> {
