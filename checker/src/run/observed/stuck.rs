@@ -7,6 +7,7 @@
 //! such failures for the failure rate of other keys to explain them.
 
 use std::collections::HashSet;
+use std::ops::Range;
 
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{Function, History, Operation, Outcome, Value};
@@ -26,13 +27,9 @@ const NAMED_MAX: usize = 5;
 /// The state and finding for keys that are stuck at the end of the history, if there are any.
 /// `healed_ns` is when the last fault was healed.
 pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Finding)> {
-    // A server can answer polls before it takes writes. Until then, writes to every key fail.
-    let served = writes(history.operations.iter())
-        .filter(|it| it.outcome == Outcome::Ok)
-        .map(|it| it.invoked_at_ns);
-    let resumed_ns = served.filter(|at_ns| *at_ns >= healed_ns).min().unwrap_or(healed_ns);
+    let outage_ns = last_outage(history, healed_ns);
     let all =
-        (0..history.keys() as u32).filter_map(|key| Stuck::of(history, key, healed_ns, resumed_ns));
+        (0..history.keys() as u32).filter_map(|key| Stuck::of(history, key, healed_ns, &outage_ns));
     let mut keys: Vec<Stuck> = all.collect();
     // The baseline failure rate must exclude the suspect keys.
     let suspects: HashSet<u32> = keys.iter().map(|it| it.key).collect();
@@ -68,6 +65,16 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
     Some((CheckState::Undecided, Finding { headline, explanation, ..finding }))
 }
 
+/// The time around the last heal in which no write succeeded. A server can answer polls before it takes writes.
+fn last_outage(history: &History, healed_ns: u64) -> Range<u64> {
+    let served = || {
+        let acknowledged = writes(history.operations.iter()).filter(|it| it.outcome == Outcome::Ok);
+        acknowledged.map(|it| it.invoked_at_ns)
+    };
+    let from_ns = served().filter(|at_ns| *at_ns < healed_ns).max().unwrap_or(0);
+    from_ns..served().filter(|at_ns| *at_ns >= healed_ns).min().unwrap_or(healed_ns)
+}
+
 /// A key whose last writes all failed.
 struct Stuck {
     key: u32,
@@ -86,7 +93,7 @@ struct Stuck {
 }
 
 impl Stuck {
-    fn of(history: &History, key: u32, healed_ns: u64, resumed_ns: u64) -> Option<Stuck> {
+    fn of(history: &History, key: u32, healed_ns: u64, outage_ns: &Range<u64>) -> Option<Stuck> {
         let own = history.by_key().operations(key).iter();
         let own = own.map(|at| &history.operations[*at as usize]);
         // Fast path: on most keys the last write succeeded, so the reads do not matter.
@@ -112,7 +119,9 @@ impl Stuck {
         tail.reverse();
         let span_ns = (tail.first()?.invoked_at_ns, tail.last()?.invoked_at_ns);
         let late = tail.iter().filter(|it| it.invoked_at_ns >= healed_ns).count();
-        if tail.iter().filter(|it| it.invoked_at_ns >= resumed_ns).count() < LATE_MIN {
+        // Failures during an outage of all keys say nothing about this one.
+        let own_failures = tail.iter().filter(|it| !outage_ns.contains(&it.invoked_at_ns)).count();
+        if late.min(own_failures) < LATE_MIN || span_ns.1 < outage_ns.end {
             return None;
         }
         let tries_ns = tail.into_iter().filter(is_served).map(|it| it.invoked_at_ns).collect();
@@ -268,10 +277,11 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_was_hardly_tried_after_writes_resumed_is_not_stuck() {
-        let late_start =
+    fn a_key_is_not_stuck_for_failures_during_an_outage_of_all_keys() {
+        let outage =
             |line: &str, at_s| (line != "b write ok" || at_s != 28).then(|| line.to_owned());
-        assert_eq!(checked(12, late_start), None);
+        assert_eq!(checked(28, outage), None);
+        assert_eq!(checked(12, outage).unwrap().0, CheckState::Broken, "it had failed before");
     }
 
     /// Clients move on to new keys and return to this one at the end.
