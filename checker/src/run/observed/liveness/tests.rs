@@ -406,8 +406,15 @@ fn an_idle_follower_must_not_stay_behind_a_majority() {
         };
         let status =
             Some((0..30).flat_map(|at_s| [0, 1, 2].map(|node| poll(at_s, node))).collect());
+        let mut events = Events::default();
+        events.phase(0, "warm-up");
+        for at_s in (0..10).chain(20..30) {
+            events.operation((at_s * S, at_s * S + 1), &format!("write {at_s} ok"));
+        }
+        events.phase(30 * S, "final");
         let mut run = Observed {
             status,
+            history: Some(events.source()),
             faults: faults.to_vec(),
             ..observed((10, 20), &Nodes::default(), PROMISES)
         };
