@@ -93,7 +93,7 @@ impl NodeDisk {
         }
     }
 
-    /// Tells the fault that was just injected which thread is at the awaited step.
+    /// Aims the fault that was just injected at the thread that is at the awaited step.
     pub(super) fn choose_thread(&self, thread: Option<u32>) {
         self.state().thread = thread;
     }
