@@ -307,6 +307,7 @@ impl Injector {
         backend: &mut dyn FaultBackend,
         active_acts: &mut ActiveActs,
     ) -> Option<u64> {
+        self.forget_recovered(backend);
         let mut again_ns = None;
         for live in &mut self.live {
             again_ns = sooner(again_ns, live.step(backend, active_acts, &mut self.notes));
@@ -344,6 +345,15 @@ impl Injector {
             }
         }
         again_ns
+    }
+
+    /// Forgets the failed recoveries of nodes that have answered since. A later restart removes that answer
+    /// from the view.
+    fn forget_recovered(&mut self, backend: &dyn FaultBackend) {
+        if !self.given_up.is_empty() {
+            let answers = backend.view().answers;
+            self.given_up.retain(|(node, at_ns)| answers.get(node).is_none_or(|it| it.0 < *at_ns));
+        }
     }
 
     /// The leader, if it is known. With slow polling, a status from before the end of the last
