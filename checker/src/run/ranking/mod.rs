@@ -86,7 +86,8 @@ const LATE: [(&str, CheckLevel); 28] = [
 
 /// The order of simultaneous server-side findings. Rules for a single node come first, in the order
 /// in which an entry moves through the cluster. Cluster-wide invariants follow, and unlisted checks
-/// come last. An entry of the form `check/anomaly` gives one anomaly class its own position.
+/// come last. A rule that is often broken as an effect of an invariant comes after that invariant.
+/// An entry of the form `check/anomaly` gives one anomaly class its own position.
 const STEPS: [&str; 28] = [
     "monotonic/term-went-back",
     "boot-equals-disk",

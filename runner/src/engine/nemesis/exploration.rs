@@ -1,4 +1,4 @@
-//! What the faults of a run have reached, from which later runs learn.
+//! The sequences and situations that the faults of a run have reached, for its coverage.
 
 use std::collections::BTreeMap;
 
