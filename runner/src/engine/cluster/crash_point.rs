@@ -35,15 +35,21 @@ const UNSYNCED_PATIENCE: u32 = 3;
 
 /// Picks one of the files below `folder` that were modified within `lately`, and how long to wait for
 /// its next write. Successive values of `turn` give each file, and then `None`.
+///
+/// `uptime` is the time since the node's boot ended. A file that only the boot has written is not written again.
 pub(super) fn file(
     folder: &Path,
     turn: usize,
     lately: Duration,
+    uptime: Option<Duration>,
     is_unsynced: impl Fn(&Path) -> bool,
 ) -> Option<(PathBuf, Duration)> {
     let turns_of = |entry: fs::DirEntry| {
         let written = entry.metadata().ok().filter(|it| it.is_file())?.modified().ok()?;
         let (age, longer) = (written.elapsed().unwrap_or_default(), lately * UNSYNCED_PATIENCE);
+        if uptime.is_some_and(|it| age > it) {
+            return None;
+        }
         match age <= longer && is_unsynced(&entry.path()) {
             true => Some(vec![(entry.path(), longer); UNSYNCED_TURNS]),
             false => (age <= lately).then(|| vec![(entry.path(), lately)]),
@@ -103,18 +109,23 @@ mod tests {
     fn every_busy_file_has_its_turn_and_then_none() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
-        assert_eq!(file(folder.path(), 0, LONG, |_| false), None);
+        assert_eq!(file(folder.path(), 0, LONG, None, |_| false), None);
         fs::create_dir(path("wal")).unwrap();
         for name in ["wal/2", "state", "wal/1"] {
             fs::write(path(name), "x").unwrap();
         }
         let full = fs::File::options().write(true).open(path("wal/1")).unwrap();
         full.set_modified(SystemTime::now() - 2 * LONG).unwrap();
-        let turns = [0, 1, 2, 3].map(|turn| Some(file(folder.path(), turn, LONG, |_| false)?.0));
-        assert_eq!(turns, [Some(path("state")), Some(path("wal/2")), None, Some(path("state"))]);
         let turns =
-            (0..6).filter_map(|turn| file(folder.path(), turn, LONG, |it| it.ends_with("wal/1")));
+            [0, 1, 2, 3].map(|turn| Some(file(folder.path(), turn, LONG, None, |_| false)?.0));
+        assert_eq!(turns, [Some(path("state")), Some(path("wal/2")), None, Some(path("state"))]);
+        let turns = (0..6)
+            .filter_map(|turn| file(folder.path(), turn, LONG, None, |it| it.ends_with("wal/1")));
         assert_eq!(turns.filter(|it| it.0 == path("wal/1")).count(), UNSYNCED_TURNS);
+        let since_boot = (0..6).filter_map(|turn| {
+            file(folder.path(), turn, LONG, Some(LONG), |it| it.ends_with("wal/1"))
+        });
+        assert_eq!(since_boot.filter(|it| it.0 == path("wal/1")).count(), 0);
     }
 
     /// The writer is a child of the started process, like a server behind a wrapper script.

@@ -1,7 +1,7 @@
 //! Answers the nodes' intercepted file calls: adds the background latency, and halts a node at the
 //! durability step that the nemesis is waiting for.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,7 +34,8 @@ struct State {
     steps: DurabilitySteps,
     /// Steps only count from the first fault on, because those of the first boot cannot be hit.
     is_counting: bool,
-    booting: BTreeSet<u32>,
+    /// When each node's current process became ready. A node that is booting has no entry.
+    ready: BTreeMap<u32, Instant>,
     wait: Option<StepWait>,
     /// Whether a node was halted for `wait`.
     has_halted: bool,
@@ -54,13 +55,18 @@ impl FileCalls {
     /// The handler for a process that is about to start.
     pub(super) fn handler(self: &Arc<Self>, node: u32, disk: Arc<NodeDisk>) -> Arc<dyn Syncs> {
         let mut state = self.state();
-        state.booting.insert(node);
+        state.ready.remove(&node);
         state.latest.remove(&node);
         Arc::new(NodeCalls { node, disk, all: self.clone() })
     }
 
     pub(crate) fn note_ready(&self, node: u32) {
-        self.state().booting.remove(&node);
+        self.state().ready.entry(node).or_insert_with(Instant::now);
+    }
+
+    /// The time since the node's boot ended, or `None` during a boot.
+    pub(super) fn uptime(&self, node: u32) -> Option<Duration> {
+        self.state().ready.get(&node).map(Instant::elapsed)
     }
 
     /// Sets the fault for which one node is to be halted.
@@ -155,8 +161,11 @@ impl Syncs for NodeCalls {
         if !state.is_counting {
             return None;
         }
-        let step =
-            DurabilityStep { call: call.into(), file, at_boot: state.booting.contains(&self.node) };
+        let step = DurabilityStep {
+            call: call.into(),
+            file,
+            at_boot: !state.ready.contains_key(&self.node),
+        };
         let wait = state.wait.as_ref().filter(|_| !state.has_halted);
         let point = state.steps.take(self.node, step, wait, monotonic_ns())?;
         let halt = match point.side {

@@ -566,13 +566,14 @@ impl Cluster {
         let power = self.power.clone();
         let excuses = node.excuses.clone();
         let is_unsynced = self.file_calls.unsynced_files(node.disk.clone());
+        let uptime = self.file_calls.uptime(number);
         let kill = move || {
             let writes = POWER_LOSS_WRITES[turn % POWER_LOSS_WRITES.len()];
             let power_cut =
                 power.as_ref().and_then(|power| power.folder(number).cut_after_writes(writes));
             // In a power loss, the emulated disk chooses the crash point.
             let file = (!loses_power)
-                .then(|| crash_point::file(&folder, turn, WRITES_WITHIN, is_unsynced));
+                .then(|| crash_point::file(&folder, turn, WRITES_WITHIN, uptime, is_unsynced));
             let trap =
                 file.flatten().and_then(|(file, within)| Some((Trap::set(&file, &child)?, within)));
             match (power_cut, &trap) {
