@@ -254,7 +254,7 @@ fn generate_with_workload(
             "`{NO_FAULTS}` cannot be combined with other fault families"
         )));
     }
-    let workload = WorkloadPlan {
+    let mut workload = WorkloadPlan {
         clients: options.clients,
         keys: options.keys,
         rate: options.rate,
@@ -269,6 +269,10 @@ fn generate_with_workload(
         consistency: None,
         ..WorkloadPlan::named(workload)
     };
+    // Each client of a shim is a process. Other models than registers may be too slow to check with so many writers.
+    if capabilities.restarts_client_on_timeout || !workload.has_registers() {
+        workload.probing.flood_clients = 0;
+    }
     // Randomize the server's settings only if the user specified neither faults nor server options.
     let is_open = options.faults.is_empty() && options.snapshot_entries.is_none();
     let has_defaults = !options.has_server_arguments;

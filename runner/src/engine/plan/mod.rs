@@ -640,6 +640,12 @@ impl Plan {
                 0,
                 CLIENTS_MAX,
             ),
+            (
+                "workload.scrutiny.flood_clients",
+                self.workload.probing.flood_clients.into(),
+                0,
+                CLIENTS_MAX,
+            ),
             ("latency.sync_ms", self.latency.sync_ms, 0, LATENCY_MAX_MS),
             ("latency.link_ms", self.latency.link_ms, 0, LATENCY_MAX_MS),
             (

@@ -7,7 +7,7 @@ impl Plan {
     /// Turns a plan without faults into one for a script, which may use `families` for up to `time_ms`.
     pub(crate) fn for_script(mut self, families: Vec<String>, time_ms: u64) -> Self {
         // There are no bursts, so the script's calls can have that client's process numbers.
-        self.workload.probing.burst_clients = 1;
+        (self.workload.probing.burst_clients, self.workload.probing.flood_clients) = (1, 0);
         Self { extras: families, time_ms, is_scripted: true, ..self }
     }
 

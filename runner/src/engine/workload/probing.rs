@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::rng::Stream;
 
 const BURST_CLIENTS: u32 = 8;
+const FLOOD_CLIENTS_PER_BURST_CLIENT: u32 = 3;
 
 /// Client behaviours in addition to the plain load. The default disables all of them, as in older
 /// plans.
@@ -48,6 +49,8 @@ pub(crate) struct Probing {
     pub(crate) leaves_leaderless: bool,
     /// The number of extra clients that only write in a [`super::Burst`] or under a heavy [`super::Load`].
     pub(crate) burst_clients: u32,
+    /// The number of further clients that only write in a flood.
+    pub(crate) flood_clients: u32,
 }
 
 impl Probing {
@@ -68,12 +71,13 @@ impl Probing {
             early_cas: true,
             leaves_leaderless: true,
             burst_clients: clients.min(BURST_CLIENTS),
+            flood_clients: FLOOD_CLIENTS_PER_BURST_CLIENT * clients.min(BURST_CLIENTS),
         }
     }
 
-    /// The number of clients besides the ordinary ones: first the leader readers, then the burst clients.
+    /// The number of clients besides the ordinary ones: the leader readers, burst clients and flood clients, in this order.
     pub(crate) fn extra_clients(&self) -> u32 {
-        self.leader_readers + self.burst_clients
+        self.leader_readers + self.burst_clients + self.flood_clients
     }
 
     pub(crate) fn is_none(&self) -> bool {

@@ -40,6 +40,8 @@ pub(crate) enum Load {
     Usual,
     /// The burst clients write too, so that logs are compacted and backlogs form within one term.
     Heavy,
+    /// The flood clients join them, so that thousands of writes take only seconds and arrive in large batches.
+    Flood,
     /// No new entry can repair a node or advance its commit index. A workload without reads ignores it.
     ReadOnly,
     /// No client starts an operation. Some servers append an entry or send a heartbeat even for a read.
@@ -47,7 +49,8 @@ pub(crate) enum Load {
 }
 
 impl Load {
-    pub(crate) const ALL: [Load; 4] = [Load::Usual, Load::Heavy, Load::ReadOnly, Load::Stopped];
+    pub(crate) const ALL: [Load; 5] =
+        [Load::Usual, Load::Heavy, Load::Flood, Load::ReadOnly, Load::Stopped];
 
     pub(crate) fn has_writes(self) -> bool {
         !matches!(self, Load::ReadOnly | Load::Stopped)

@@ -168,7 +168,7 @@ impl Generator<'_> {
                     number: stage,
                     until: Some(stage + 1),
                     roles: vec![Role::Chosen],
-                    load: Some(Load::Heavy),
+                    load: Some(Load::Flood),
                     ..Stage::default()
                 });
                 let writes = Some(self.rng.between(5_000, 8_000) as u32);

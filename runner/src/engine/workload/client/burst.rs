@@ -3,7 +3,8 @@
 //! Ordinary clients leave such a leader after one write each, and have timed out before it rejoins.
 //! They therefore never see what it answers once its entries have been replaced.
 //!
-//! Between bursts, the same clients add the writes of a [heavy load](Load::Heavy).
+//! Between bursts, the same clients add the writes of a [heavy load](Load::Heavy). Flood clients only write
+//! in a [flood](Load::Flood).
 
 use whitewater_checker::internal::MILLISECOND;
 
@@ -24,6 +25,8 @@ const PATIENT_DEADLINES: u64 = 3;
 /// A client that was busy for longer than this misses the burst.
 const EXPIRY_NS: u64 = 1_000 * MILLISECOND;
 const POLL_NS: u64 = 20 * MILLISECOND;
+/// Flood clients are many and mostly idle, so they wake up rarely, and all at the same instant.
+const FLOOD_POLL_NS: u64 = 200 * MILLISECOND;
 
 /// A client's progress in its latest burst.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,10 +39,14 @@ impl Client {
     /// Sends the next write of the current burst or of a heavy load, or waits for either.
     pub(super) fn continue_burst(&mut self, context: &mut ClientContext<'_>) -> Instruction {
         let now_ns = context.now_ns;
-        let wait = Instruction::Wait { until_ns: now_ns + POLL_NS };
-        let (node, deadline_ns) = match self.next_in_burst(now_ns, context.shared.burst) {
+        let (burst, loads, until_ns): (_, &[_], _) = match self.is_flood_client() {
+            true => (None, &[Load::Flood], (now_ns + 1).next_multiple_of(FLOOD_POLL_NS)),
+            false => (context.shared.burst, &[Load::Heavy, Load::Flood], now_ns + POLL_NS),
+        };
+        let wait = Instruction::Wait { until_ns };
+        let (node, deadline_ns) = match self.next_in_burst(now_ns, burst) {
             Some((node, deadline_ns)) => (Some(node), deadline_ns),
-            None if context.shared.load == Load::Heavy && !context.shared.patience.is_slow() => {
+            None if loads.contains(&context.shared.load) && !context.shared.patience.is_slow() => {
                 (None, now_ns + self.heavy_timeout_ns())
             }
             None => return wait,
@@ -51,6 +58,11 @@ impl Client {
         let mut invocation = self.prepare(context, Operation { node, ..write }, Origin::Load);
         invocation.deadline_ns = deadline_ns;
         self.record_and_send(context, invocation)
+    }
+
+    fn is_flood_client(&self) -> bool {
+        let probing = self.setup.probing;
+        self.setup.number >= self.setup.clients + probing.leader_readers + probing.burst_clients
     }
 
     fn is_patient(&self) -> bool {

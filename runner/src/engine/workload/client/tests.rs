@@ -533,7 +533,7 @@ fn a_roaming_client_does_not_stay_at_a_node_that_knows_no_leader() {
 fn the_load_decides_which_clients_write() {
     use crate::engine::workload::Load;
     let writes = |number, load| {
-        let probing = Probing { burst_clients: 1, ..Probing::default() };
+        let probing = Probing { burst_clients: 1, flood_clients: 1, ..Probing::default() };
         let mut client = Client::new(ClientSetup { clients: 4, probing, ..setup(number, 3) });
         client.is_sessionless = true;
         let mut script = Script { client, ..Script::new() };
@@ -547,9 +547,10 @@ fn the_load_decides_which_clients_write() {
             matches!(&script.step, Instruction::Send { request, .. } if request.is_write())
         })
     };
-    let loads = [Load::ReadOnly, Load::Usual, Load::Heavy];
-    assert_eq!(loads.map(|load| writes(0, load)), [false, true, true]);
-    assert_eq!(loads.map(|load| writes(4, load)), [false, false, true]);
+    let loads = [Load::ReadOnly, Load::Usual, Load::Heavy, Load::Flood];
+    assert_eq!(loads.map(|load| writes(0, load)), [false, true, true, true]);
+    assert_eq!(loads.map(|load| writes(4, load)), [false, false, true, true]);
+    assert_eq!(loads.map(|load| writes(5, load)), [false, false, false, true]);
 }
 
 #[test]
