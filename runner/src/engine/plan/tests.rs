@@ -287,6 +287,8 @@ fn every_sequence_is_usable_with_its_families() {
         ["election-in-ring", "follower-misses-change"].map(String::from).into()
     );
     assert!(names(false, 3, "kill,partition").contains("crashed-follower-decides"));
+    let even = names(false, 4, "kill,partition");
+    assert!(!even.contains("crashed-follower-decides") && even.contains("takeover"), "{even:?}");
     assert!(names(true, 5, "kill").contains("crashes-at-steps"));
     assert!(names(true, 2, "kill").is_empty(), "a two-node cluster cannot spare a node");
 }

@@ -53,6 +53,7 @@ impl Available<'_> {
     fn allows(self, sequence: &Sequence) -> bool {
         self.cluster.nodes >= NODES_MIN
             && sequence.faults.iter().all(|it| self.unusable_reason(it).is_none())
+            && (self.cluster.nodes % 2 == 1 || !soundness::needs_odd_size(sequence))
             && !soundness::endangers_rejoin(sequence, self.cluster)
     }
 

@@ -51,6 +51,36 @@ pub(super) fn endangers_rejoin(sequence: &Sequence, cluster: ClusterTraits) -> b
         && sequence.faults.iter().filter(|it| has_scope(it, Scope::Members)).any(is_not_last)
 }
 
+/// Whether the sequence damages the one node that two bare majorities share. In a cluster of even size they
+/// share two, and the other one repairs the damage.
+pub(super) fn needs_odd_size(sequence: &Sequence) -> bool {
+    let cuts = || sequence.faults.iter().filter(|it| has_scope(it, Scope::LinksCut));
+    // The two cuts alone are a takeover, which either of the two nodes may win.
+    sequence.faults.len() > 2
+        && cuts().any(|it| it.roles() == [Role::Minority])
+        && cuts().any(|it| it.roles().contains(&Role::Others))
+}
+
+/// Whether a fault waits for a durability step of nodes that an earlier fault keeps down or paused.
+fn awaits_absent_nodes(faults: &[PlannedFault], at: usize, nodes: u32) -> bool {
+    let roles_of = |at: usize| {
+        let mut earlier = faults[..=at].iter().rev().map(PlannedFault::roles);
+        earlier.find(|it| *it != [Role::Previous]).unwrap_or_default()
+    };
+    let (stage, own) = (faults[at].stage_number(), roles_of(at));
+    let is_away = |other: &PlannedFault| {
+        (has_scope(other, Scope::ProcessDown) || has_scope(other, Scope::ProcessPaused))
+            && last_stage(other) > stage
+    };
+    let mut away: Vec<Role> =
+        (0..at).filter(|it| is_away(&faults[*it])).flat_map(roles_of).copied().collect();
+    // Another node leads by then.
+    away.retain(|it| *it != Role::CurrentLeader);
+    faults[at].awaits_step()
+        && !own.is_empty()
+        && Role::count(&[&away, own].concat(), nodes) == Role::count(&away, nodes)
+}
+
 pub(super) fn is_sound(sequence: &Sequence, cluster: ClusterTraits) -> bool {
     let faults = &sequence.faults;
     let removals = faults.iter().filter(|it| has_scope(it, Scope::Members)).count();
@@ -78,6 +108,7 @@ pub(super) fn is_sound(sequence: &Sequence, cluster: ClusterTraits) -> bool {
     faults.len() <= STATEMENTS_MAX
         && 2 * removals < cluster.nodes as usize
         && faults.iter().all(is_possible)
+        && !(0..faults.len()).any(|at| awaits_absent_nodes(faults, at, cluster.nodes))
 }
 
 /// Whether a fault could prevent a request, or its undoing, while it is kept until that is complete.
@@ -90,4 +121,29 @@ fn blocks_request(fault: &PlannedFault, request: &PlannedFault) -> bool {
     };
     (fault.stage_number()..=until).contains(&request.stage_number())
         || (fault.stage_number()..until).contains(&last_stage(request))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::program::{Environment, parse};
+    use crate::engine::rng::SeededRng;
+
+    #[test]
+    fn a_step_is_only_awaited_on_a_node_that_runs() {
+        for (program, is_futile) in [
+            ("start kill leader+others\nkill leader on sync", true),
+            ("start pause chosen\nhold previous\nkill previous on step", true),
+            ("start kill chosen\nkill followers on sync", false),
+            ("start down: kill chosen\nkill chosen on sync replacing down", false),
+            ("start kill current-leader\nkill current-leader on sync", false),
+        ] {
+            let unusable_reason = &|_: &_| None;
+            let environment =
+                Environment { election_ms: 300, unusable_reason, is_strict: true, library: &[] };
+            let read = parse(program, environment, &mut SeededRng::new(1, 0)).unwrap();
+            let faults = &read.sequences[0].faults;
+            assert_eq!(awaits_absent_nodes(faults, faults.len() - 1, 5), is_futile, "{program}");
+        }
+    }
 }
