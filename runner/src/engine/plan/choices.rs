@@ -23,6 +23,8 @@ const USUAL: [(&str, &[u64]); 3] = [
 /// A snapshot is taken at most once for this many bytes of the largest value per entry. A server
 /// would otherwise do little else.
 const BYTES_PER_ENTRY: u64 = 2_000;
+/// Larger values would make a short run take several times as long.
+const SHORT_RUN_VALUE_BYTES: u64 = 5_000;
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ChoiceError {
@@ -62,14 +64,18 @@ pub(super) fn validate(chosen: &Chosen, listed: &Choices) -> Result<(), ChoiceEr
 }
 
 /// Each setting has its own stream, so fixing or adding one does not change what a seed draws for the others.
-pub(super) fn draw(seed: u64, listed: &Choices, fixed: &Chosen) -> Chosen {
+pub(super) fn draw(seed: u64, listed: &Choices, fixed: &Chosen, is_short: bool) -> Chosen {
     let draw =
         |(name, values): (String, Vec<String>)| (name.clone(), stratified(seed, &name, &values));
     let mut chosen: Chosen =
         with_usual(listed).into_iter().map(draw).chain(fixed.clone()).collect();
-    let [entries, bytes] =
+    let [entries, mut bytes] =
         [SNAPSHOT_ENTRIES, VALUE_BYTES].map(|name| number(&chosen, name).unwrap_or(0));
     let is_open = |name| !fixed.contains_key(name) && !listed.contains_key(name);
+    if is_short && is_open(VALUE_BYTES) {
+        bytes = bytes.min(SHORT_RUN_VALUE_BYTES);
+        chosen.insert(VALUE_BYTES.into(), bytes.to_string());
+    }
     if is_open(SNAPSHOT_ENTRIES) {
         chosen.insert(
             SNAPSHOT_ENTRIES.into(),
@@ -126,8 +132,10 @@ mod tests {
         let fixed = Chosen::from([("a".into(), "y".into()), (SNAPSHOT_ENTRIES.into(), "7".into())]);
         let mut combinations = BTreeSet::new();
         for seed in 0..200 {
-            let (free, partly) =
-                (draw(seed, &listed(), &Chosen::new()), draw(seed, &listed(), &fixed));
+            let (free, partly) = (
+                draw(seed, &listed(), &Chosen::new(), false),
+                draw(seed, &listed(), &fixed, false),
+            );
             assert_eq!(
                 (&*partly["a"], &*partly[SNAPSHOT_ENTRIES], &partly["b"]),
                 ("y", "7", &free["b"])
@@ -136,6 +144,19 @@ mod tests {
             combinations.insert(["a", "b", COLD_KEYS].map(|name| free[name].clone()));
         }
         assert_eq!(combinations.len(), 2 * 2 * 4);
+    }
+
+    #[test]
+    fn a_short_run_has_large_values_only_on_request() {
+        let largest = |fixed: &Chosen, is_short| {
+            let bytes = |seed| number(&draw(seed, &listed(), fixed, is_short), VALUE_BYTES);
+            (1..=7).filter_map(bytes).max().unwrap()
+        };
+        let (open, fixed) = (Chosen::new(), [(VALUE_BYTES.into(), "70000".into())].into());
+        assert_eq!(
+            [largest(&open, false), largest(&open, true), largest(&fixed, true)],
+            [3 << 20, 5_000, 70_000]
+        );
     }
 
     #[test]

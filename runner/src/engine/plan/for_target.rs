@@ -20,6 +20,7 @@ use whitewater_target::{Level, Target};
 use super::choices;
 use super::latency::Latency;
 use super::pools::ClusterTraits;
+use super::schedule::FULL_RUN_MS;
 use super::{Plan, PlanSettings, ProgramFile, ServerSettings, TargetFeatures, WorkloadPlan};
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis::{self, AdminSupport, DISK, Family, LINK, family};
@@ -141,9 +142,10 @@ fn choose(
     options
         .fixed
         .extend(options.snapshot_entries.map(|it| (SNAPSHOT_ENTRIES.into(), it.to_string())));
+    let is_short = options.time < Duration::from_millis(FULL_RUN_MS);
     let mut chosen = match options.faults == [NO_FAULTS] || !options.objectives.is_empty() {
         true => choices::plain(&capabilities.choices, &options.fixed),
-        false => choices::draw(seed, &capabilities.choices, &options.fixed),
+        false => choices::draw(seed, &capabilities.choices, &options.fixed, is_short),
     };
     options.nodes = chosen.remove(NODES).and_then(|it| it.parse().ok()).unwrap_or(options.nodes);
     let is_used =

@@ -16,7 +16,7 @@ use crate::engine::rng::Stream;
 use crate::engine::timing::Timing;
 
 /// A run of at least this length is extended if the restarts or a family would otherwise be missing.
-const FULL_RUN_MS: u64 = 30_000;
+pub(super) const FULL_RUN_MS: u64 = 30_000;
 /// The time for the short fault of a missing family, without a restart.
 const BRIEF_MS: u64 = 500;
 /// The schedule is full when this many sequences in a row have not fitted.
