@@ -91,8 +91,7 @@ impl Target for Bundled {
             liveness_bounds: Some(promises),
             is_implied_by_plans: true,
             writes_journals: true,
-            choices: [(NODES.into(), ["5", "5", "5", "3", "3", "4", "6"].map(Into::into).into())]
-                .into(),
+            choices: [(NODES.into(), ["5", "5", "3", "3", "3", "4"].map(Into::into).into())].into(),
             writes_text: true,
             deletes: true,
             coordination: Support::BUNDLED,
