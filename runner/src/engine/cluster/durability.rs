@@ -109,8 +109,9 @@ impl DurabilitySteps {
                 let sides = [self.side(&step), Side::Before, Side::After].into_iter();
                 let mut new =
                     sides.filter(|side| (if *side == Side::Before { before } else { after }) == 0);
-                // The steps of a boot are easy to reach, so sequences cover those.
-                new.next().filter(|_| !step.at_boot && self.is_rare(&step))
+                // The steps of a boot are many and easy to reach, so they get the crashes that the others leave.
+                let is_due = !step.at_boot || now_ns - start >= (end - start) / 4;
+                new.next().filter(|_| is_due && self.is_rare(&step))
             }
             StepChoice::Rarest => {
                 let is_due = now_ns - start >= (end - start) / 100 * self.wait_percent(&step);
@@ -248,6 +249,18 @@ mod tests {
             let hits: Vec<_> = (0..5).filter_map(|_| crash(&mut steps, Some(&wait))).collect();
             assert_eq!(hits, ["after create tmp", "after sync tmp", "after rename tmp"]);
         }
+    }
+
+    #[test]
+    fn an_armed_crash_takes_a_step_of_a_boot_only_after_a_while() {
+        let mut steps = DurabilitySteps::default();
+        crash(&mut steps, None);
+        let wait = StepWait { choice: StepChoice::New, ..wait() };
+        let mut halts = |at_boot, now| {
+            let step = DurabilityStep { at_boot, ..step("rename", "meta") };
+            steps.take(2, step, Some(&wait), now).is_some()
+        };
+        assert_eq!([halts(false, 0), halts(true, 0), halts(true, 300)], [true, false, true]);
     }
 
     #[test]

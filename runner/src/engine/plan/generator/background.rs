@@ -29,7 +29,10 @@ impl Generator<'_> {
     /// come once a minute, and no sequence can wait for them.
     fn at_new_steps(&mut self, span_ms: &Range<u64>) -> Vec<PlannedFault> {
         let slugs: Vec<_> = CRASH.into_iter().filter(|it| self.available.has(it)).collect();
-        let count = if slugs.is_empty() { 0 } else { self.rng.choose(&[0, 0, 4, 12]) };
+        // A server has dozens of steps. Their restarts must not take more than a tenth of the time.
+        let restart_ms = self.available.cluster.timing.boot_ms + 100;
+        let most = (span_ms.end.saturating_sub(span_ms.start) / 10 / restart_ms).max(2);
+        let count = if slugs.is_empty() { 0 } else { self.rng.choose(&[0, 6, 16, 40]).min(most) };
         let crash = |_| {
             let at_ms = self.rng.between(span_ms.start, span_ms.start.midpoint(span_ms.end));
             let duration_ms = self.rng.between(40, 100);
