@@ -31,6 +31,8 @@ pub(crate) struct LivenessDemand {
     pub(crate) fails_over: bool,
     /// Whether some traffic between nodes bypasses the partitions.
     pub(crate) do_partitions_leak: bool,
+    /// Whether the clients stop while a member lags between two sequences.
+    pub(crate) idles_for_laggards: bool,
 }
 
 impl LivenessDemand {
@@ -192,8 +194,12 @@ mod tests {
     use super::super::{Injector, PlannedFault};
     use super::*;
 
-    const DEMAND: LivenessDemand =
-        LivenessDemand { bound_ms: Some(10_000), fails_over: true, do_partitions_leak: false };
+    const DEMAND: LivenessDemand = LivenessDemand {
+        bound_ms: Some(10_000),
+        fails_over: true,
+        do_partitions_leak: false,
+        idles_for_laggards: false,
+    };
 
     /// A cluster that acknowledges no write between these times.
     fn stuck(outage_ms: std::ops::Range<u64>) -> FakeBackend {

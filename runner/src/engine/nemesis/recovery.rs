@@ -55,6 +55,14 @@ impl RecoveryWait {
         }
     }
 
+    /// Whether a member is still behind, although the cluster serves and the member has had half an election.
+    pub(super) fn has_overdue_member(&self, backend: &dyn FaultBackend) -> bool {
+        let waited_ms = (backend.now_ns() - self.begun_ns) / MILLISECOND;
+        2 * waited_ms >= backend.timing().election_ms
+            && backend.acknowledged_writes().into_values().any(|at_ns| at_ns >= self.healed_ns)
+            && self.has_lagging_node(backend)
+    }
+
     fn has_lagging_node(&self, backend: &dyn FaultBackend) -> bool {
         let commits = commits(backend);
         let wanted = commits.iter().max().map_or(0, |highest| self.committed.min(*highest));
@@ -73,17 +81,30 @@ impl RecoveryWait {
     }
 }
 
-/// The leader, and whether a member has committed less than a majority has. `None` unless all members have
-/// answered since this time. The leader alone may be ahead, because some servers count its election as an entry.
-pub(super) fn lag_since(since_ns: u64, backend: &dyn FaultBackend) -> Option<(u32, bool)> {
+/// What the members' commit indexes show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// The leader alone may be ahead, because some servers count its election as an entry.
+    CaughtUp { leader: u32 },
+    /// A member has committed less than a majority has.
+    Lagging,
+    /// The status has no commit index.
+    Unreported,
+}
+
+/// `None` unless there is a leader, and all members have answered since this time.
+pub(super) fn progress_since(since_ns: u64, backend: &dyn FaultBackend) -> Option<Progress> {
     let (view, now_ns) = (backend.view(), backend.now_ns());
+    let (leader, _) = view.leader(now_ns)?;
     let members = view.members(backend.nodes().into_iter(), now_ns);
     let commit = |node| view.answers.get(node).filter(|it| it.0 >= since_ns).map(|it| it.1.commit);
     let mut commits: Vec<u64> = members.iter().map(commit).collect::<Option<_>>()?;
     commits.sort_unstable();
-    // A status without a commit index does not show that anything has caught up.
-    commits.last().filter(|it| **it > 0)?;
-    Some((view.leader(now_ns)?.0, *commits.first()? < commits[(commits.len() - 1) / 2]))
+    Some(match *commits.last()? {
+        0 => Progress::Unreported,
+        _ if commits[0] < commits[(commits.len() - 1) / 2] => Progress::Lagging,
+        _ => Progress::CaughtUp { leader },
+    })
 }
 
 /// The commit indexes of the members that answer status polls.

@@ -310,6 +310,17 @@ mod tests {
     }
 
     #[test]
+    fn a_target_without_a_commit_index_is_not_awaited_to_catch_up() {
+        let trigger =
+            Some(Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::CaughtUp, 5_000) });
+        let faults = [
+            PlannedFault { trigger, duration_ms: 0, ..staged(1, WAIT, Role::All, (0, None)) },
+            staged(2, "pause-random", Role::Chosen, (1, None)),
+        ];
+        assert!(spans(serving_from(0), &faults)[0].0 < 500);
+    }
+
+    #[test]
     fn an_idle_cluster_is_left_alone_until_it_has_caught_up_or_its_bound_has_passed() {
         let trigger =
             Some(Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::CaughtUp, 100) });

@@ -20,7 +20,7 @@ const MS: u64 = 1_000_000;
 /// Three nodes. Node 1 is the leader whenever it is running.
 #[derive(Default)]
 pub(super) struct FakeBackend {
-    now_ns: u64,
+    pub(super) now_ns: u64,
     /// The status poll interval, or 0 for continuous polling.
     poll_every_ms: u64,
     /// How long a node takes to respond after it is started.

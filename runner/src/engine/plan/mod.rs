@@ -113,6 +113,9 @@ pub(crate) struct Plan {
     /// Disables the simulator's background faults. This has no effect on real runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_calm: bool,
+    /// Whether the clients stop while a member lags between two sequences.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) idles_for_laggards: bool,
     /// The background latency of a real run.
     #[serde(default, skip_serializing_if = "Latency::is_none")]
     pub(crate) latency: Latency,
@@ -212,7 +215,12 @@ impl Plan {
     pub(crate) fn liveness_demand(&self) -> LivenessDemand {
         let bound_ms =
             self.bounds.and_then(|it| it.service_within_ms).filter(|_| !self.is_scripted);
-        LivenessDemand { bound_ms, fails_over: self.reports_leader(), do_partitions_leak: false }
+        LivenessDemand {
+            bound_ms,
+            fails_over: self.reports_leader(),
+            do_partitions_leak: false,
+            idles_for_laggards: self.idles_for_laggards,
+        }
     }
 
     /// The time allowed for the final reads. A longer run has more keys to read.
@@ -232,7 +240,7 @@ impl Plan {
 
     /// Removes the sequences' changes of the load, because a speed is measured at the requested rate.
     fn keep_load_steady(&mut self) {
-        self.has_steady_load = true;
+        (self.has_steady_load, self.idles_for_laggards) = (true, false);
         self.faults.iter_mut().filter_map(|it| it.stage.as_mut()).for_each(|it| it.load = None);
     }
 
@@ -287,6 +295,7 @@ impl Plan {
             objectives: Vec::new(),
             known: Vec::new(),
             is_calm: false,
+            idles_for_laggards: true,
             latency: Latency::default(),
             covered: provisional.features.covered.clone(),
             provisional: None,

@@ -4,13 +4,10 @@ use whitewater_checker::internal::MILLISECOND;
 
 use super::Injector;
 use crate::engine::cluster::durability::{StepChoice, StepWait};
-use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::catalogue::effects;
 use crate::engine::nemesis::pending_fault::PendingFault;
-use crate::engine::nemesis::recovery::lag_since;
 use crate::engine::nemesis::trigger::{PlannedFault, TriggerKind};
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
-use crate::engine::workload::Load;
 
 impl Injector {
     /// The triggers that are currently armed.
@@ -53,6 +50,7 @@ impl Injector {
         planned.is_background()
             && (self.outage.is_waiting()
                 || self.lags_since_ns.is_some()
+                || self.idle_since_ns.is_some()
                 || self.live.iter().any(|it| it.excludes(planned, &[])))
     }
 
@@ -79,32 +77,5 @@ impl Injector {
             .filter(|at| is_met(&self.waiting[*at]))
             .min_by_key(|at| self.waiting[*at].planned.is_background());
         met.map(|at| self.waiting[at].fired = Some((now_ns, trigger_event.clone()))).is_some()
-    }
-
-    /// Fires `caught-up`, or returns true if the schedule must stand still. The next write or fault
-    /// would repair a member that is stuck, before the liveness bound has passed.
-    pub(super) fn waits_for_laggard(&mut self, backend: &dyn FaultBackend) -> bool {
-        let (since_ns, now_ns) = (self.lags_since_ns.take(), backend.now_ns());
-        let is_due = |it: &PendingFault| it.fired.is_some();
-        if !self.awaited().any(|it| it == TriggerKind::CaughtUp)
-            || !self.live.is_empty()
-            || self.waiting.iter().any(is_due)
-        {
-            return false;
-        }
-        match lag_since(self.over_ns, backend) {
-            Some((leader, false)) => {
-                _ = self.on_event(
-                    now_ns,
-                    &TriggerEvent::new(now_ns, leader, TriggerEventKind::CaughtUp),
-                )
-            }
-            Some((_, true)) => self.lags_since_ns = since_ns.or(Some(now_ns)),
-            None => self.lags_since_ns = since_ns,
-        }
-        let Some(since_ns) = self.lags_since_ns.filter(|_| self.load == Load::Stopped) else {
-            return false;
-        };
-        now_ns < since_ns + self.outage.demand.proof_ms() * MILLISECOND
     }
 }

@@ -3,6 +3,7 @@
 
 mod events;
 mod injection;
+mod laggards;
 
 use std::mem;
 
@@ -46,6 +47,8 @@ pub(crate) struct Injector {
     outage: OutageWait,
     /// While `caught-up` is awaited: since when a member has been lagging.
     lags_since_ns: Option<u64>,
+    /// Between two sequences: since when the clients have been stopped for a lagging member.
+    idle_since_ns: Option<u64>,
     /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
     over_ns: u64,
     over_by_plan_ms: Option<u64>,
@@ -104,7 +107,10 @@ impl Injector {
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.waiting.is_empty() && self.live.is_empty() && self.sequencer.is_over()
+        self.waiting.is_empty()
+            && self.live.is_empty()
+            && self.sequencer.is_over()
+            && self.idle_since_ns.is_none()
     }
 
     /// What the faults have reached since the last call.
@@ -191,7 +197,7 @@ impl Injector {
             let again_ns = self.step_faults(backend, active_acts);
             return sooner(again_ns, Some(backend.now_ns() + LEADER_POLL_NS));
         }
-        if self.waits_for_laggard(backend) {
+        if self.idles_for_laggard(backend) || self.waits_for_laggard(backend) {
             return Some(backend.now_ns() + LEADER_POLL_NS);
         }
         self.keep_to_time(backend.now_ns());
@@ -205,10 +211,13 @@ impl Injector {
                     .then(|| backend.now_ns() + OUTAGE_POLL_NS);
                 return sooner(sooner(again_ns, watches_ns), begins_ns.or(resumes_ns));
             }
-            if self.load != self.sequencer.load() {
-                self.load = self.sequencer.load();
-                self.notes.push(FaultUpdate::Load(self.load));
-            }
+            self.set_load(self.sequencer.load());
+        }
+    }
+
+    fn set_load(&mut self, load: Load) {
+        if mem::replace(&mut self.load, load) != load {
+            self.notes.push(FaultUpdate::Load(load));
         }
     }
 

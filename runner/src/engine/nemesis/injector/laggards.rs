@@ -1,0 +1,112 @@
+//! Keeps the schedule from rescuing a member that has stopped catching up.
+//!
+//! A new entry, a newer snapshot or an election usually gets such a member going again. So the schedule stands
+//! still without clients, until the member has caught up or the liveness check can tell that it does not.
+
+use whitewater_checker::internal::MILLISECOND;
+
+use super::Injector;
+use crate::engine::nemesis::backend::FaultBackend;
+use crate::engine::nemesis::pending_fault::PendingFault;
+use crate::engine::nemesis::recovery::{Progress, progress_since};
+use crate::engine::nemesis::trigger::TriggerKind;
+use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
+use crate::engine::workload::Load;
+
+impl Injector {
+    /// Fires `caught-up`, or returns true if the schedule must stand still.
+    pub(super) fn waits_for_laggard(&mut self, backend: &dyn FaultBackend) -> bool {
+        let (since_ns, now_ns) = (self.lags_since_ns.take(), backend.now_ns());
+        let is_due = |it: &PendingFault| it.fired.is_some();
+        if !self.awaited().any(|it| it == TriggerKind::CaughtUp)
+            || !self.live.is_empty()
+            || self.waiting.iter().any(is_due)
+        {
+            return false;
+        }
+        match progress_since(self.over_ns, backend) {
+            Some(Progress::CaughtUp { leader }) => {
+                _ = self.on_event(
+                    now_ns,
+                    &TriggerEvent::new(now_ns, leader, TriggerEventKind::CaughtUp),
+                )
+            }
+            Some(Progress::Lagging) => self.lags_since_ns = since_ns.or(Some(now_ns)),
+            // The event cannot come, so a wait that may time out does so at once.
+            Some(Progress::Unreported) => {
+                let waits = self.waiting.iter_mut().filter(|it| it.planned.is_wait());
+                waits
+                    .filter_map(|it| it.planned.trigger.as_mut())
+                    .filter(|it| it.on == TriggerKind::CaughtUp && it.injects_on_timeout)
+                    .for_each(|it| it.within_ms = 1);
+            }
+            None => self.lags_since_ns = since_ns,
+        }
+        let Some(since_ns) = self.lags_since_ns.filter(|_| self.load == Load::Stopped) else {
+            return false;
+        };
+        now_ns < since_ns + self.outage.demand.proof_ms() * MILLISECOND
+    }
+
+    /// Stops the clients while only a lagging member holds up the next sequence. Returns whether they are stopped.
+    pub(super) fn idles_for_laggard(&mut self, backend: &dyn FaultBackend) -> bool {
+        let (demand, now_ns) = (self.outage.demand, backend.now_ns());
+        let is_lagging = demand.idles_for_laggards
+            && demand.bound_ms.is_some()
+            && self.live.is_empty()
+            && self.waiting.iter().all(|it| it.fired.is_none())
+            && self.recovery.is_some_and(|it| it.has_overdue_member(backend));
+        let since_ns = self.idle_since_ns.unwrap_or(now_ns);
+        let is_expired = now_ns >= since_ns + demand.proof_ms() * MILLISECOND;
+        if is_lagging && is_expired {
+            // The check may excuse the member, so it now gets its usual time with writes. Once is enough.
+            (self.outage.demand.idles_for_laggards, self.recovery) = (false, None);
+        }
+        let is_idle = is_lagging && !is_expired;
+        self.idle_since_ns = is_idle.then_some(since_ns);
+        self.set_load(if is_idle { Load::Stopped } else { self.sequencer.load() });
+        is_idle
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::nemesis::tests::{FakeBackend, planned};
+    use crate::engine::nemesis::{ActiveActs, FaultUpdate, LivenessDemand, Role};
+
+    /// The changes of the load, and whether the sequence began.
+    fn loads(lags_until_ms: u64, idles_for_laggards: bool) -> (Vec<(u64, Load)>, bool) {
+        let mut fault = planned(1, "pause-random", (0, 10));
+        fault.stage_mut().roles = vec![Role::Chosen];
+        let (mut backend, mut injector) = (FakeBackend::default(), Injector::new(&[fault], 4, 0));
+        backend.writes_from_ms.insert(1, 0);
+        backend.lags_until_ms = lags_until_ms;
+        injector.demand(LivenessDemand {
+            bound_ms: Some(5_000),
+            idles_for_laggards,
+            ..Default::default()
+        });
+        let (mut acts, mut loads) = (ActiveActs::default(), Vec::new());
+        while !injector.is_over() {
+            injector.step(&mut backend, &mut acts);
+            for update in injector.take_updates() {
+                if let FaultUpdate::Load(load) = update {
+                    loads.push((backend.now_ns / MILLISECOND, load));
+                }
+            }
+            backend.now_ns += MILLISECOND;
+        }
+        (loads, injector.injected > 0)
+    }
+
+    #[test]
+    fn no_write_rescues_a_member_that_lags_between_sequences() {
+        let idle_until = |end_ms| vec![(350, Load::Stopped), (end_ms, Load::Usual)];
+        assert_eq!(loads(300, true), (vec![], true), "an ordinary catch-up");
+        assert_eq!(loads(3_000, true), (idle_until(3_000), true));
+        assert_eq!(loads(8_000, true), (idle_until(350 + 6_500), true), "it needs writes");
+        assert_eq!(loads(99_000, true), (idle_until(350 + 6_500), false));
+        assert_eq!(loads(3_000, false), (vec![], true), "the load is steady");
+    }
+}
