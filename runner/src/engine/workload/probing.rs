@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::rng::Stream;
+use crate::engine::rng::{Stream, stratified};
 
 const BURST_CLIENTS: u32 = 8;
 const FLOOD_CLIENTS_PER_BURST_CLIENT: u32 = 3;
@@ -61,7 +61,8 @@ impl Probing {
         Self {
             hot_keys: between(1, 4),
             leader_readers: between(3, 5).min(clients / 2),
-            reads_back_once_in: between(4, 12),
+            // A read that is stale for a millisecond only shows if nearly every write is read back.
+            reads_back_once_in: stratified(seed, "read-back", &[1, 2, 4, 8]),
             trusting: between(1, 2),
             repeats_once_in: between(10, 50),
             sessionless: between(0, 1),

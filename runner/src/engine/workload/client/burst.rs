@@ -60,7 +60,7 @@ impl Client {
         self.record_and_send(context, invocation)
     }
 
-    fn is_flood_client(&self) -> bool {
+    pub(super) fn is_flood_client(&self) -> bool {
         let probing = self.setup.probing;
         self.setup.number >= self.setup.clients + probing.leader_readers + probing.burst_clients
     }

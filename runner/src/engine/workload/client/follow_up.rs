@@ -134,7 +134,8 @@ impl Client {
         let once_in = u64::from(self.setup.probing.reads_back_once_in);
         let has_reads = context.shared.generator.has_reads();
         let is_load = context.shared.work == Work::Load;
-        if once_in == 0 || self.setup.nodes == 1 || !has_reads || !is_load {
+        if once_in == 0 || self.setup.nodes == 1 || !has_reads || !is_load || self.is_flood_client()
+        {
             return None;
         }
         match previous {
