@@ -14,7 +14,7 @@ use crate::harness::{Bench, WHITEWATER, finish, lines, signal, small_cluster, st
 #[test]
 fn a_clean_server_passes_under_every_fault_family() {
     let bench = Bench::new();
-    let outcome = bench.run_decided("--time 8s --seed 11 --rate 500").expect(0);
+    let outcome = bench.run_decided("--time 8s --seed 11 --rate 500 --nodes 5").expect(0);
     let verdict = outcome.json();
     assert_eq!(verdict["event"], "verdict");
     assert_eq!(verdict["verdict"], "pass");
