@@ -1,7 +1,7 @@
 //! Keeps the schedule from rescuing a member that has stopped catching up.
 //!
 //! A new entry, a newer snapshot or an election usually gets such a member going again. So the schedule stands
-//! still without clients, until the member has caught up or the liveness check can tell that it does not.
+//! still without clients, until the member has caught up or the liveness bound has passed.
 
 use whitewater_checker::internal::MILLISECOND;
 
