@@ -125,6 +125,7 @@ fn require_interception(
 async fn check_optional_faults(
     plan: &mut Plan,
     self_test: &SelfTest<'_>,
+    interceptor: Interceptor,
 ) -> Result<BTreeMap<String, String>, SetupError> {
     let mut dropped = BTreeMap::new();
     for family in FAMILIES
@@ -135,6 +136,9 @@ async fn check_optional_faults(
         let name = family.name;
         let mut advice = "";
         let tested = match family.needs {
+            Requirement::Syncs | Requirement::Clocks if interceptor == Interceptor::Tracer => {
+                continue;
+            }
             Requirement::Syncs => self_test.syncs().await,
             Requirement::Clocks => self_test.clocks().await,
             Requirement::Disks => {
@@ -165,6 +169,7 @@ type SelectedTier = (Tier, String);
 async fn tier(
     config: &RunConfig,
     self_test: &SelfTest<'_>,
+    interceptor: Interceptor,
 ) -> anyhow::Result<Option<SelectedTier>> {
     if config.target.profile().manner.is_wired {
         return Ok(None);
@@ -172,11 +177,12 @@ async fn tier(
     let requested = config.options.tier;
     let tried = match requested {
         Tier::Proxy | Tier::Namespaces => None,
-        Tier::Auto | Tier::Redirect => Some(self_test.redirect().await),
+        Tier::Auto | Tier::Redirect if interceptor == Interceptor::Tracer => Some(Ok(())),
+        Tier::Auto | Tier::Redirect => Some(self_test.redirect().await.map(drop)),
     };
     let (tier, why) = match (tried, requested) {
         (None, _) => (requested, String::new()),
-        (Some(Ok(_)), _) => (Tier::Redirect, String::new()),
+        (Some(Ok(())), _) => (Tier::Redirect, String::new()),
         (Some(Err(why)), Tier::Auto) => {
             (Tier::Proxy, format!(" (redirect does not work on this machine: {why})"))
         }
@@ -201,12 +207,24 @@ pub(super) struct MachineSupport {
     tier: Option<SelectedTier>,
 }
 
+/// What intercepts the nodes' connections, syncs and clocks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Interceptor {
+    Kernel,
+    /// It uses none of the mechanisms that their self-tests examine. Those run in real time, so one that
+    /// failed by accident would give a seed another tier or plan.
+    Tracer,
+}
+
 /// Tests the machine's capabilities before the run folder is created.
-pub(super) async fn check_machine(config: &mut RunConfig) -> anyhow::Result<MachineSupport> {
+pub(super) async fn check_machine(
+    config: &mut RunConfig,
+    interceptor: Interceptor,
+) -> anyhow::Result<MachineSupport> {
     let scratch = tempfile::tempdir().context("create a temporary folder")?;
     let self_test = SelfTest::new(scratch.path()).map_err(SetupError::from)?;
-    let dropped = check_optional_faults(&mut config.plan, &self_test).await?;
-    Ok(MachineSupport { dropped, tier: tier(config, &self_test).await? })
+    let dropped = check_optional_faults(&mut config.plan, &self_test, interceptor).await?;
+    Ok(MachineSupport { dropped, tier: tier(config, &self_test, interceptor).await? })
 }
 
 /// Mounts emulated disks for the nodes' data under `folder`, if the plan has power faults.
@@ -291,7 +309,7 @@ impl Drop for RunContext {
 
 impl RunContext {
     pub(super) async fn create(config: &mut RunConfig, sink: ProgressSink) -> anyhow::Result<Self> {
-        let support = check_machine(config).await?;
+        let support = check_machine(config, Interceptor::Kernel).await?;
         Self::create_in(None, config, support, sink).await
     }
 

@@ -28,7 +28,7 @@ use crate::engine::machine::tracer::{TraceRequest, TracerEvent, TracerProcess, r
 use crate::engine::run::conclude::{Executed, conclude};
 use crate::engine::run::fail_fast::{InterimChecks, pause_after};
 use crate::engine::run::progress::Progress;
-use crate::engine::run::setup::{MachineSupport, check_machine, create_folder};
+use crate::engine::run::setup::{Interceptor, MachineSupport, check_machine, create_folder};
 use crate::engine::run::{
     Cancellation, FinishedRun, ProgressSink, Recipe, RunConfig, RunEvent, relative_to_cwd,
 };
@@ -59,7 +59,7 @@ pub(in crate::engine::run) fn execute(
     let replay = Replay::from_environment(&recipe)?;
     let (variables, surroundings, date_note) = inputs(&config, &recipe, replay.as_ref())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let support = runtime.block_on(check_machine(&mut config))?;
+    let support = runtime.block_on(check_machine(&mut config, Interceptor::Tracer))?;
     let (started, load) = (jiff::Timestamp::now(), environment::load_average());
     let (_lock, folder) = create_folder(&config, started)?;
     let progress = Progress::new(sink);
