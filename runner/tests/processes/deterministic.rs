@@ -31,9 +31,23 @@ pub(crate) fn modes() -> impl Iterator<Item = &'static str> {
     std::iter::once("").chain(bench().map(|_| "--deterministic"))
 }
 
-fn recording(run: &Path) -> [String; 4] {
-    ["history.jsonl", "faults.jsonl", "logs/n1.log", "logs/whitewater.log"]
-        .map(|name| text(&run.join(name)).unwrap())
+/// The first line of each file in which two runs differ, with the line before it. It is empty if they are the same.
+fn differences(one: &Path, other: &Path) -> String {
+    let of_file = |name: &str| {
+        let [one, other] = [one, other].map(|run| text(&run.join(name)).unwrap());
+        let [one, other] = [&one, &other].map(|it| Vec::from_iter(it.split('\n')));
+        let at = (0..one.len().max(other.len())).find(|at| one.get(*at) != other.get(*at))?;
+        let lines = [at.checked_sub(1).map(|it| &one[it]), one.get(at), other.get(at)];
+        Some(format!("{name}, line {}: {lines:#?}\n", at + 1))
+    };
+    let files = ["logs/whitewater.log", "logs/n1.log", "faults.jsonl", "history.jsonl"];
+    files.into_iter().filter_map(of_file).collect()
+}
+
+#[track_caller]
+fn assert_same(one: &Path, other: &Path) {
+    let differences = differences(one, other);
+    assert!(differences.is_empty(), "{differences}");
 }
 
 #[test]
@@ -50,7 +64,7 @@ fn a_seed_repeats_every_kind_of_fault_in_another_folder_and_environment() {
         &line,
     )
     .expect(0);
-    assert!(recording(&one.latest()) == recording(&other.latest()));
+    assert_same(&one.latest(), &other.latest());
     assert!(!other.read("execution.json").contains("hunter2"));
     let stalls = lines(&one.latest().join("stalls.jsonl"));
     assert!(stalls.iter().any(|it| it["process"] == "n1" && it["duration_ns"] != 0));
@@ -78,7 +92,7 @@ fn a_failure_is_replayed_from_its_export_and_shrunk_to_a_plan_that_always_fails(
     bench.call(&format!("export latest {archive}")).expect(0);
     let replayed = elsewhere.call(&format!("replay {archive} --json")).expect(1);
     assert!(replayed.stdout.contains(r#""is_identical":true"#), "{replayed:?}");
-    assert!(recording(&bench.latest()) == recording(&elsewhere.latest()));
+    assert_same(&bench.latest(), &elsewhere.latest());
     let shrunk = bench.call("shrink --budget 15s --json").expect(0).json();
     let plan = shrunk["plan"].as_str().unwrap();
     bench.call(&format!("run --deterministic --mutant term-volatile --plan {plan}")).expect(1);
@@ -229,8 +243,9 @@ fn a_test_can_have_several_runs() {
         assert_ne!(outcome.verdict(), Verdict::Error, "{outcome}");
         outcome.folder().into()
     };
-    let [first, again, other] = [1, 1, 2].map(run).map(|folder| recording(&folder));
-    assert!(first == again && first != other);
+    let [first, again, other] = [1, 1, 2].map(run);
+    assert_same(&first, &again);
+    assert_ne!(differences(&first, &other), "");
 }
 
 #[test]
