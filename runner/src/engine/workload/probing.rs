@@ -22,6 +22,9 @@ pub(crate) struct Probing {
     /// One acknowledged write in this many is immediately read back from another node, and
     /// read-only clients prefer the most recently written key. 0 disables both.
     pub(crate) reads_back_once_in: u32,
+    /// The number of clients that read every write back, to catch a read that is stale for a millisecond.
+    /// If all did, they would wait for the nodes that a fault has hit, and nobody would write.
+    pub(crate) eager_readers: u32,
     /// The number of clients that wait for a response and do not retry after a definite error. The
     /// history then states that the write never took effect.
     pub(crate) trusting: u32,
@@ -61,8 +64,8 @@ impl Probing {
         Self {
             hot_keys: between(1, 4),
             leader_readers: between(3, 5).min(clients / 2),
-            // A read that is stale for a millisecond only shows if nearly every write is read back.
-            reads_back_once_in: stratified(seed, "read-back", &[1, 2, 4, 8]),
+            reads_back_once_in: between(4, 12),
+            eager_readers: stratified(seed, "read-back", &[1, 2, 4]).min(clients / 2),
             trusting: between(1, 2),
             repeats_once_in: between(10, 50),
             sessionless: between(0, 1),

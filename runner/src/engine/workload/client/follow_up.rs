@@ -142,7 +142,9 @@ impl Client {
             // The node that acknowledged the previous write may not know that it was deposed.
             Some(previous) if previous != node => Some(previous),
             // Any other node may lag behind.
-            _ if self.rng.one_in(once_in) => {
+            _ if self.setup.number < self.setup.probing.eager_readers
+                || self.rng.one_in(once_in) =>
+            {
                 let others: Vec<u32> = (1..=self.setup.nodes).filter(|it| *it != node).collect();
                 Some(others[self.rng.index(others.len())])
             }

@@ -37,6 +37,8 @@ enum Line {
         #[arg(key)]
         reads_back: Option<u32>,
         #[arg(key)]
+        eager: Option<u32>,
+        #[arg(key)]
         trusting: Option<u32>,
         #[arg(key)]
         repeats: Option<u32>,
@@ -189,6 +191,7 @@ impl Script {
                 pause,
                 doze,
                 reads_back,
+                eager,
                 trusting,
                 repeats,
                 sessionless,
@@ -200,6 +203,7 @@ impl Script {
                     idle: doze.map(|_| IdlePeriod { in_a_million: 1_000_000, for_ns }),
                     probing: Probing {
                         reads_back_once_in: reads_back.unwrap_or_default(),
+                        eager_readers: eager.unwrap_or_default(),
                         trusting: trusting.unwrap_or_default(),
                         repeats_once_in: repeats.unwrap_or_default(),
                         leader_readers: u32::from(*number >= setup(*number, nodes).clients),
@@ -405,6 +409,7 @@ scripts! {
     an_unanswered_write_is_unknown_and_retires_process_and_session
     an_unknown_write_is_not_resent_without_sessions
     an_unknown_write_stays_unknown_after_definite_refusals
+    only_an_eager_client_reads_every_write_back
 }
 
 #[test]
