@@ -19,7 +19,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::engine::program::print(&plan(1, 5, 18_000).faults);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        1311059964,
+        969292296,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -631,6 +631,23 @@ fn seeds_differ_and_together_use_every_effect() {
         ["lose", "corrupt", "swap"],
         "the run lacks only these families"
     );
+}
+
+#[test]
+fn most_seeds_have_time_for_the_core_of_the_library_and_the_others_go_elsewhere() {
+    let core: Vec<_> = crate::engine::program::library::CORE
+        .lines()
+        .filter_map(|line| line.strip_prefix("sequence ")?.split(' ').next())
+        .collect();
+    let percent_of_core = |seed| {
+        let faults = measured(seed, 3, (300, 50)).faults;
+        let names: BTreeSet<_> =
+            faults.iter().filter_map(|it| it.stage.as_ref()?.name.as_deref()).collect();
+        100 * core.iter().filter(|it| names.contains(*it)).count() / core.len()
+    };
+    let mut all = Vec::from_iter((1..=16).map(percent_of_core));
+    all.sort_unstable();
+    assert!(all[8] >= 70 && all[3] < 40, "{all:?}");
 }
 
 #[test]

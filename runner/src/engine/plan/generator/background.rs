@@ -8,18 +8,18 @@ use super::Generator;
 use crate::engine::nemesis::effects::{CRASH, Impact};
 use crate::engine::nemesis::{PlannedFault, Trigger, TriggerKind, slugs};
 
-/// One seed in this many has each kind of background fault.
-const ONCE_IN: u64 = 4;
+/// How often a style with noise has each kind of it.
+const NOISE_PERCENT: u64 = 67;
 
 impl Generator<'_> {
     pub(in crate::engine::plan) fn background(&mut self, span_ms: Range<u64>) -> Vec<PlannedFault> {
         let mut faults = self.at_new_steps(&span_ms);
         // The others spoil the exact states of the library's sequences, so they get only the last third.
         let span_ms = (span_ms.start + 2 * span_ms.end) / 3..span_ms.end;
-        if self.rng.one_in(ONCE_IN) {
+        if self.mix.style.has_noise && self.chance(NOISE_PERCENT) {
             faults.extend(self.long_removal(&span_ms));
         }
-        if self.rng.one_in(ONCE_IN) {
+        if self.mix.style.has_noise && self.chance(NOISE_PERCENT) {
             faults.extend(self.at_events(&span_ms));
         }
         faults.into_iter().map(|it| PlannedFault { stage: None, optional: true, ..it }).collect()
@@ -32,7 +32,8 @@ impl Generator<'_> {
         // A server has dozens of steps. Their restarts must not take more than a tenth of the time.
         let restart_ms = self.available.cluster.timing.boot_ms + 100;
         let most = (span_ms.end.saturating_sub(span_ms.start) / 10 / restart_ms).max(2);
-        let count = if slugs.is_empty() { 0 } else { self.rng.choose(&[0, 6, 16, 40]).min(most) };
+        let wanted = self.rng.choose(&self.mix.style.armed_crashes);
+        let count = if slugs.is_empty() { 0 } else { wanted.min(most) };
         let crash = |_| {
             let at_ms = self.rng.between(span_ms.start, span_ms.start.midpoint(span_ms.end));
             let duration_ms = self.rng.between(40, 100);

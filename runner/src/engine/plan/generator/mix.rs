@@ -31,10 +31,37 @@ pub(in crate::engine::plan) enum Source {
     Library,
     /// The library's crashes. Crash-recovery bugs need many of them, so they recur.
     Crashes,
+    Mutated,
     Composed,
     /// One fault of the catalogue.
     Single,
 }
+
+/// What a run spends its time on.
+///
+/// One draw decides all of this. With a draw for each field, nearly every seed would be extreme in one of them,
+/// and hardly any run would have time for the core of the library.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Style {
+    /// The percentages of the time for the library, its crashes, mutations and composed sequences.
+    shares: [u64; 4],
+    /// How many times as likely a core sequence is as another one.
+    pub(super) core_weight: u64,
+    /// The choices for the number of crashes that stay armed beside the sequences.
+    pub(super) armed_crashes: [u64; 2],
+    /// Whether other faults may run beside the sequences too. Both kinds spoil the exact states of the library's.
+    pub(super) has_noise: bool,
+}
+
+const BROAD: Style =
+    Style { shares: [68, 8, 8, 14], core_weight: 64, armed_crashes: [0, 4], has_noise: false };
+const NEIGHBOURS: Style =
+    Style { shares: [35, 5, 48, 10], core_weight: 1, armed_crashes: [0, 6], has_noise: true };
+const RANDOM: Style =
+    Style { shares: [10, 5, 8, 75], core_weight: 1, armed_crashes: [6, 16], has_noise: true };
+const CRASHING: Style =
+    Style { shares: [40, 33, 10, 15], core_weight: 8, armed_crashes: [16, 40], has_noise: true };
+const STYLES: [Style; 8] = [BROAD, BROAD, BROAD, BROAD, BROAD, NEIGHBOURS, RANDOM, CRASHING];
 
 /// The state that a composed sequence brings about before its next fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,9 +115,7 @@ pub(in crate::engine::plan) struct Mix {
     pub(in crate::engine::plan) shares: BTreeMap<Source, u64>,
     /// The weight of a library sequence with faults of this family.
     pub(super) families: BTreeMap<&'static str, u64>,
-    /// How many times as likely a core sequence is as another one.
-    pub(super) core_weight: u64,
-    pub(super) mutated_percent: u64,
+    pub(super) style: Style,
     pub(super) effects: Weights<&'static NamedEffect>,
     pub(super) victims: Weights<&'static [Role]>,
     pub(super) occasions: Weights<Occasion>,
@@ -118,17 +143,12 @@ impl Mix {
         let mut victims = Weights::subset(VICTIMS, rng);
         // Little happens in a cluster that has lost its majority.
         victims.0.iter_mut().filter(|it| Role::count(it.0, 3) == 1).for_each(|it| it.1 *= 3);
-        let shares = [
-            (Source::Library, 60),
-            (Source::Crashes, stratified(seed, "crashes", &[5, 10, 15, 30])),
-            (Source::Composed, stratified(seed, "composed", &[10, 20, 20, 40, 60, 300])),
-            (Source::Single, 3),
-        ];
+        let style = stratified(seed, "style", &STYLES);
+        let sources = [Source::Library, Source::Crashes, Source::Mutated, Source::Composed];
         Self {
-            shares: shares.into(),
+            shares: sources.into_iter().zip(style.shares).chain([(Source::Single, 2)]).collect(),
             families: FAMILIES.iter().map(|it| (it.name, rng.choose(&[1, 2, 4]))).collect(),
-            core_weight: stratified(seed, "core", &[1, 8, 16, 32]),
-            mutated_percent: stratified(seed, "mutated", &[10, 20, 30, 70]),
+            style,
             effects,
             victims,
             occasions: Weights::subset(

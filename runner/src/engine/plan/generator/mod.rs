@@ -118,15 +118,11 @@ impl<'a> Generator<'a> {
             {
                 None
             }
-            Source::Library | Source::Crashes => {
-                self.next_of_library(source, is_wanted).map(|chain| {
-                    let is_mutated = self.chance(self.mix.mutated_percent);
-                    is_mutated
-                        .then(|| self.sound(|it| it.mutated(chain.clone()), is_wanted))
-                        .flatten()
-                        .unwrap_or(chain)
-                })
-            }
+            Source::Library | Source::Crashes => self.next_of_library(source, is_wanted),
+            // It has its own round, so that a mutation does not take the turn of its original.
+            Source::Mutated => self.next_of_library(source, is_wanted).map(|chain| {
+                self.sound(|it| it.mutated(chain.clone()), is_wanted).unwrap_or(chain)
+            }),
             Source::Composed => self.sound(Self::composed, is_wanted),
             Source::Single => None,
         };
@@ -158,7 +154,10 @@ impl<'a> Generator<'a> {
         if !unused.iter().any(|it| is_wanted(&it.0[0])) {
             let files: &[_] = match source {
                 Source::Crashes => &[(library::CRASHES, 1)],
-                _ => &[(library::CORE, self.mix.core_weight), (library::OTHERS, 1)],
+                Source::Mutated => {
+                    &[(library::CORE, 1), (library::OTHERS, 1), (library::CRASHES, 1)]
+                }
+                _ => &[(library::CORE, self.mix.style.core_weight), (library::OTHERS, 1)],
             };
             for (file, factor) in files {
                 for chain in self.library(file).into_iter().filter(|it| is_wanted(&it[0])) {
