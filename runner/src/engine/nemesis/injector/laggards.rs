@@ -6,6 +6,7 @@
 use whitewater_checker::internal::MILLISECOND;
 
 use super::Injector;
+use crate::engine::nemesis::FaultUpdate;
 use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::pending_fault::PendingFault;
 use crate::engine::nemesis::recovery::{Progress, progress_since};
@@ -13,7 +14,23 @@ use crate::engine::nemesis::trigger::TriggerKind;
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::workload::Load;
 
+/// An ordinary catch-up is over before this, and needs no message.
+const ANNOUNCE_AFTER_NS: u64 = 3_000 * MILLISECOND;
+
 impl Injector {
+    /// Explains a long wait once, because a run without operations or faults looks stuck.
+    pub(super) fn announce_lag(&mut self, now_ns: u64) {
+        let since_ns = self.idle_since_ns.or(self.lags_since_ns);
+        if since_ns.is_some_and(|it| now_ns > it + ANNOUNCE_AFTER_NS)
+            && std::mem::replace(&mut self.announced_lag_ns, since_ns) != since_ns
+        {
+            self.notes.push(FaultUpdate::Info(format!(
+                "a member has not caught up; the clients stay stopped until it has, or for {:.1} s in total",
+                self.outage.demand.proof_ms() as f64 / 1e3
+            )));
+        }
+    }
+
     /// Fires `caught-up`, or returns true if the schedule must stand still.
     pub(super) fn waits_for_laggard(&mut self, backend: &dyn FaultBackend) -> bool {
         let (since_ns, now_ns) = (self.lags_since_ns.take(), backend.now_ns());
@@ -73,10 +90,10 @@ impl Injector {
 mod tests {
     use super::*;
     use crate::engine::nemesis::tests::{FakeBackend, planned};
-    use crate::engine::nemesis::{ActiveActs, FaultUpdate, LivenessDemand, Role};
+    use crate::engine::nemesis::{ActiveActs, LivenessDemand, Role};
 
-    /// The changes of the load, and whether the sequence began.
-    fn loads(lags_until_ms: u64, idles_for_laggards: bool) -> (Vec<(u64, Load)>, bool) {
+    /// The changes of the load, whether the sequence began, and the number of messages about the member.
+    fn loads(lags_until_ms: u64, idles_for_laggards: bool) -> (Vec<(u64, Load)>, bool, u32) {
         let mut fault = planned(1, "pause-random", (0, 10));
         fault.stage_mut().roles = vec![Role::Chosen];
         let (mut backend, mut injector) = (FakeBackend::default(), Injector::new(&[fault], 4, 0));
@@ -87,26 +104,28 @@ mod tests {
             idles_for_laggards,
             ..Default::default()
         });
-        let (mut acts, mut loads) = (ActiveActs::default(), Vec::new());
+        let (mut acts, mut loads, mut messages) = (ActiveActs::default(), Vec::new(), 0);
         while !injector.is_over() {
             injector.step(&mut backend, &mut acts);
             for update in injector.take_updates() {
-                if let FaultUpdate::Load(load) = update {
-                    loads.push((backend.now_ns / MILLISECOND, load));
+                match update {
+                    FaultUpdate::Load(load) => loads.push((backend.now_ns / MILLISECOND, load)),
+                    FaultUpdate::Info(text) if text.contains("not caught up") => messages += 1,
+                    _ => {}
                 }
             }
             backend.now_ns += MILLISECOND;
         }
-        (loads, injector.injected > 0)
+        (loads, injector.injected > 0, messages)
     }
 
     #[test]
     fn no_write_rescues_a_member_that_lags_between_sequences() {
         let idle_until = |end_ms| vec![(350, Load::Stopped), (end_ms, Load::Usual)];
-        assert_eq!(loads(300, true), (vec![], true), "an ordinary catch-up");
-        assert_eq!(loads(3_000, true), (idle_until(3_000), true));
-        assert_eq!(loads(8_000, true), (idle_until(350 + 6_500), true), "it needs writes");
-        assert_eq!(loads(99_000, true), (idle_until(350 + 6_500), false));
-        assert_eq!(loads(3_000, false), (vec![], true), "the load is steady");
+        assert_eq!(loads(300, true), (vec![], true, 0), "an ordinary catch-up");
+        assert_eq!(loads(3_000, true), (idle_until(3_000), true, 0));
+        assert_eq!(loads(8_000, true), (idle_until(350 + 6_500), true, 1), "it needs writes");
+        assert_eq!(loads(99_000, true), (idle_until(350 + 6_500), false, 1));
+        assert_eq!(loads(3_000, false), (vec![], true, 0), "the load is steady");
     }
 }

@@ -49,6 +49,8 @@ pub(crate) struct Injector {
     lags_since_ns: Option<u64>,
     /// Between two sequences: since when the clients have been stopped for a lagging member.
     idle_since_ns: Option<u64>,
+    /// The start of the latest of those two waits for which a message has been printed.
+    announced_lag_ns: Option<u64>,
     /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
     over_ns: u64,
     over_by_plan_ms: Option<u64>,
@@ -198,6 +200,7 @@ impl Injector {
             return sooner(again_ns, Some(backend.now_ns() + LEADER_POLL_NS));
         }
         if self.idles_for_laggard(backend) || self.waits_for_laggard(backend) {
+            self.announce_lag(backend.now_ns());
             return Some(backend.now_ns() + LEADER_POLL_NS);
         }
         self.keep_to_time(backend.now_ns());
