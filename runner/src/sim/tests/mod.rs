@@ -458,7 +458,8 @@ fn a_mutants_report_starts_with_a_check_from_its_spec() {
                     let result = if spec.mutant == NEVER_FOUND {
                         check_main_finding(spec, 1..=2).unwrap_or(Ok(()))
                     } else if !RARELY_FOUND.contains(&spec.mutant) {
-                        check_main_finding(spec, 1..=4).unwrap_or_else(|| missed("no seed"))
+                        // It stops at the first find. One seed in three or four exposes the hardest of these.
+                        check_main_finding(spec, 1..=16).unwrap_or_else(|| missed("no seed"))
                     } else if small_plans::leading_check(spec.name)
                         .is_some_and(|it| spec.leads.contains(&it))
                     {
