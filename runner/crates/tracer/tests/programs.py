@@ -442,6 +442,17 @@ def urgent_data():
     connected()[0].send(b"!", socket.MSG_OOB)
 
 
+def closed_epolls():
+    """Linux lets at most 500 nested epoll instances watch one file, and closed ones must not count."""
+    shared = os.pipe()[0]
+    for _ in range(600):
+        with select.epoll() as epoll:
+            epoll.register(shared, select.EPOLLIN)
+            assert epoll.poll(0.001) == []
+        # The next instance gets another number.
+        os.dup(shared)
+
+
 def fifo():
     os.mkfifo("/dev/shm/fifo")
     os.open("/dev/shm/fifo", os.O_RDONLY)

@@ -90,7 +90,7 @@ fn repeated(program: &str, seed: u64) -> Option<String> {
 
 #[test]
 fn programs_get_the_same_results_as_from_linux() {
-    let programs = "sockets socket_options transfer signals signalfd job_control children locks robust_mutex spin_lock aio file_times";
+    let programs = "sockets socket_options transfer signals signalfd job_control children locks robust_mutex spin_lock aio file_times closed_epolls";
     for (program, seed) in programs.split(' ').zip(1..) {
         let Some(output) = repeated(program, seed) else { return };
         assert_eq!(

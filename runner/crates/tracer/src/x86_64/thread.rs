@@ -100,8 +100,10 @@ impl Process {
             return Ok(Watch::new(self.duplicate(descriptor)?, PollFlags::POLLIN));
         }
         let (mut epolls, theirs) = (self.epolls.borrow_mut(), descriptor as RawFd);
-        if !epolls.get(&theirs).is_some_and(|it| kernel::is_same_file(it.as_fd(), self.id, theirs))
-        {
+        let is_open_as = |it: &Watch, number| kernel::is_same_file(it.as_fd(), self.id, number);
+        if !epolls.get(&theirs).is_some_and(|it| is_open_as(it, theirs)) {
+            // Our duplicate keeps a closed instance alive, and Linux refuses the 501st that watches one file.
+            epolls.retain(|number, it| is_open_as(it, *number));
             epolls.insert(theirs, Watch::new(self.duplicate(descriptor)?, PollFlags::POLLIN));
         }
         Ok(epolls[&theirs].clone())
