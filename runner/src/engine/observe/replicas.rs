@@ -32,6 +32,10 @@ pub(crate) struct Replicas {
     keys: BTreeMap<String, Copies>,
     /// The number of older keys that were not read.
     skipped: usize,
+    /// Whether any read has succeeded.
+    has_read: bool,
+    /// The last read that failed.
+    failure: Option<String>,
 }
 
 impl Replicas {
@@ -45,7 +49,7 @@ impl Replicas {
     ) -> Self {
         let skipped = keys.len().saturating_sub(KEYS_MAX);
         let keys = keys[skipped..].iter().map(|key| (key.clone(), Copies::new())).collect();
-        let mut replicas = Self { nodes: nodes.to_vec(), keys, skipped };
+        let mut replicas = Self { nodes: nodes.to_vec(), keys, skipped, ..Self::default() };
         let mut end = None;
         loop {
             let failed = replicas.read_open_keys(reader).await;
@@ -73,8 +77,14 @@ impl Replicas {
                     continue;
                 }
                 match reader.read_local(*node, key, READ_WITHIN).await {
-                    Ok(value) => drop(copies.insert(*node, value)),
-                    Err(_) => failed.push(*node),
+                    Ok(value) => {
+                        copies.insert(*node, value);
+                        self.has_read = true;
+                    }
+                    Err(error) => {
+                        failed.push(*node);
+                        self.failure = Some(format!("{key} on n{node}: {error}"));
+                    }
                 }
             }
         }
@@ -104,6 +114,16 @@ impl Replicas {
         statuses: &mut BTreeMap<u32, NodeStatus>,
         history: &mut impl HistoryWriter,
     ) {
+        // The request works, so the data itself may be why it failed. If only some nodes are left out, the check says so.
+        if let Some(failure) =
+            self.failure.as_ref().filter(|_| self.nodes.is_empty() && self.has_read)
+        {
+            let reason = format!(
+                "the final states were not compared, because a local read failed on every node ({failure})"
+            );
+            history.fact(&Fact::Incomplete { reason });
+            return;
+        }
         // A target may keep the lists of transactions where a single-key read does not look.
         if self.keys.values().flat_map(Copies::values).all(Option::is_none) {
             let text = "the local reads found no key, so the nodes' states were not compared";
@@ -162,7 +182,7 @@ mod tests {
             let lags =
                 || self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1));
             Box::pin(std::future::ready(match (node, key) {
-                (4, _) => Err("no response".into()),
+                (4, _) | (_, "unreadable") => Err("no response".into()),
                 (2, "k2") if lags().is_ok() => Ok(None),
                 _ => Ok(Some(b"7".to_vec())),
             }))
@@ -201,6 +221,11 @@ mod tests {
         };
         let (has_hash, notes) = recorded(&["k2".to_owned()]).await;
         assert!(!has_hash && notes.contains("found no key"), "{notes}");
+        let (has_hash, notes) = recorded(&["k1".to_owned(), "unreadable".to_owned()]).await;
+        assert!(
+            !has_hash && notes.contains("incomplete") && notes.contains("unreadable on n2"),
+            "{notes}"
+        );
         let many: Vec<String> = (0..=KEYS_MAX).map(|key| key.to_string()).collect();
         let (has_hash, notes) = recorded(&many).await;
         assert!(has_hash && notes.contains("newest 2000 of 2001 keys"), "{notes}");
