@@ -11,7 +11,7 @@ ports = ["http"]
 command = "python3 {here}/misbehaving.py {choice.habit} {id} {dir} {all.http}"
 
 [choices]
-habit = ["none", "refuses-long", "cuts-long", "numbers-only", "undeletes", "drops-long"]
+habit = ["none", "refuses-long", "cuts-long", "numbers-only", "undeletes", "drops-long", "fails-long", "fails-deleted"]
 
 [client.http]
 read = { get = "/keys/{key}", value = "/value" }
@@ -59,6 +59,23 @@ fn a_damaged_lost_or_undeleted_value_is_a_violation_and_the_history_stays_small(
     run(&bench, "none --deterministic").expect(0);
     let history = bench.read("history.jsonl");
     assert!(history.contains("k90000000") && history.lines().all(|it| it.len() < 1_000));
+}
+
+#[test]
+fn data_that_is_acknowledged_but_cannot_be_read_prevents_a_pass() {
+    let Some(bench) = deterministic::bench() else { return };
+    for (habit, what) in [("fails-long", "a value of 4096 bytes"), ("fails-deleted", "a delete")] {
+        fs::write(bench.path("t.toml"), TARGET).unwrap();
+        FILES.into_iter().for_each(|(name, text)| fs::write(bench.path(name), text).unwrap());
+        let flags = "--deterministic --nodes 1 --faults none --time 3s --choice value_bytes=9000 --choice cold_keys=20";
+        let target = bench.path("t.toml");
+        bench
+            .call(&format!("run --target {} --choice habit={habit} {flags}", target.display()))
+            .expect(3);
+        assert!(
+            bench.read("run.json").contains(&format!("acknowledged {what}, but a read failed"))
+        );
+    }
 }
 
 #[test]

@@ -81,6 +81,10 @@ class Handler(minimal.Handler):
         if self.habit == "numbers-only" and self.command == "PUT":
             body = str(int(body)) if body.isdigit() else os._exit(1)
         content = self.store.handle(self.command, key, body)
+        if self.habit == "fails-long" and is_read and len(content["value"] or "") == 4096:
+            return self.answer(500, b'{"error":"bad length"}')
+        if self.habit == "fails-deleted" and is_read and content["value"] is None and key == "probedelete":
+            return self.answer(500, b'{"error":"nil value"}')
         if self.habit == "stale" and is_read:
             content["value"] = self.store.before.get(key)
         if self.habit == "other-key" and is_read and content["value"] is not None:

@@ -275,15 +275,15 @@ impl Run<'_> {
                 connections: self.context.connections(0),
                 node,
                 notes: Vec::new(),
-                damaged_bytes: None,
+                damage: Vec::new(),
+                has_stale_reads: self.context.profile.promised.reads
+                    == whitewater_target::Reads::Stale,
                 has_watches: capabilities.coordination.watches.is_some(),
             };
             kinds = probe.accepted(kinds).await;
             probe.notes.iter().for_each(|note| self.progress.info(note));
             log.notes.extend(probe.notes);
-            log.incomplete.extend(probe.damaged_bytes.map(|bytes| {
-                format!("before the faults, the server acknowledged a value of {bytes} bytes and returned another one")
-            }));
+            log.incomplete.extend(probe.damage);
         }
         self.clients
             .with_shared(|it| it.generator.cold = ColdKeys::new(keys, kinds, self.plan.time_ms));

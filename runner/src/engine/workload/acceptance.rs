@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
+use whitewater_target::choices::{COLD_KEYS, VALUE_BYTES};
 use whitewater_target::{Answered, Change, Client, ClientError, Next, Request};
 
 use super::DataKinds;
@@ -29,6 +30,9 @@ enum Refusal {
     Absent,
     #[error("a read returned something else")]
     Different,
+    /// The write was acknowledged, and the node responds, but not with a value.
+    #[error("a read failed: {0}")]
+    Unreadable(String),
     #[error("it took {} ms", .0.as_millis())]
     Slow(Duration),
 }
@@ -41,8 +45,11 @@ pub(crate) struct DataProbe {
     pub(crate) has_watches: bool,
     /// For each kind of data that is left out, a sentence with the reason.
     pub(crate) notes: Vec<String>,
-    /// The length of a value that the server has acknowledged and damaged.
-    pub(crate) damaged_bytes: Option<usize>,
+    /// Whether the target allows a read to miss the latest write.
+    pub(crate) has_stale_reads: bool,
+    /// For each write that the server has acknowledged and then not shown, a sentence. That is no clean refusal, so
+    /// the run cannot pass.
+    pub(crate) damage: Vec<String>,
 }
 
 impl DataProbe {
@@ -55,9 +62,18 @@ impl DataProbe {
                 self.store("delete", None).await
             }
             .await;
-            // Whether an ignored delete is a bug is for the checker to say.
-            let is_ignored = matches!(result, Err(Refusal::Different)) && !self.has_watches;
-            accepted.deletes = is_ignored || self.note("deletes", "a delete", result).is_some();
+            accepted.deletes = match result {
+                // Whether an ignored delete is a bug is for the checker to say.
+                Err(Refusal::Different) if !self.has_watches => true,
+                // A target file need not describe absent keys, but a deleted one must look like them.
+                Err(why @ Refusal::Unreadable(_))
+                    if !self.has_watches && self.read("absent").await.is_ok() =>
+                {
+                    self.note_damage("a delete", &why, COLD_KEYS);
+                    true
+                }
+                result => self.note("deletes", "a delete", result).is_some(),
+            };
         }
         if wanted.value_bytes == 0 {
             return accepted;
@@ -79,15 +95,17 @@ impl DataProbe {
         while largest < wanted {
             let length = (largest * GROWTH).max(16).min(wanted);
             let result = self.store(&length.to_string(), Some(padded(1, length))).await;
-            self.overwrite(&length.to_string()).await;
+            let is_working = self.overwrite(&length.to_string()).await;
             let result = match result {
+                // That may only have been a stale read, which the checker can tell.
+                Err(Refusal::Absent) if largest > 0 && self.has_stale_reads => return length,
                 // The workload is likely to get the same damage into the history.
-                Err(Refusal::Different) if largest > 0 => {
-                    self.damaged_bytes = Some(length);
+                Err(why @ (Refusal::Different | Refusal::Absent | Refusal::Unreadable(_)))
+                    if largest > 0 && (is_working || !matches!(why, Refusal::Unreadable(_))) =>
+                {
+                    self.note_damage(&format!("a value of {length} bytes"), &why, VALUE_BYTES);
                     return length;
                 }
-                // So it is with a lost value. That may only have been a stale read, which the checker can tell.
-                Err(Refusal::Absent) if largest > 0 => return length,
                 Ok(time) if time > 2 * usual + SLOWDOWN_MAX => Err(Refusal::Slow(time)),
                 other => other,
             };
@@ -107,23 +125,41 @@ impl DataProbe {
         result.map_err(|why| self.notes.push(format!("{kind} are left out, because a test with {tried} failed before the faults: {why}"))).ok()
     }
 
-    /// Keeps a value that the workload may not use out of all later snapshots.
-    async fn overwrite(&mut self, name: &str) {
-        let _ = self.store(name, Some("0".into())).await;
+    fn note_damage(&mut self, what: &str, why: &Refusal, choice: &str) {
+        self.damage.push(format!(
+            "before the faults, the server acknowledged {what}, but {why}; if that is a known limit, lower \
+             `{choice}` under [choices] in the target file"
+        ));
+    }
+
+    /// Keeps a value that the workload may not use out of all later snapshots. Returns whether that worked.
+    async fn overwrite(&mut self, name: &str) -> bool {
+        self.store(name, Some("0".into())).await.is_ok()
+    }
+
+    async fn read(&mut self, name: &str) -> Result<Answered, Refusal> {
+        let start = Instant::now();
+        match self.ask(Request::Get { key: format!("probe{name}"), leader_only: false }).await {
+            // A value that timed out may only be too much for the server.
+            Err(Refusal::Error(reason)) if start.elapsed() < WITHIN / 2 => {
+                Err(Refusal::Unreadable(reason))
+            }
+            result => result,
+        }
     }
 
     /// Writes or deletes a key, and reads it back. Returns how long the write took.
     async fn store(&mut self, name: &str, value: Option<Bytes>) -> Result<Duration, Refusal> {
-        let (key, start) = (format!("probe{name}"), Instant::now());
+        let start = Instant::now();
         self.ask(Request::Write {
-            key: key.clone(),
+            key: format!("probe{name}"),
             change: value.clone().map_or(Change::Delete, Change::Put),
             command: (0, 0),
         })
         .await?;
         let (time, mut refusal) = (start.elapsed(), Refusal::Absent);
         for _ in 0..TRIES {
-            refusal = match self.ask(Request::Get { key: key.clone(), leader_only: false }).await? {
+            refusal = match self.read(name).await? {
                 Answered::Value(stored) if stored == value => return Ok(time),
                 Answered::Value(None) => Refusal::Absent,
                 Answered::Value(Some(stored)) if stored.is_empty() => Refusal::Absent,
