@@ -356,7 +356,14 @@ impl<'a> Phases<'a> {
             Awaited::Agreement => {
                 let has_hashes = self.reported.applied
                     || input.view.answers.values().any(|(_, it)| it.state_hash.is_some());
-                self.poll(!has_hashes || self.is_settled(input), is_late)
+                let behind = self.laggards(&input);
+                let is_settled = behind.is_empty() && (!has_hashes || self.is_settled(input));
+                // If its reads are forwarded and it has no state hash, no check would notice such a node.
+                let behind = behind.into_iter().filter(|_| is_late);
+                self.log.incomplete.extend(behind.map(|it| {
+                    format!("at the end, {it}; check its log, and raise `[times] restart` if it only needs more time")
+                }));
+                self.poll(is_settled, is_late)
             }
             Awaited::FinalPoll => Some(PhaseInstruction::Over(Ending::Complete)),
             Awaited::Calm => {
@@ -572,24 +579,10 @@ impl<'a> Phases<'a> {
         is_late: bool,
         shared: &mut SharedWorkload,
     ) -> Option<PhaseInstruction> {
-        let view = &input.view;
-        let now_ns = input.now_ns;
-        let committed = self.committed.unwrap_or(0);
-        let members = view.members(input.nodes.iter().copied(), now_ns);
-        // A commit index of 0 means that the target does not report it. Without a leader, no node
-        // can catch up.
-        let behind = view.fresh(now_ns).filter(|(node, status)| {
-            let is_led = members.contains(node) && view.leader(now_ns).is_some();
-            is_led && (1..committed).contains(&status.commit)
-        });
-        let within_s = self.timing.recovers_within_ms() / 1_000;
-        let behind = behind.map(|(node, NodeStatus { commit, .. })| {
-            format!(
-                "{within_s} s after the workload stopped, n{node} had committed only {commit} of \
-                 {committed} entries"
-            )
-        });
-        let behind: Vec<String> = behind.collect();
+        let (now_ns, within_s) = (input.now_ns, self.timing.recovers_within_ms() / 1_000);
+        let behind = self.laggards(input).into_iter();
+        let behind: Vec<_> =
+            behind.map(|it| format!("{within_s} s after the workload stopped, {it}")).collect();
         if !behind.is_empty() && !is_late {
             return None;
         }
@@ -599,6 +592,23 @@ impl<'a> Phases<'a> {
         let changes;
         (changes, self.reads) = shared.generator.final_operations();
         Some(self.sweep(changes, Awaited::Changes, now_ns, shared))
+    }
+
+    /// Describes each member that has not reached the commit index from the start of the recovery.
+    fn laggards(&self, input: &PhaseInput) -> Vec<String> {
+        let (view, now_ns, committed) = (&input.view, input.now_ns, self.committed.unwrap_or(0));
+        let members = view.members(input.nodes.iter().copied(), now_ns);
+        // A commit index of 0 means that the target does not report it. Without a leader, no node
+        // can catch up.
+        let behind = view.fresh(now_ns).filter(|(node, status)| {
+            let is_led = members.contains(node) && view.leader(now_ns).is_some();
+            is_led && (1..committed).contains(&status.commit)
+        });
+        behind
+            .map(|(node, it)| {
+                format!("n{node} had committed only {} of {committed} entries", it.commit)
+            })
+            .collect()
     }
 
     /// Shares a list of operations among all clients.

@@ -90,7 +90,7 @@ impl Cluster {
         let applied = if self.agrees { 7 } else { 6 };
         let mut answers = BTreeMap::from([(1, (self.now_ns - self.poll_age_ns, status(applied)))]);
         if let Some((commit, until_ns)) = self.behind {
-            let commit = if self.now_ns < until_ns && phase != "quiesce" { commit } else { 7 };
+            let commit = if self.now_ns < until_ns { commit } else { 7 };
             let follower = NodeStatus { role: "follower".into(), commit, ..status(commit) };
             answers.insert(2, (self.now_ns, follower));
         }
@@ -336,12 +336,21 @@ fn the_final_operations_wait_for_a_lagging_node() {
     let (begun_ns, usual_ns, _) = waited((7, 0));
     assert_eq!(waited((3, begun_ns + 4 * SECOND)), (begun_ns, usual_ns + 4 * SECOND, vec![]));
     let note = "10 s after the workload stopped, n2 had committed only 3 of 7 entries".to_owned();
-    assert_eq!(waited((3, u64::MAX)), (begun_ns, usual_ns + 10 * SECOND, vec![note]));
+    let (_, waited_ns, notes) = waited((3, u64::MAX));
+    assert_eq!((waited_ns, &notes[0]), (usual_ns + 10 * SECOND, &note));
     assert_eq!(
         waited((0, u64::MAX)),
         (begun_ns, usual_ns, vec![]),
         "the commit index is not reported"
     );
+}
+
+#[test]
+fn a_node_that_never_catches_up_prevents_a_pass() {
+    let incomplete =
+        |behind| Cluster { behind: Some(behind), ..Cluster::default() }.execute().1.incomplete;
+    assert!(incomplete((3, u64::MAX)).concat().contains("n2 had committed only 3 of 7"));
+    assert_eq!(incomplete((3, 5 * SECOND)), [""; 0]);
 }
 
 #[test]

@@ -89,12 +89,9 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
     if leader_ms != service_ms {
         summary += &format!(", or {} without a leader", seconds(leader_ms * MILLISECOND));
     }
-    let [stuck, maybe_stuck] = idle::laggards(
-        observed,
-        history,
-        &load_spans(history, &[STOPPED]),
-        service_ms * MILLISECOND,
-    );
+    let mut idle = load_spans(history, &[STOPPED]);
+    idle.extend(wait_before_final_operations(history));
+    let [stuck, maybe_stuck] = idle::laggards(observed, history, &idle, service_ms * MILLISECOND);
     let broken = [all.broken, writes.broken, stuck].concat();
     let late = [all.late, writes.late, maybe_stuck].concat();
     match (broken.len() as u64, late.len() as u64) {
@@ -260,6 +257,13 @@ pub(super) fn load_spans(history: &History, loads: &[&str]) -> Vec<Span> {
     let ends = changes.clone().skip(1).map(|event| event.time_ns).chain([u64::MAX]);
     let own = changes.zip(ends).filter(|(event, _)| loads.iter().any(|it| event.value == *it));
     own.map(|(event, end_ns)| (event.time_ns, end_ns)).collect()
+}
+
+/// The final phase begins without clients, until every member has caught up.
+fn wait_before_final_operations(history: &History) -> Option<Span> {
+    let from_ns = began_ns(history, "final")?;
+    let begun = history.operations.iter().map(|it| it.invoked_at_ns);
+    Some((from_ns, begun.filter(|it| *it >= from_ns).min()?))
 }
 
 /// Whether enough of these operations were invoked in `span` for it to count as an outage.

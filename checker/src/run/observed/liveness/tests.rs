@@ -405,13 +405,14 @@ fn an_idle_follower_must_not_stay_behind_a_majority() {
             (0, serde_json::from_value(line).unwrap())
         };
         let status =
-            Some((0..30).flat_map(|at_s| [0, 1, 2].map(|node| poll(at_s, node))).collect());
+            Some((0..40).flat_map(|at_s| [0, 1, 2].map(|node| poll(at_s, node))).collect());
         let mut events = Events::default();
         events.phase(0, "warm-up");
         for at_s in (0..10).chain(20..30) {
             events.operation((at_s * S, at_s * S + 1), &format!("write {at_s} ok"));
         }
         events.phase(30 * S, "final");
+        events.operation((40 * S, 40 * S + 1), "write 40 ok");
         let mut run = Observed {
             status,
             history: Some(events.source()),
@@ -435,14 +436,22 @@ fn an_idle_follower_must_not_stay_behind_a_majority() {
             .extend([load(10, STOPPED), load(20, "usual")]);
         liveness(&run).findings.iter().map(|it| it.anomaly.clone()).collect::<String>()
     };
-    assert_eq!(found(|_| [90, 90, 5], &[]), "no-catch-up");
-    assert_eq!(found(|_| [90, 90, 5], &[fault("partition", &[3], 9, Some(15))]), "");
+    assert_eq!(found(|at_s| [90, 90, if at_s < 25 { 5 } else { 90 }], &[]), "no-catch-up");
+    let before_final_reads = |at_s| if at_s < 25 { [5; 3] } else { [90, 90, 5] };
+    assert_eq!(found(before_final_reads, &[]), "no-catch-up");
+    assert_eq!(
+        found(
+            |at_s| [90, 90, if at_s < 25 { 5 } else { 90 }],
+            &[fault("partition", &[3], 9, Some(15))]
+        ),
+        ""
+    );
     assert_eq!(found(|at_s| [90, 90, at_s], &[]), "", "it is only slow");
     assert_eq!(found(|at_s| [90, 90, if at_s < 16 { 5 } else { 90 }], &[]), "");
     assert_eq!(found(|_| [91, 90, 90], &[]), "", "only the leader is ahead");
     assert_eq!(found(|_| [90, 90, 0], &[]), "", "it is a witness");
     assert_eq!(
-        found(|at_s| if at_s < 10 { [89; 3] } else { [90, 90, 89] }, &[]),
+        found(|at_s| if at_s < 10 { [89; 3] } else { [90, 90, 89 + at_s / 21] }, &[]),
         "",
         "the next entry tells it"
     );
