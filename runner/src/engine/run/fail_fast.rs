@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::run::certainty::{Certainty, Look};
+use whitewater_checker::run::ranking::{full_signature, is_covered};
 use whitewater_checker::{Options, check_run};
+use whitewater_history::analysis::Analysis;
 
 use super::options::{ANY, RunConfig};
 
@@ -51,13 +53,11 @@ impl InterimChecks {
             ..Options::default()
         };
         // A file that is just being created may be unreadable; the next check will read it.
-        match check_run(&self.folder, &options).map_or(Look::Nothing, |it| self.certainty.look(&it))
-        {
-            Look::Certain(signature) if self.enough != ANY && self.enough != signature => {
-                Look::Nothing
-            }
-            look => look,
+        let Ok(mut analysis) = check_run(&self.folder, &options) else { return Look::Nothing };
+        if self.enough != ANY {
+            keep_only(&self.enough, &mut analysis);
         }
+        self.certainty.look(&analysis)
     }
 
     /// Checks until a violation is certain, and stores its signature. Stops if a check panics.
@@ -78,6 +78,16 @@ impl InterimChecks {
     }
 }
 
+/// Removes the findings with other signatures, because one of them would hide this one if it ranked higher.
+fn keep_only(signature: &str, analysis: &mut Analysis) {
+    analysis.checks.retain_mut(|check| {
+        let mut findings = std::mem::take(&mut check.findings);
+        findings.retain(|it| is_covered(signature, &full_signature((check, it))));
+        check.findings = findings;
+        !check.findings.is_empty()
+    });
+}
+
 /// The pause after a check that lasted `took`.
 pub(super) fn pause_after(look: &Look, took: Duration) -> Duration {
     match look {
@@ -89,7 +99,32 @@ pub(super) fn pause_after(look: &Look, took: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use whitewater_history::analysis::{CheckResult, CheckState, Finding};
+
     use super::*;
+
+    #[test]
+    fn another_violation_does_not_hide_the_wanted_one() {
+        let check = |name: &str, anomalies: &[&str]| CheckResult {
+            name: name.into(),
+            state: CheckState::Broken,
+            findings: Vec::from_iter(
+                anomalies.iter().map(|it| Finding { anomaly: (*it).into(), ..Finding::default() }),
+            ),
+            ..CheckResult::default()
+        };
+        let look = |signature| {
+            let mut analysis = Analysis::from_checks(vec![
+                check("leader-per-term", &["two-leaders"]),
+                check("linearizability", &["lost-write", "stale-read"]),
+            ]);
+            keep_only(signature, &mut analysis);
+            Certainty::new(false).look(&analysis)
+        };
+        let wanted = "linearizability/stale-read";
+        assert_eq!(look(wanted), Look::Certain(wanted.into()));
+        assert_eq!(look("linearizability/split-read"), Look::Nothing);
+    }
 
     #[test]
     fn interim_checks_use_a_tenth_of_the_time_until_a_violation_is_likely() {

@@ -275,6 +275,7 @@ fn follow(
 ) -> anyhow::Result<End> {
     let (mut checks, mut next_check, mut executed) =
         (InterimChecks::for_run(config, &folder.path), Duration::ZERO, None);
+    let mut faults_began = None;
     let quoted = serde_json::to_string(&relative_to_cwd(&folder.path).to_string_lossy())?;
     loop {
         let mut answer = Answer { cancel: cancellation.reason(), certain: None };
@@ -309,7 +310,11 @@ fn follow(
             }
             Message::Failed { reason, .. } => return Err(SetupError::Environment(reason).into()),
             Message::Tick(snapshot) => {
-                let due = snapshot.faults_for.filter(|time| *time >= next_check);
+                // The checks go on after the faults, because waiting for a recovery can take far longer than they did.
+                let now = Duration::from_nanos(*now_ns);
+                faults_began =
+                    snapshot.faults_for.map(|it| now.saturating_sub(it)).or(faults_began);
+                let due = faults_began.map(|it| now - it).filter(|time| *time >= next_check);
                 if let Some((time, look)) =
                     due.and_then(|time| Some((time, checks.as_mut()?.look())))
                 {
