@@ -5,6 +5,7 @@ pub use whitewater_history::internal::{
     MILLISECOND, Remedy, Setting, StartedBy, grouped, is_record_line,
 };
 
+pub use crate::recording::crash_point::{CrashPoint, DurabilityStep, Side};
 pub use crate::recording::exit::{Exit, StoredProcessEvent};
 pub use crate::recording::legacy::{
     lost_race, names_fault, power_loss_in, split_at_gap, unused_known_entries,
@@ -23,10 +24,9 @@ pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::advice::RunAdvice;
-pub use crate::store::run_folder::coverage::{
-    DurabilityStep, FaultCoverage, SHRUNK_PROGRAM, StepCoverage,
-};
+pub use crate::store::run_folder::coverage::{FaultCoverage, StepCoverage};
 pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, STALLS, TURNS};
+pub use crate::store::run_folder::needed::{NeededFaults, SHRUNK_PROGRAM};
 pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};
 pub use crate::store::statistics::key_times::KeyTimes;
 pub use crate::store::statistics::stale_reads::StaleRead;

@@ -6,6 +6,7 @@
 pub mod attempt;
 pub mod bounds;
 pub(crate) mod coordination;
+pub(crate) mod crash_point;
 pub(crate) mod exit;
 pub mod fact;
 pub mod fault;

@@ -4,6 +4,7 @@ use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
+use super::crash_point::CrashPoint;
 use super::fault::{FaultRecord, FaultStatus};
 use super::legacy;
 use super::skip::SkipCause;
@@ -30,6 +31,9 @@ pub struct StoredFault {
     /// Whether a run can pass although it has skipped this fault.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
+    /// The durability step at which its node was halted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<CrashPoint>,
 }
 
 impl StoredFault {

@@ -6,8 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use whitewater_history::CheckError;
 
-/// The faults of a run's smallest failing plan, as a program.
-pub const SHRUNK_PROGRAM: &str = "shrunk/program.faults";
+use crate::recording::crash_point::DurabilityStep;
 
 /// The content of `coverage.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,17 +18,6 @@ pub struct FaultCoverage {
     /// Each combination of a fault and a state of the cluster in which that fault had an effect, and how often.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub situations: BTreeMap<String, u64>,
-}
-
-/// A kind of call with which a server makes its data durable.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct DurabilityStep {
-    /// The call, such as `sync` or `rename`.
-    pub call: String,
-    /// The path within the data folder, with `*` for each number. A directory ends in `/`.
-    pub file: String,
-    /// Whether the node had been restarted, and had not answered a status poll yet.
-    pub at_boot: bool,
 }
 
 /// How often a step was taken, and how often a node was crashed there.

@@ -5,9 +5,9 @@
 //! common ones as its time runs out. This module only decides; it does not intercept any call.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::Range;
 
+pub(crate) use whitewater_checker::internal::{CrashPoint, Side};
 use whitewater_checker::internal::{DurabilityStep, StepCoverage};
 
 /// The most distinct steps. Further files count as [`OTHER_FILES`].
@@ -16,30 +16,12 @@ const OTHER_FILES: &str = "(other files)";
 /// A step is rare if the most frequent one is taken this many times as often.
 const RARE_FACTOR: u32 = 10;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Side {
-    Before,
-    After,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CrashPoint {
-    pub(crate) step: DurabilityStep,
-    pub(crate) side: Side,
-}
-
-impl fmt::Display for CrashPoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let DurabilityStep { call, file, at_boot } = &self.step;
-        let side = if self.side == Side::Before { "before" } else { "after" };
-        write!(f, "{side} its call to {call} {file}{}", if *at_boot { " at boot" } else { "" })
-    }
-}
-
 /// The step that a fault wants.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StepChoice {
     Rarest,
+    /// The one that the program names.
+    Named(CrashPoint),
     /// A rare step with a side on which this run has not crashed a node yet.
     New,
     AnySync,
@@ -99,6 +81,7 @@ impl DurabilitySteps {
         }
         let Range { start, end } = wait.span_ns;
         let side = match wait.choice {
+            StepChoice::Named(ref point) => (point.step == step).then_some(point.side),
             StepChoice::AnySync => (step.call == "sync").then_some(Side::Before),
             StepChoice::Next { sequence } => {
                 let is_wanted = !step.at_boot && self.is_rare(&step);
@@ -248,6 +231,18 @@ mod tests {
             let wait = StepWait { choice: StepChoice::Next { sequence }, ..wait() };
             let hits: Vec<_> = (0..5).filter_map(|_| crash(&mut steps, Some(&wait))).collect();
             assert_eq!(hits, ["after create tmp", "after sync tmp", "after rename tmp"]);
+        }
+    }
+
+    #[test]
+    fn a_named_step_is_hit_every_time_however_common_it_is() {
+        for (call, file) in [("rename", "tmp"), ("sync", "log")] {
+            let point = CrashPoint { step: step(call, file), side: Side::After };
+            let wait = StepWait { choice: StepChoice::Named(point), ..wait() };
+            let mut steps = DurabilitySteps::default();
+            for _ in 0..3 {
+                assert_eq!(crash(&mut steps, Some(&wait)), Some(format!("after {call} {file}")));
+            }
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use whitewater_checker::internal::{MILLISECOND, StoredFault};
+use whitewater_checker::internal::{CrashPoint, MILLISECOND, StoredFault};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
@@ -54,6 +54,8 @@ pub(super) struct ActiveFault {
     has_waited: bool,
     /// Whether the wait for its trigger or for a write ended without one.
     pub(super) has_timed_out: bool,
+    /// Where its node was halted for it.
+    pub(super) step: Option<CrashPoint>,
     /// The situations in which it was injected.
     pub(super) situations: BTreeSet<String>,
     /// The latest end according to the plan.
@@ -103,6 +105,7 @@ impl ActiveFault {
             failover_ns: None,
             has_waited: false,
             has_timed_out: false,
+            step: None,
             situations: BTreeSet::new(),
             plan_end_ms: planned.end_ms(),
             at_once: planned.at_once,
@@ -434,6 +437,7 @@ impl ActiveFault {
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,
             timed_out: self.has_timed_out,
+            step: self.step.clone(),
             optional: self.planned.optional,
             repeats: self.planned.repeats,
             ..self.record.clone().into()

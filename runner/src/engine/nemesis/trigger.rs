@@ -1,6 +1,7 @@
 //! A fault as it appears in a plan, and the trigger that it can wait for instead of a fixed time.
 
 use serde::{Deserialize, Serialize};
+use whitewater_checker::internal::CrashPoint;
 
 use super::roles::Role;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
@@ -34,6 +35,9 @@ pub(crate) struct PlannedFault {
     /// The event to wait for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) trigger: Option<Trigger>,
+    /// The only durability step that a `step` trigger accepts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) step: Option<CrashPoint>,
     /// Hit the same node as the previous fault, if the role allows it.
     #[serde(default, rename = "strikes_again", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) hits_same_node: bool,
@@ -272,6 +276,8 @@ pub(crate) enum TriggerError {
     UnexpectedEntries,
     #[error("within_ms must be greater than 0")]
     NoTime,
+    #[error("`step` is only valid with a `step` trigger")]
+    UnexpectedStep,
 }
 
 impl Trigger {

@@ -40,7 +40,7 @@ use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
 
 use crate::engine::nemesis::{
     AdminSupport, CUSTOM, Family, KILL, LivenessDemand, PlannedFault, Requirement, SWAP, SWAP_NEXT,
-    effects, family, find, slugs,
+    TriggerError, TriggerKind, effects, family, find, slugs,
 };
 use crate::engine::program::Timeline;
 use crate::engine::timing::Timing;
@@ -554,6 +554,7 @@ impl Plan {
                     id,
                     at_ms,
                     trigger: None,
+                    step: None,
                     stage: None,
                     hits_same_node: false,
                     ..fault
@@ -688,6 +689,9 @@ impl Plan {
         }
         if let Some(trigger) = &planned.trigger {
             trigger.validate().map_err(|error| PlanError::Trigger { index, error })?;
+        }
+        if planned.step.is_some() && planned.trigger.is_none_or(|it| it.on != TriggerKind::Step) {
+            return Err(PlanError::Trigger { index, error: TriggerError::UnexpectedStep });
         }
         if planned.stage.as_ref().is_some_and(|it| it.until.is_some_and(|until| until <= it.number))
         {

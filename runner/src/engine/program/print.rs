@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use whitewater_checker::internal::CrashPoint;
+
 use super::words::{is_name, word_for};
 use crate::engine::nemesis::{PlannedFault, effects};
 
@@ -80,6 +82,10 @@ fn statement(fault: &PlannedFault) -> String {
     if let Some(trigger) = fault.trigger {
         words.push(format!("on {}", word_for(&trigger.on)));
         words.extend(trigger.entries.map(|entries| entries.to_string()));
+        if let Some(CrashPoint { step, side }) = &fault.step {
+            words.push(format!("just-{} {} {}", word_for(side), step.call, step.file));
+            words.extend(step.at_boot.then(|| "at-boot".into()));
+        }
         words.extend(clause("within", trigger.within_ms));
         words.extend(clause("plus", trigger.after_ms));
         words.extend(trigger.injects_on_timeout.then(|| "anyway".into()));

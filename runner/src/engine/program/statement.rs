@@ -1,5 +1,7 @@
 //! Parses a statement: an effect, its nodes and its clauses.
 
+use whitewater_checker::internal::{CrashPoint, DurabilityStep, Side};
+
 use super::error::Mistake;
 use super::words::{Times, Words, one_of};
 use crate::engine::nemesis::effects::{self, CRASH, EFFECTS};
@@ -22,6 +24,8 @@ const CLAUSES: [&str; 12] = [
     "pick",
     "optional",
 ];
+/// The calls that are durability steps.
+const CALLS: [&str; 6] = ["sync", "create", "allocate", "truncate", "rename", "unlink"];
 const WRITES_MAX: u32 = 1_000_000_000;
 /// The default limit of a wait for an event.
 const EVENT_WITHIN_MS: u64 = 10_000;
@@ -87,6 +91,7 @@ impl StatementParser<'_> {
             "on" => {
                 let on = one_of("event", words.read("an event", Some)?, &TriggerKind::ALL)?;
                 let entries = (on == TriggerKind::Behind).then(|| words.number()).transpose()?;
+                fault.step = if on == TriggerKind::Step { named_step(words)? } else { None };
                 let (within_ms, after_ms) = self.limit_and_delay(words, EVENT_WITHIN_MS)?;
                 let injects_on_timeout = words.skip("anyway");
                 fault
@@ -141,6 +146,22 @@ impl StatementParser<'_> {
     pub(super) fn draw_ms(&mut self, words: &mut Words<'_>) -> Result<u64, Mistake> {
         words.time(&self.times).map(|(from, to)| self.rng.between(from, to))
     }
+}
+
+/// Reads `just-before CALL FILE` or `just-after CALL FILE`, and then `at-boot`. Both parts are optional.
+fn named_step(words: &mut Words<'_>) -> Result<Option<CrashPoint>, Mistake> {
+    let side = match words.next_if(|word| word == "just-before" || word == "just-after") {
+        Some("just-before") => Side::Before,
+        Some(_) => Side::After,
+        None => return Ok(None),
+    };
+    let call = words.read("a call, such as `sync`", Some)?;
+    if !CALLS.contains(&call) {
+        return Err(Mistake::unknown("call", call, &CALLS));
+    }
+    let file = words.read("a path in the data folder, with `*` for each number", Some)?.into();
+    let step = DurabilityStep { call: call.into(), file, at_boot: words.skip("at-boot") };
+    Ok(Some(CrashPoint { step, side }))
 }
 
 /// Reads `EFFECT or EFFECT …`, and returns at least one slug.

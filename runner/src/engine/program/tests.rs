@@ -57,6 +57,15 @@ fn lines_become_stages() {
 }
 
 #[test]
+fn a_step_can_be_named() {
+    let faults =
+        read("kill on step just-after rename wal/*.tmp at-boot within 1s after 2s").unwrap();
+    let point = faults[0].step.as_ref().unwrap();
+    assert_eq!(point.to_string(), "after its call to rename wal/*.tmp at boot");
+    assert_eq!(read(&print(&faults)).unwrap(), faults);
+}
+
+#[test]
 fn a_repeat_draws_again_and_a_run_includes_the_takeover() {
     let faults = read("repeat 2 {\n kill for 1..1000s\n}\nrun long-tail-truncated").unwrap();
     assert_ne!(faults[0].duration_ms, faults[1].duration_ms);
@@ -80,6 +89,9 @@ fn a_mistake_is_reported_with_its_line() {
         "kill for 1s for 2s",
         "kill on vot",
         "kill on behind 0",
+        "kill on step just-after fsync log",
+        "kill on step just-before sync",
+        "kill on sync just-before sync log",
         "kill on vote within 0s",
         "kill all within 1s",
         "kill until",

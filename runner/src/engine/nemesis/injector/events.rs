@@ -36,7 +36,7 @@ impl Injector {
                             sequence: it.planned.stage.as_ref().map(|it| it.sequence),
                         },
                         TriggerKind::NewStep => StepChoice::New,
-                        _ => StepChoice::Rarest,
+                        _ => it.planned.step.clone().map_or(StepChoice::Rarest, StepChoice::Named),
                     },
                     holds_thread: it.planned.fault == effects::HALT,
                     span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,

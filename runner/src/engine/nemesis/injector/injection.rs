@@ -56,6 +56,9 @@ impl Injector {
                 TriggerEventKind::FileChanged(..) | TriggerEventKind::Halted(_)
             )
         });
+        if let Some(TriggerEventKind::Halted(point)) = trigger_event.map(|it| &it.kind) {
+            active.step = Some(point.clone());
+        }
         active.has_timed_out = planned.trigger.is_some() && trigger_event.is_none();
         let moment = Moment {
             now_ns,
