@@ -101,29 +101,46 @@ pub(crate) async fn execute_with(
 ) -> anyhow::Result<RunResult> {
     let mut command = command(wanted);
     adjust(&mut command);
+    wait_for(command, wanted.time, std::future::pending()).await
+}
+
+/// Like [`execute`], but gives the run up once `abandoned` completes with the time that it has for stopping.
+pub(crate) async fn execute_until(
+    wanted: &RunRequest,
+    abandoned: impl Future<Output = Duration>,
+) -> anyhow::Result<RunResult> {
+    wait_for(command(wanted), wanted.time, abandoned).await
+}
+
+async fn wait_for(
+    mut command: Command,
+    time: Duration,
+    abandoned: impl Future<Output = Duration>,
+) -> anyhow::Result<RunResult> {
     let mut signals = Signals::listen()?;
     let begun = Instant::now();
     let child = command.spawn().context("start a run")?;
     let id = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
     let output = child.wait_with_output();
-    tokio::pin!(output);
-    let mut interrupted = None;
-    let mut limit = wanted.time + HANG_TIMEOUT;
+    tokio::pin!(output, abandoned);
+    let (mut interrupted, mut is_stopping) = (None, false);
+    let mut limit = time + HANG_TIMEOUT;
     let output = loop {
-        let signal = tokio::select! {
+        let signal;
+        (signal, limit) = tokio::select! {
             output = &mut output => break output.context("wait for a run")?,
             exit = signals.next() => {
                 interrupted = Some(exit);
-                Signal::SIGINT
+                (Signal::SIGINT, SHUTDOWN_TIMEOUT)
             }
-            () = tokio::time::sleep(limit) => match limit == SHUTDOWN_TIMEOUT {
-                true => Signal::SIGKILL,
-                false => Signal::SIGTERM,
+            grace = &mut abandoned, if !is_stopping => (Signal::SIGTERM, grace),
+            () = tokio::time::sleep(limit) => {
+                (if is_stopping { Signal::SIGKILL } else { Signal::SIGTERM }, SHUTDOWN_TIMEOUT)
             }
         };
         // This fails only if the process has already exited.
         let _ = id.map(|id| kill(id, signal));
-        limit = SHUTDOWN_TIMEOUT;
+        is_stopping = true;
     };
     Ok(RunResult { took: begun.elapsed(), interrupted, ..RunResult::from_output(&output) })
 }

@@ -6,6 +6,7 @@
 pub(crate) mod config;
 mod coverage;
 pub(crate) mod earlier;
+mod examination;
 pub(crate) mod plan;
 pub(crate) mod shard;
 
@@ -21,16 +22,16 @@ use tokio::task::JoinSet;
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::violation_signatures;
 use whitewater_checker::store::run_folder::night::{
-    Campaign as StoredCampaign, CampaignRun, CampaignRunResult, Investigation, KnownFailure,
-    SCHEMA_VERSION, Shard, ShardRecord, shards,
+    Campaign as StoredCampaign, CampaignRun, CampaignRunResult, KnownFailure, SCHEMA_VERSION,
+    Shard, ShardRecord, shards,
 };
 use whitewater_checker::store::run_folder::plan::PlanOutline;
 use whitewater_checker::store::run_folder::{
-    INDEX, NIGHTS, PLAN, Part, REPORT, RunRecord, SHRUNK_PLAN, Shrunk, replays, write_whole,
+    INDEX, NIGHTS, PLAN, Part, RunRecord, SHRUNK_PLAN, write_whole,
 };
 use whitewater_reports::Night;
 
-use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
+use crate::campaign::child_run::{self, RunRequest, RunResult};
 use crate::campaign::configuration::{Configuration, Profile, Scenario};
 use crate::campaign::nightly::config::ProfileArguments;
 use crate::campaign::nightly::coverage::CoverageByTarget;
@@ -39,8 +40,6 @@ use crate::campaign::nightly::plan::{
     CampaignPlan, CampaignStep, Examination, Failure, KnownFailurePolicy, campaign_exit, controls,
     is_further, lock, run_exit,
 };
-use crate::campaign::replay;
-use crate::campaign::shrink;
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::{StoreArguments, duration};
@@ -436,7 +435,8 @@ impl Driver<'_> {
                 CampaignStep::Add(_) | CampaignStep::Done | CampaignStep::OutOfTime => true,
                 CampaignStep::Wait => false,
             };
-            if let Some(examination) = is_due.then(|| self.examination(spent)).flatten() {
+            let is_last = matches!(step, CampaignStep::Done | CampaignStep::OutOfTime);
+            if let Some(examination) = is_due.then(|| self.examination(spent, is_last)).flatten() {
                 if busy.is_empty() {
                     stop = self.examine(examination).await.transpose();
                     continue;
@@ -476,7 +476,7 @@ impl Driver<'_> {
     }
 
     /// The next failure to replay and shrink, among those that no campaign has examined yet.
-    fn examination(&self, spent: Duration) -> Option<Examination> {
+    fn examination(&self, spent: Duration, is_last: bool) -> Option<Examination> {
         let (runs, known) = (&self.record.runs, &self.record.known);
         let is_examined = |run: &CampaignRun| {
             let is_in_this_campaign =
@@ -484,49 +484,17 @@ impl Driver<'_> {
             is_in_this_campaign || repeated_plan(self.runs_dir, run).is_some()
         };
         let examined = (0..runs.len()).filter(|at| is_examined(&runs[*at])).collect();
-        self.agenda.examination((runs, known), &examined, spent)
+        self.agenda.examination((runs, known), &examined, spent, is_last)
     }
 
-    /// Replays a failure to measure its rate, looks for a deterministic run of it, shrinks its plan, and records the results.
+    /// Shrinks a failure, measures its rate, and records the results.
     async fn examine(&mut self, examination: Examination) -> anyhow::Result<Option<Exit>> {
-        let Examination { at, replays: times, shrink: budget } = examination;
+        let at = examination.at;
         let run = self.record.runs[at].ended.as_ref().and_then(|ended| ended.run.as_ref());
         let folder = self.runs_dir.join(run.context("a run that failed has a folder")?);
-        let began = Instant::now();
-        let replayed = FollowUp::from_result(replay::after_run(&folder, times).await, "replay");
-        if let Some(exit) = replayed.interrupted() {
-            return Ok(Some(exit));
-        }
-        let searched_from = Instant::now();
-        let exact = FollowUp::from_result(
-            replay::find_exact(&folder, budget / 3).await,
-            "replay --deterministic",
-        );
-        if let Some(exit) = exact.interrupted() {
-            return Ok(Some(exit));
-        }
-        let budget = budget - searched_from.elapsed().min(budget / 3);
-        let shrunk = shrink::after_run(&folder, budget, Verbosity::SILENT).await;
-        let shrunk = FollowUp::from_result(shrunk, "shrink");
-        if let Some(exit) = shrunk.interrupted() {
-            return Ok(Some(exit));
-        }
-        let mut others = shrunk.others;
-        others.extend(exact.others.into_iter().chain(replayed.others));
-        let others = others
-            .into_iter()
-            .map(|(signature, run)| format!("{signature}: {}", run.join(REPORT).display()));
-        let examined = Investigation {
-            replays: replays(&folder),
-            shrunk: Shrunk::read(&folder),
-            others: others.collect(),
-            missing: replayed
-                .missing
-                .into_iter()
-                .chain(exact.missing)
-                .chain(shrunk.missing)
-                .collect(),
-            took_ms: began.elapsed().as_millis() as u64,
+        let examined = match examination::examine(&folder, examination).await {
+            Ok(examined) => examined,
+            Err(exit) => return Ok(Some(exit)),
         };
         self.share_plan(&folder.join(SHRUNK_PLAN), &folder)?;
         if let Some(ended) = &mut self.record.runs[at].ended {

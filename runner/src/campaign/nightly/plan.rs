@@ -26,6 +26,9 @@ use crate::engine::nemesis::PARTITION;
 const RUN_OVERHEAD: Duration = Duration::from_secs(8);
 /// The most replays used to measure a failure's reproduction rate.
 const REPLAYS_MAX: u32 = 10;
+/// The time for shrinking one failure. Less would not be enough for a run or two, and more finds little.
+const SHRINK_MIN: Duration = Duration::from_secs(10);
+const SHRINK_MAX: Duration = Duration::from_secs(300);
 /// A scenario is abandoned if this many of its runs could not be executed and none could.
 const ABANDON_AFTER: usize = 3;
 /// Seeds stay below this, so that they are easy to type.
@@ -190,13 +193,14 @@ impl CampaignPlan {
     }
 
     /// The next failure to examine before new seeds run: the first with a signature that is neither
-    /// known nor already examined. It gets half of the remaining time, so that no failure uses it
-    /// all.
+    /// known nor already examined. It is shrunk for a quarter of the remaining time, so that no failure
+    /// uses it all. If no more runs will start, the failures share all that is left.
     pub(crate) fn examination(
         &self,
         (runs, known): (&[CampaignRun], &[KnownFailure]),
         examined: &BTreeSet<usize>,
         spent: Duration,
+        is_last: bool,
     ) -> Option<Examination> {
         let signature = |run: &CampaignRun| run.ended.as_ref()?.signature.clone();
         let done: BTreeSet<Option<String>> =
@@ -210,11 +214,15 @@ impl CampaignPlan {
             has_failed && run.expect.is_none() && !done.contains(&signature(run)) && !is_known(run)
         };
         let at = runs.iter().position(is_open)?;
-        let time = self.time_budget.saturating_sub(spent) / 4;
+        let open =
+            BTreeSet::from_iter(runs.iter().filter(|it| is_open(it)).map(signature)).len() as u32;
+        let left = self.time_budget.saturating_sub(spent);
+        let share = left / if is_last { open } else { 4 };
+        let shrink = share.min(SHRINK_MAX);
+        let spare = if is_last { share - shrink } else { share };
         let takes = self.estimated_time(&runs[at]).as_secs().max(1);
-        let replays = u32::try_from(time.as_secs() / takes).unwrap_or(REPLAYS_MAX);
-        let replays = replays.min(REPLAYS_MAX);
-        (replays > 0).then_some(Examination { at, replays, shrink: time })
+        let replays = (spare.as_secs() / takes).min(REPLAYS_MAX.into()) as u32;
+        (shrink >= SHRINK_MIN).then_some(Examination { at, replays, shrink })
     }
 
     /// The candidates for the next new run, from scenarios that have not been abandoned.
@@ -534,7 +542,7 @@ mod tests {
         }
         let of = |examined: &[usize], known: &[KnownFailure], spent| {
             let examined = examined.iter().copied().collect();
-            agenda.examination((&runs, known), &examined, Duration::from_secs(spent))
+            agenda.examination((&runs, known), &examined, Duration::from_secs(spent), false)
         };
         // A quarter of the 600 s is for replays of 28 s each, and another quarter for shrinking.
         let first = Examination { at: 3, replays: 5, shrink: Duration::from_secs(150) };
@@ -545,7 +553,10 @@ mod tests {
             "run 4 has the same signature as run 3"
         );
         assert_eq!(of(&[3, 5], &[], 0), None);
-        assert_eq!(of(&[], &[], 500), None, "no time for a single replay");
+        assert_eq!(of(&[], &[], 570), None, "no time for a run or two");
+        let last =
+            agenda.examination((&runs, &[]), &BTreeSet::new(), Duration::from_secs(570), true);
+        assert_eq!(last, Some(Examination { at: 3, replays: 0, shrink: Duration::from_secs(15) }));
         assert_eq!(of(&[], &[known("a/b")], 0).map(|it| it.at), Some(5));
     }
 

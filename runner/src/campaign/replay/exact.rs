@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use serde_json::json;
@@ -147,17 +146,19 @@ fn without_verdict(arguments: &ReplayArguments, ended: RunResult) -> anyhow::Res
 pub(super) async fn search(
     original: &OriginalRun,
     tries: u32,
-    budget: Duration,
     verbosity: Verbosity,
 ) -> anyhow::Result<FollowUp> {
-    let (begun, scratch) = (Instant::now(), tempfile::NamedTempFile::new()?);
+    let scratch = tempfile::NamedTempFile::new()?;
     let part = Part::Replay { run: original.folder.id.clone() };
-    let mut request =
-        original.run_request(scratch.path().into(), original.folder.join(REPLAY_RUNS), part, true);
+    let mut request = original.run_request(
+        scratch.path().into(),
+        original.folder.join(REPLAY_RUNS),
+        part,
+        Some(&original.signature),
+    );
     request.arguments.push("--deterministic".into());
-    let (mut result, mut rate, mut longest) =
-        (FollowUp::new(Exit::Undecided, None), Rate::default(), Duration::ZERO);
-    while rate.hits == 0 && rate.runs < tries.into() && begun.elapsed() + longest < budget {
+    let (mut result, mut rate) = (FollowUp::new(Exit::Undecided, None), Rate::default());
+    while rate.hits == 0 && rate.runs < tries.into() {
         let plan = Plan {
             seed: original.plan.seed.wrapping_add(rate.runs),
             objectives: Vec::new(),
@@ -168,7 +169,7 @@ pub(super) async fn search(
         if let Some(exit) = ended.interrupted {
             return Ok(FollowUp::new(exit, None));
         }
-        (rate.runs, longest) = (rate.runs + 1, longest.max(ended.took));
+        rate.runs += 1;
         let shown = Reproduction::from_run(&ended, &original.signature);
         report_run((rate.runs as u32, tries), &shown, &ended, verbosity);
         match (shown, ended.folder) {

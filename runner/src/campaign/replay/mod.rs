@@ -16,19 +16,19 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::{is_covered, violation_signatures};
 use whitewater_checker::run::custom::Test;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{
     Environment, HISTORY, LAST_FAILED, PLAN, Part, REPLAY_RUNS, REPLAYS, REPORT, RunRecord,
-    STORED_FAULTS, WITNESS_PLAN,
+    WITNESS_PLAN,
 };
-use whitewater_history::analysis::Finding;
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_server::AnyMutant;
 
 use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
-use crate::campaign::shrink::search::from_witness;
+use crate::campaign::shrink::edits::from_witness;
 use crate::console::archive::OpenedRun;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::StoreArguments;
@@ -108,11 +108,11 @@ pub(crate) fn run(arguments: &ReplayArguments) -> anyhow::Result<Exit> {
     Ok(child_run::block_on(replay(arguments, Verbosity::new(arguments.json)))?.exit)
 }
 
-/// Replays a run that has just failed, to measure its reproduction rate.
+/// Replays a run that has just failed in real time, to measure its reproduction rate.
 pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<FollowUp> {
     let arguments = ReplayArguments {
         run: folder.display().to_string(),
-        times: Execution::read(folder)?.is_none().then_some(times),
+        times: Some(times),
         deterministic: false,
         stop_at: None,
         core: false,
@@ -124,16 +124,6 @@ pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<Follo
         json: false,
     };
     replay(&arguments, Verbosity::SILENT).await
-}
-
-/// Looks for a deterministic run that fails like the run in `folder`, unless that is deterministic itself.
-pub(crate) async fn find_exact(folder: &Path, budget: Duration) -> anyhow::Result<FollowUp> {
-    let original =
-        OriginalRun::find(&StoreArguments::containing(folder).open(), &folder.to_string_lossy())?;
-    if original.is_deterministic() || original.record.settings.is_simulated() {
-        return Ok(FollowUp::new(Exit::Violation, None));
-    }
-    exact::search(&original, TIMES, budget, Verbosity::SILENT).await
 }
 
 async fn replay(arguments: &ReplayArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
@@ -162,13 +152,7 @@ async fn replay(arguments: &ReplayArguments, verbosity: Verbosity) -> anyhow::Re
         return in_simulator(arguments, &original, verbosity);
     }
     if arguments.deterministic {
-        return exact::search(
-            &original,
-            arguments.times.unwrap_or(TIMES),
-            Duration::MAX,
-            verbosity,
-        )
-        .await;
+        return exact::search(&original, arguments.times.unwrap_or(TIMES), verbosity).await;
     }
     // Save the rate only if both the plan and the server are unchanged. Otherwise it does not
     // describe the original run.
@@ -207,7 +191,8 @@ async fn on_processes(
     let plan = plan_of(arguments, original, verbosity)?;
     let part = Part::Replay { run: original.folder.id.clone() };
     let runs_dir = original.folder.join(REPLAY_RUNS);
-    let wanted = original.run_request(plan, runs_dir, part, !arguments.keep_going);
+    let stops_at = (!arguments.keep_going).then_some(&*original.signature);
+    let wanted = original.run_request(plan, runs_dir, part, stops_at);
     let mut rate = Rate::default();
     let mut failed = 0;
     let mut interrupted = None;
@@ -374,30 +359,6 @@ impl OriginalRun {
         self.record.settings.setup.iter().any(|it| it == "--deterministic")
     }
 
-    pub(crate) fn finding(&self) -> Option<&Finding> {
-        ranking::leading(&self.record.analysis).map(|(_, finding)| finding)
-    }
-
-    /// The number of faults that had started when the violation became certain. Later faults cannot
-    /// have caused it.
-    pub(crate) fn suspects(&self) -> usize {
-        /// An outage is dated from the last success, which is shortly before the fault that caused
-        /// it.
-        const NEXT_NS: u64 = 1_000_000_000;
-        let all = self.plan.faults.len();
-        let certain = self.finding().and_then(|finding| {
-            Some(finding.at_ns? + if finding.until_ns.is_some() { NEXT_NS } else { 0 })
-        });
-        let Some(at_ns) = certain else { return all };
-        let faults = STORED_FAULTS.read_leniently(&self.folder.path, &mut Vec::new());
-        let has_begun = |id: u32| {
-            let mut of_plan = faults.iter().filter(|fault| fault.planned_id() == id);
-            of_plan.any(|fault| fault.started_at_ns.is_some_and(|begun_ns| begun_ns <= at_ns))
-        };
-        let last = self.plan.faults.iter().rposition(|planned| has_begun(planned.id));
-        last.map_or(0, |last| last + 1)
-    }
-
     /// The flags that select and configure the same server.
     pub(crate) fn setup(&self) -> Vec<String> {
         self.record.settings.server_flags()
@@ -414,11 +375,11 @@ impl OriginalRun {
         plan: PathBuf,
         runs_dir: PathBuf,
         part: Part,
-        fast: bool,
+        stops_at: Option<&str>,
     ) -> RunRequest {
         let mut arguments: Vec<OsString> = vec!["--plan".into(), plan.into()];
         arguments.extend(["--keep-data".into(), "never".into()]);
-        arguments.extend(fast.then(|| format!("--fail-fast={}", self.signature).into()));
+        arguments.extend(stops_at.map(|signature| format!("--fail-fast={signature}").into()));
         arguments.extend(self.setup().into_iter().map(Into::into));
         let time = Duration::from_millis(self.plan.time_ms);
         RunRequest { arguments, time, part: Some(part), runs_dir }
@@ -504,9 +465,24 @@ impl Reproduction {
             // A server can have several bugs, so the wanted violation may not be the first in the
             // report.
             (None, Some(record))
-                if ranking::signatures(&record.analysis).iter().any(|it| it == wanted) =>
+                if violation_signatures(&record.analysis)
+                    .iter()
+                    .any(|it| is_covered(wanted, it)) =>
             {
                 Reproduction::Same
+            }
+            // Another crash has the same short signature as the wanted one.
+            (None, Some(record))
+                if record
+                    .signature
+                    .as_ref()
+                    .is_some_and(|it| it != wanted && is_covered(it, wanted)) =>
+            {
+                Reproduction::new(
+                    record.verdict,
+                    violation_signatures(&record.analysis).into_iter().next(),
+                    wanted,
+                )
             }
             (None, Some(record)) => {
                 Reproduction::new(record.verdict, record.signature.clone(), wanted)

@@ -1,176 +1,216 @@
-//! Finds a smaller plan that still causes the same violation. This module is pure logic and
-//! executes no runs itself.
+//! Decides which plan to try next. This module is pure logic, and executes no runs itself.
 //!
-//! [`smaller`] applies delta debugging (Zeller and Hildebrandt, 2002) to the faults, and then to
-//! the other dimensions of the plan. Each call replays the search from the start, using the results
-//! known so far, and stops at the first plan that has not been tried.
-//!
-//! Real runs are not deterministic, so a plan counts as failing if enough of its [`Tries`] fail.
-//! The caller executes the runs that a [`Shrink`] asks for. It can save the search between any two
-//! runs, and resume it later.
+//! The candidates are the [guesses](super::guesses) and the [edits](super::edits) of the smallest failing plan so
+//! far. The next one is that with the most expected progress for its time. A miss does not rule a candidate out,
+//! because a bug may need a lucky seed. It only sends the candidate back behind others. So a short, likely plan gets
+//! several seeds before a long one gets its first.
 
-#[cfg(test)]
-mod tests;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use whitewater_checker::recording::target::BUNDLED;
 use whitewater_checker::store::rate::Rate;
-use whitewater_history::analysis::Witness;
 
-use crate::engine::nemesis::{PlannedFault, find};
+use super::edits::Edit;
+use super::guesses::Guess;
 use crate::engine::plan::Plan;
-use crate::engine::workload::catalogue::specs;
 
-/// The state of a search for a smaller plan.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Shrink {
-    wanted: MinHits,
-    original: Plan,
-    /// The number of the original plan's faults that had started when the violation became certain.
-    suspects: usize,
-    stage: Stage,
-    /// The runs of the current plan so far.
-    tries: Tries,
-    /// Each plan that the search has tried, and whether it fails.
-    decided: Vec<(Plan, bool)>,
-    /// The smallest failing plan so far.
-    smallest: Plan,
-    /// The next plan to try, or `None` if the search is exhausted.
-    candidate: Option<Plan>,
-}
+/// The time that a run takes besides its fault phase.
+const OVERHEAD_MS: u64 = 4_000;
+/// How fast misses lower the chance of the next run. With a fixed failure rate it would fall exponentially, but
+/// some plans fail nearly always, and some rarely.
+const MISS_EXPONENT: f64 = 1.5;
+/// If one failing seed is enough, a guess gets this many times the usual number of seeds.
+const GUESS_FACTOR: u32 = 4;
 
+/// How runs are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Stage {
-    /// Checks that the original plan fails often enough for the search to be meaningful.
-    Original,
-    Search,
-    /// Runs the smallest plan again to measure its failure rate, because one of many plans may have
-    /// failed by chance.
-    Confirm,
-    Shrunk,
-    Seldom,
+pub(super) struct Rules {
+    pub(super) wanted: MinHits,
+    /// Whether a seed always gives the same run. Each run of a plan then gets another seed.
+    pub(super) is_exact: bool,
+    /// Whether a candidate may get more or fewer runs than `wanted` says, depending on what is at stake.
+    pub(super) adapts: bool,
 }
 
+/// The state of a search. It can be saved between any two runs.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Search {
+    pub(super) rules: Rules,
+    /// The smallest failing plan so far, with a failing seed. Its faults have their original ids.
+    pub(super) smallest: Plan,
+    /// How often that plan failed. `None` while it is the original one.
+    pub(super) rate: Option<Rate>,
+    /// Whether the original plan is known to fail every time.
+    is_proven: bool,
+    /// The runs of each plan, by its hash.
+    tries: BTreeMap<u32, Tries>,
+    /// The runs of each guess and edit that did not fail, on whichever plan.
+    misses: BTreeMap<String, u32>,
+}
+
+/// One run of a candidate.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Next {
-    Try(Box<Plan>, u32),
-    /// The smallest plan found, and its failure rate.
-    Shrunk(Box<Plan>, Rate),
-    TooRare(Rate),
+pub(super) struct Attempt {
+    pub(super) plan: Plan,
+    hash: u32,
+    /// The guess or edit that led to the plan.
+    origin: String,
+    wanted: MinHits,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Decided {
+pub(super) enum Decided {
     Nothing,
-    Fails(Tries),
-    Passes(Tries),
+    Fails(Rate),
+    Passes(Rate),
 }
 
-impl Shrink {
-    /// Starts a search. `suspects` is the number of faults that had started when the violation
-    /// became certain.
-    pub(crate) fn new(original: Plan, suspects: usize, wanted: MinHits) -> Self {
-        let (smallest, candidate) = smaller(&original, suspects, &[]);
-        let stage = Stage::Original;
-        let tries = Tries::default();
-        let decided = Vec::new();
-        Self { wanted, original, suspects, stage, tries, decided, smallest, candidate }
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Tries {
+    hits: u32,
+    /// The seed of each run.
+    seeds: Vec<u64>,
+    /// The plan could not be executed.
+    is_unusable: bool,
+}
+
+enum Candidate<'a> {
+    Guess(&'a Guess),
+    Edit(Edit),
+}
+
+impl Search {
+    pub(super) fn new(original: Plan, rules: Rules, is_proven: bool) -> Self {
+        let (tries, misses) = Default::default();
+        Self { rules, smallest: original, rate: None, is_proven, tries, misses }
     }
 
-    pub(crate) fn original(&self) -> &Plan {
-        &self.original
+    /// Whether [`smallest`](Self::smallest) is known to fail.
+    pub(super) fn has_result(&self) -> bool {
+        self.is_proven || self.rate.is_some()
     }
 
-    pub(crate) fn wanted(&self) -> MinHits {
-        self.wanted
-    }
-
-    pub(crate) fn smallest(&self) -> &Plan {
-        &self.smallest
-    }
-
-    /// Returns the next step. It stays the same until a result is [reported](Self::record_run).
-    pub(crate) fn next(&self) -> Next {
-        let plan = self.candidate.as_ref().filter(|_| self.stage == Stage::Search);
-        let plan = Box::new(plan.unwrap_or(&self.smallest).clone());
-        match self.stage {
-            Stage::Shrunk => Next::Shrunk(plan, self.tries.rate()),
-            Stage::Seldom => Next::TooRare(self.tries.rate()),
-            _ => Next::Try(plan, self.tries.made()),
+    /// The next run, on the assumption that those in progress will not fail.
+    pub(super) fn next(&self, guesses: &[Guess], running: &[&Attempt]) -> Option<Attempt> {
+        let mut assumed = self.clone();
+        running.iter().for_each(|attempt| _ = assumed.record(attempt, false));
+        let candidates = assumed.candidates(guesses).into_iter();
+        let mut open = candidates.filter_map(|(origin, it)| assumed.attempt(origin, &it));
+        // A plan that has failed once is repeated until it is decided.
+        let is_promising = |it: &Attempt| self.tries.get(&it.hash).is_some_and(|it| it.hits > 0);
+        let first = open.next()?;
+        let has_promising =
+            self.tries.values().any(|it| it.hits > 0 && it.decided(self.rules.wanted).is_none());
+        match has_promising && !is_promising(&first) {
+            true => open.find(is_promising).or(Some(first)),
+            false => Some(first),
         }
     }
 
-    /// Predicts the next `count` runs on the assumption that none of them fails, so that they can
-    /// be executed in parallel. The first failing run invalidates the rest.
-    pub(crate) fn upcoming_runs(&self, count: usize) -> Vec<(Box<Plan>, u32)> {
-        let mut guess = self.clone();
-        let mut tries = Vec::new();
-        while tries.len() < count
-            && let Next::Try(plan, attempt) = guess.next()
-        {
-            guess.record_run(false);
-            tries.push((plan, attempt));
-        }
-        tries
+    /// Whether the removal of every single fault from the smallest plan has been tried.
+    pub(super) fn is_minimal(&self) -> bool {
+        let is_tried = |id| {
+            let plan = Edit::Remove { ids: vec![id], closes_gaps: true }.apply(&self.smallest);
+            plan.is_none_or(|it| self.tries.contains_key(&hash(&it)))
+        };
+        self.smallest.faults.iter().filter(|it| !it.is_wait()).all(|it| is_tried(it.id))
+    }
+
+    /// Whether a run is still worth finishing after the smallest plan has changed.
+    pub(super) fn is_useful(&self, attempt: &Attempt) -> bool {
+        attempt.plan.size().faults < self.smallest.size().faults
     }
 
     /// Records whether a run failed in the same way as the original one.
-    pub(crate) fn record_run(&mut self, is_hit: bool) -> Decided {
-        self.tries.add(is_hit);
-        let decided = match self.stage {
-            Stage::Confirm => self.tries.counted(self.wanted),
-            _ => self.tries.decided(self.wanted),
+    pub(super) fn record(&mut self, attempt: &Attempt, is_hit: bool) -> Decided {
+        *self.misses.entry(attempt.origin.clone()).or_default() += u32::from(!is_hit);
+        let tries = self.tries.entry(attempt.hash).or_default();
+        tries.hits += u32::from(is_hit);
+        tries.seeds.push(attempt.plan.seed);
+        let rate = Rate { hits: tries.hits.into(), runs: tries.seeds.len() as u64 };
+        match tries.decided(attempt.wanted) {
+            Some(true) if is_hit => {
+                (self.smallest, self.rate) = (attempt.plan.clone(), Some(rate));
+                Decided::Fails(rate)
+            }
+            Some(false) => Decided::Passes(rate),
+            _ => Decided::Nothing,
+        }
+    }
+
+    /// Gives up a plan that could not be executed. The target may not support its settings.
+    pub(super) fn reject(&mut self, attempt: &Attempt) {
+        self.tries.entry(attempt.hash).or_default().is_unusable = true;
+    }
+
+    /// The candidates with their names, the best first.
+    fn candidates<'a>(&self, guesses: &'a [Guess]) -> Vec<(String, Candidate<'a>)> {
+        let (faults, mut all) = (self.smallest.size().faults as f64, Vec::new());
+        for (number, guess) in guesses.iter().enumerate() {
+            let gain = if self.has_result() {
+                1.0 - guess.plan.size().faults as f64 / faults.max(1.0)
+            } else {
+                1.0
+            };
+            if gain > 0.0 && (faults > 0.0 || !self.has_result()) {
+                all.push((
+                    format!("guess {number}"),
+                    Candidate::Guess(guess),
+                    guess.plan.time_ms,
+                    guess.worth * gain,
+                ));
+            }
+        }
+        // An edit of a plan that may never fail again would be a waste.
+        for (edit, worth) in Edit::all(&self.smallest).into_iter().filter(|_| self.has_result()) {
+            all.push((format!("{edit:?}"), Candidate::Edit(edit), self.smallest.time_ms, worth));
+        }
+        let cost = |(name, _, time_ms, worth): &(String, _, u64, f64)| {
+            let runs = f64::from(self.misses.get(name).map_or(1, |misses| misses + 1));
+            (OVERHEAD_MS + time_ms) as f64 * runs.powf(MISS_EXPONENT) / worth
         };
-        let (Some(fails), tries) = (decided, self.tries) else { return Decided::Nothing };
-        match (self.stage, fails) {
-            (Stage::Original, true) => self.search(),
-            (Stage::Search, _) => {
-                self.decided.extend(self.candidate.take().map(|plan| (plan, fails)));
-                self.search();
+        all.sort_by_cached_key(|it| cost(it) as u64);
+        all.into_iter().map(|(name, candidate, ..)| (name, candidate)).collect()
+    }
+
+    /// The next run of a candidate, unless it has been decided.
+    fn attempt(&self, origin: String, candidate: &Candidate<'_>) -> Option<Attempt> {
+        let MinHits { hits, tries } = self.rules.wanted;
+        let (mut plan, adapted) = match candidate {
+            Candidate::Guess(it) => {
+                (it.plan.clone(), if hits == 1 { GUESS_FACTOR * tries } else { tries })
             }
-            (Stage::Confirm, true) => self.stage = Stage::Shrunk,
-            // The plan only failed by chance. Fall back to the previous, larger one.
-            (Stage::Confirm, false) if self.smallest != self.original => {
-                self.decided.iter_mut().for_each(|(plan, fails)| *fails &= *plan != self.smallest);
-                self.search();
-                self.enter(Stage::Confirm);
+            Candidate::Edit(it) => {
+                (it.apply(&self.smallest)?, if it.removes_faults() { tries } else { hits })
             }
-            (Stage::Original | Stage::Confirm, false) => self.stage = Stage::Seldom,
-            (Stage::Shrunk | Stage::Seldom, _) => {}
+        };
+        let wanted = MinHits { hits, tries: if self.rules.adapts { adapted } else { tries } };
+        let hash = hash(&plan);
+        let earlier = self.tries.get(&hash).cloned().unwrap_or_default();
+        if earlier.is_unusable || earlier.decided(wanted).is_some() {
+            return None;
         }
-        if fails { Decided::Fails(tries) } else { Decided::Passes(tries) }
-    }
-
-    /// Ends the search early and moves on to confirming the smallest plan so far. Returns false if
-    /// the original plan has not been confirmed to fail yet.
-    pub(crate) fn end_search(&mut self) -> bool {
-        if self.stage == Stage::Search {
-            self.enter(Stage::Confirm);
+        // The first seed is one that has failed, so the run stays the same up to the edit.
+        while self.rules.is_exact && earlier.seeds.contains(&plan.seed) {
+            plan.seed = plan.seed.wrapping_add(1);
         }
-        self.stage != Stage::Original
+        Some(Attempt { plan, hash, origin, wanted })
     }
+}
 
-    /// Whether the search gave up because the plan failed too rarely. That may have been bad luck.
-    pub(crate) fn is_too_rare(&self) -> bool {
-        self.stage == Stage::Seldom
-    }
+/// Identifies a plan, whatever its seed.
+fn hash(plan: &Plan) -> u32 {
+    crc32fast::hash(&serde_json::to_vec(&Plan { seed: 0, ..plan.clone() }).unwrap_or_default())
+}
 
-    /// Resumes a search that was ended early.
-    pub(crate) fn resume(&mut self) {
-        if matches!(self.stage, Stage::Confirm | Stage::Shrunk) && self.candidate.is_some() {
-            self.enter(Stage::Search);
+impl Tries {
+    /// Returns whether the plan fails, as soon as further runs cannot change the answer.
+    fn decided(&self, wanted: MinHits) -> Option<bool> {
+        let misses = self.seeds.len() as u32 - self.hits;
+        match self.hits >= wanted.hits {
+            true => Some(true),
+            false => (misses > wanted.tries - wanted.hits).then_some(false),
         }
-    }
-
-    /// Advances the search as far as the known results allow.
-    fn search(&mut self) {
-        (self.smallest, self.candidate) = smaller(&self.original, self.suspects, &self.decided);
-        self.enter(if self.candidate.is_some() { Stage::Search } else { Stage::Confirm });
-    }
-
-    fn enter(&mut self, stage: Stage) {
-        (self.stage, self.tries) = (stage, Tries::default());
     }
 }
 
@@ -188,7 +228,9 @@ pub(crate) struct MinHits {
 impl MinHits {
     /// For simulated runs, which are deterministic.
     pub(crate) const EXACT: MinHits = MinHits { hits: 1, tries: 1 };
-    /// The default for real runs.
+    /// One failing seed is enough for a deterministic run, because it fails every time.
+    pub(crate) const ANY_SEED: MinHits = MinHits { hits: 1, tries: 3 };
+    /// The default for runs in real time.
     pub(crate) const DEFAULT: MinHits = MinHits { hits: 2, tries: 3 };
 }
 
@@ -214,281 +256,4 @@ impl std::fmt::Display for MinHits {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}/{}", self.hits, self.tries)
     }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Tries {
-    hits: u32,
-    misses: u32,
-}
-
-impl Tries {
-    fn add(&mut self, is_hit: bool) {
-        self.hits += u32::from(is_hit);
-        self.misses += u32::from(!is_hit);
-    }
-
-    fn made(self) -> u32 {
-        self.hits + self.misses
-    }
-
-    /// Returns whether the plan fails, as soon as further runs cannot change the answer.
-    fn decided(self, wanted: MinHits) -> Option<bool> {
-        match (self.hits >= wanted.hits, self.misses > wanted.tries - wanted.hits) {
-            (true, _) => Some(true),
-            (false, true) => Some(false),
-            (false, false) => None,
-        }
-    }
-
-    /// Returns whether the plan fails, but only after all runs, so that the failure rate is
-    /// unbiased.
-    fn counted(self, wanted: MinHits) -> Option<bool> {
-        (self.made() >= wanted.tries).then_some(self.hits >= wanted.hits)
-    }
-
-    pub(crate) fn rate(self) -> Rate {
-        Rate { hits: self.hits.into(), runs: self.made().into() }
-    }
-}
-
-/// Returns the smallest plan that is known to fail, and the next plan to try. The latter is `None`
-/// if the search is exhausted.
-fn smaller(original: &Plan, suspects: usize, decided: &[(Plan, bool)]) -> (Plan, Option<Plan>) {
-    let mut search = Search { plan: original.clone(), is_smaller: false, packs: true, decided };
-    let open = search.all(suspects).err();
-    (search.plan, open.map(|plan| *plan))
-}
-
-struct Search<'a> {
-    plan: Plan,
-    /// Whether the plan has shrunk in the current pass.
-    is_smaller: bool,
-    /// Whether the remaining faults move forward into the time that removed faults have freed.
-    packs: bool,
-    decided: &'a [(Plan, bool)],
-}
-
-/// An `Err` stops the search at a plan that has not been tried yet.
-type Searched<T> = Result<T, Box<Plan>>;
-
-impl Search<'_> {
-    fn all(&mut self, suspects: usize) -> Searched<()> {
-        self.last_faults(suspects)?;
-        let mut chunk = self.plan.faults.len();
-        loop {
-            self.fewer_faults(chunk)?;
-            Dimension::ALL.into_iter().try_for_each(|dimension| self.less(dimension))?;
-            // Shrinking one dimension may allow the others to shrink further.
-            if !std::mem::take(&mut self.is_smaller) {
-                return Ok(());
-            }
-            chunk = 1;
-        }
-    }
-
-    /// Returns whether a plan fails. If it does, the search continues from it.
-    fn fails(&mut self, plan: Plan) -> Searched<bool> {
-        if plan == self.plan || plan.validate().is_err() {
-            return Ok(false);
-        }
-        let fails = self.decided.iter().find(|(decided, _)| *decided == plan).map(|it| it.1);
-        let fails = fails.ok_or_else(|| Box::new(plan.clone()))?;
-        if fails {
-            (self.plan, self.is_smaller) = (plan, true);
-        }
-        Ok(fails)
-    }
-
-    /// Tries to keep only the last few faults before the violation. Usually the last one is the
-    /// cause.
-    fn last_faults(&mut self, suspects: usize) -> Searched<()> {
-        let mut count = suspects.min(1);
-        while count > 0 {
-            let last: Vec<usize> = (suspects - count..suspects).collect();
-            if self.fails(keeping(&self.plan, &last, self.packs))? {
-                return Ok(());
-            }
-            // If the plan passes even with all suspects, their timing matters, so stop moving them.
-            self.packs = count < suspects;
-            count = if self.packs { (2 * count).min(suspects) } else { 0 };
-        }
-        Ok(())
-    }
-
-    /// Tries to remove each run of `chunk` consecutive faults, and then repeats with smaller
-    /// chunks.
-    fn fewer_faults(&mut self, mut chunk: usize) -> Searched<()> {
-        loop {
-            let mut at = 0;
-            while at < self.plan.faults.len() {
-                let all = 0..self.plan.faults.len();
-                let rest: Vec<usize> =
-                    all.filter(|index| !(at..at + chunk).contains(index)).collect();
-                if !self.fails(keeping(&self.plan, &rest, self.packs))? {
-                    at += chunk;
-                }
-                chunk = chunk.min(self.plan.faults.len());
-            }
-            let count = self.plan.faults.len();
-            chunk = match chunk {
-                2.. => chunk.div_ceil(2),
-                // A fault may only have been needed to keep another one at its original time.
-                _ if self.packs && count > 1 => {
-                    self.packs = false;
-                    count.div_ceil(2)
-                }
-                _ => return Ok(()),
-            };
-        }
-    }
-
-    fn less(&mut self, dimension: Dimension) -> Searched<()> {
-        let mut step = 0;
-        while let Some(plan) = dimension.candidates(&self.plan, self.packs).into_iter().nth(step) {
-            match self.fails(plan)? {
-                false => step += 1,
-                true if dimension.is_halved() => {}
-                true => break,
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The latest start of the first fault, as in generated plans.
-const FIRST_MS: u64 = 400;
-/// The longest gap between two faults: enough for an election and a few operations.
-const BETWEEN_MS: u64 = 1_200;
-/// How long the fault phase continues after the last fault. Clients also keep running during the
-/// recovery phase.
-const TAIL_MS: u64 = 500;
-/// The minimum duration of a fault: one or two heartbeats.
-const DURATION_MIN_MS: u64 = 100;
-/// The minimum length of the fault phase.
-const TIME_MIN_MS: u64 = 500;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Dimension {
-    Durations,
-    Nodes,
-    Clients,
-    Keys,
-    Time,
-}
-
-impl Dimension {
-    /// The order in which dimensions are tried. Those that make runs shorter come first.
-    const ALL: [Dimension; 5] = [
-        Dimension::Time,
-        Dimension::Durations,
-        Dimension::Nodes,
-        Dimension::Clients,
-        Dimension::Keys,
-    ];
-
-    /// Returns plans that are smaller in this dimension, smallest first.
-    fn candidates(self, plan: &Plan, packs: bool) -> Vec<Plan> {
-        let with = |change: &dyn Fn(&mut Plan)| {
-            let mut smaller = plan.clone();
-            change(&mut smaller);
-            fitted(smaller)
-        };
-        match self {
-            Dimension::Durations => {
-                let mut shorter = plan.clone();
-                for fault in &mut shorter.faults {
-                    fault.duration_ms = halved(fault.duration_ms, DURATION_MIN_MS);
-                }
-                let all: Vec<usize> = (0..plan.faults.len()).collect();
-                vec![keeping(&shorter, &all, packs)]
-            }
-            // An even number of nodes tolerates no more failures than the odd number below it.
-            Dimension::Nodes => (3..plan.nodes)
-                .step_by(2)
-                .map(|nodes| {
-                    let target =
-                        plan.target.as_ref().map_or(BUNDLED, |target| target.name.as_str());
-                    with(&|smaller| {
-                        smaller.nodes = nodes;
-                        let usual = plan.bounds.and(whitewater_target::promises(target, nodes));
-                        smaller.bounds = usual.map(|usual| plan.adjust_bounds(usual));
-                    })
-                })
-                .collect(),
-            Dimension::Clients => fewer(plan.workload.clients)
-                .map(|clients| with(&|smaller| smaller.workload.clients = clients))
-                .collect(),
-            Dimension::Keys => fewer(plan.workload.keys)
-                .map(|keys| with(&|smaller| smaller.workload.keys = keys))
-                .collect(),
-            // A fault phase that has faults already ends with the last of them.
-            Dimension::Time if plan.faults.is_empty() => {
-                vec![with(&|smaller| smaller.time_ms = halved(smaller.time_ms, TIME_MIN_MS))]
-            }
-            Dimension::Time => Vec::new(),
-        }
-    }
-
-    /// Whether this dimension is halved again immediately after a successful step.
-    fn is_halved(self) -> bool {
-        matches!(self, Dimension::Durations | Dimension::Time)
-    }
-}
-
-fn halved(value: u64, least: u64) -> u64 {
-    (value / 2).max(least).min(value)
-}
-
-/// The smaller counts to try: one, a quarter, and a half.
-fn fewer(count: u32) -> impl Iterator<Item = u32> {
-    let mut steps = vec![1, count / 4, count / 2];
-    steps.dedup();
-    steps.into_iter().filter(move |step| (1..count).contains(step))
-}
-
-/// Returns the plan with only these faults, and ends its fault phase after the last of them. If
-/// `packs` is set, the faults move forward into the freed time, which shortens the run.
-fn keeping(plan: &Plan, kept: &[usize], packs: bool) -> Plan {
-    let mut faults: Vec<PlannedFault> = Vec::new();
-    for (index, at) in kept.iter().enumerate() {
-        let fault = &plan.faults[*at];
-        let at_ms = match faults.last().zip(index.checked_sub(1)) {
-            _ if !packs => fault.at_ms,
-            None => fault.at_ms.min(FIRST_MS),
-            Some((moved, before)) => {
-                let before = &plan.faults[kept[before]];
-                let lasts_ms = before.end_ms() - before.at_ms;
-                moved.at_ms + (fault.at_ms - before.at_ms).min(lasts_ms + BETWEEN_MS)
-            }
-        };
-        faults.push(PlannedFault { id: index as u32 + 1, at_ms, ..fault.clone() });
-    }
-    let end_ms = faults.iter().map(|fault| fault.end_ms().saturating_add(TAIL_MS)).max();
-    let time_ms = end_ms.unwrap_or(plan.time_ms).min(plan.time_ms);
-    fitted(Plan { faults, time_ms, ..plan.clone() })
-}
-
-/// Reduces a plan to the clients and keys that appear in a witness. A client's behavior depends on
-/// its number, so all clients up to the highest one are kept.
-pub(crate) fn from_witness(plan: &Plan, witness: &Witness) -> Plan {
-    let clients = u64::from(plan.workload.clients.max(1));
-    let processes = clients + u64::from(plan.workload.probing.extra_clients());
-    let last = witness.operations.iter().map(|operation| operation.process % processes).max();
-    let mut smaller = plan.clone();
-    // Leader readers and burst clients are numbered after the others.
-    smaller.workload.clients = last.map_or(clients, |last| (last + 1).min(clients)) as u32;
-    // Keys are checked independently, so a witness has only one. Keep one key for each workload.
-    smaller.workload.keys = specs(&plan.workload.name).len() as u32;
-    fitted(smaller)
-}
-
-/// Recomputes a plan's fault families and requirements from its faults and sizes.
-fn fitted(plan: Plan) -> Plan {
-    let families =
-        plan.faults.iter().filter_map(|fault| Some(find(&fault.fault)?.0.name.to_owned()));
-    let mut families: Vec<String> = families.collect();
-    families.sort_unstable();
-    families.dedup();
-    Plan { families, objectives: Vec::new(), ..plan }.with_attainable_requirements()
 }

@@ -1,16 +1,27 @@
 //! Tests the search against fake runs whose failures the test controls.
 
-use super::*;
-use crate::engine::nemesis::{PlannedFault, default_families, find};
-use crate::engine::plan::{PlanSettings, ServerSettings, WorkloadPlan};
-use crate::engine::timing::Timing;
+use whitewater_checker::internal::{CrashPoint, DurabilityStep, Side};
+use whitewater_checker::recording::target::BUNDLED;
 
-/// A generated plan with at least a dozen faults.
+use super::edits::{Edit, sequence_of};
+use super::guesses::{Guess, Injected};
+use super::search::{Attempt, Decided};
+use super::*;
+use crate::engine::nemesis::{PlannedFault, TriggerKind, default_families};
+use crate::engine::plan::{PlanSettings, ServerSettings, WorkloadPlan};
+use crate::engine::rng::SeededRng;
+use crate::engine::timing::Timing;
+use crate::engine::workload::Load;
+
+const DETERMINISTIC: Rules = Rules { wanted: MinHits::ANY_SEED, is_exact: true, adapts: true };
+const SIMULATED: Rules = Rules { wanted: MinHits::EXACT, is_exact: true, adapts: false };
+const REAL_TIME: Rules = Rules { wanted: MinHits::DEFAULT, is_exact: false, adapts: true };
+
 fn generated(seed: u64) -> Plan {
     let settings = PlanSettings {
         seed,
         nodes: 5,
-        time_ms: 40_000,
+        time_ms: 30_000,
         workload: WorkloadPlan::for_tests(),
         families: default_families(),
         extras: Vec::new(),
@@ -22,193 +33,203 @@ fn generated(seed: u64) -> Plan {
     Plan::new(settings).unwrap()
 }
 
-/// Runs a search to its end, with `fails` deciding whether each run has the violation. Returns the
-/// result and the number of runs.
-fn searched(shrink: &mut Shrink, mut fails: impl FnMut(&Plan, u32) -> bool) -> (Next, u32) {
-    for runs in 0..2_000 {
-        let Next::Try(plan, attempt) = shrink.next() else { return (shrink.next(), runs) };
-        assert_eq!(plan.validate(), Ok(()), "only valid plans are tried");
-        shrink.record_run(fails(&plan, attempt));
+/// The ids of the plan's faults, without its waits.
+fn ids(plan: &Plan) -> Vec<u32> {
+    plan.faults.iter().filter(|it| !it.is_wait()).map(|it| it.id).collect()
+}
+
+/// A run that kept to its plan, and had its violation just after this fault.
+fn clues(plan: &Plan, last: u32) -> Clues {
+    let injected = |it: &PlannedFault| Injected {
+        id: it.id,
+        span_ms: it.at_ms..it.end_ms(),
+        ..Injected::default()
+    };
+    let injected: Vec<_> =
+        plan.faults.iter().filter(|it| it.id <= last && !it.is_wait()).map(injected).collect();
+    Clues { violation_ms: injected.last().map(|it| it.span_ms.start + 1), injected, node: None }
+}
+
+struct Fake {
+    search: Search,
+    guesses: Vec<Guess>,
+    tried: Vec<Plan>,
+}
+
+impl Fake {
+    fn new(plan: &Plan, last: u32, rules: Rules) -> Self {
+        let search = Search::new(plan.clone(), rules, rules.is_exact);
+        Self { search, guesses: guesses(plan, &clues(plan, last)), tried: Vec::new() }
     }
-    panic!("the search does not terminate");
-}
 
-fn has(plan: &Plan, pick: u64) -> bool {
-    plan.faults.iter().any(|fault| fault.pick == pick)
-}
-
-/// The smallest cluster that the search can reach with the faults of this plan.
-fn min_nodes(plan: &Plan) -> u32 {
-    let needed = plan.faults.iter().filter_map(|it| Some(find(&it.fault)?.1.nodes_min())).max();
-    needed.unwrap_or(0).max(3) | 1
-}
-
-fn smallest(next: &Next) -> &Plan {
-    let Next::Shrunk(plan, _) = next else { panic!("{next:?}") };
-    plan
-}
-
-#[test]
-fn one_fault_of_many_is_found_whichever_it_is() {
-    for seed in [1, 4] {
-        let plan = generated(seed);
-        assert!(plan.faults.len() >= 12, "{}", plan.faults.len());
-        for (index, needed) in plan.faults.iter().enumerate() {
-            let mut shrink = Shrink::new(plan.clone(), index + 1, MinHits::DEFAULT);
-            let (end, runs) = searched(&mut shrink, |plan, _| has(plan, needed.pick));
-            let found = smallest(&end);
-            assert_eq!(found.faults.len(), 1);
-            assert_eq!((found.workload.clients, found.workload.keys), (1, 1));
-            assert_eq!(found.nodes, min_nodes(found));
-            let waits_ms = found.faults[0].trigger.map_or(0, |it| it.within_ms + it.after_ms);
-            assert!(found.time_ms < 1_500 + waits_ms, "{}", found.size());
-            assert!(runs <= 40, "the last fault before the violation is tried first: {runs}");
+    /// Goes on until the smallest plan has at most this many faults, or to the end.
+    fn run(&mut self, enough: Option<usize>, mut fails: impl FnMut(&Plan) -> bool) -> &Plan {
+        while enough.is_none_or(|it| self.search.smallest.size().faults > it)
+            && let Some(attempt) = self.search.next(&self.guesses, &[])
+        {
+            assert!(self.tried.len() < 2_000, "the search does not terminate");
+            assert_eq!(attempt.plan.validate(), Ok(()));
+            assert!(
+                !self.search.rules.is_exact || !self.tried.contains(&attempt.plan),
+                "an exact run is repeated"
+            );
+            self.search.record(&attempt, fails(&attempt.plan));
+            self.tried.push(attempt.plan);
         }
+        &self.search.smallest
     }
 }
 
 #[test]
-fn faults_that_are_needed_together_stay_together() {
-    let plan = generated(3);
-    let all = plan.faults.len();
-    for (one, other) in [(0, all - 1), (2, 3), (all - 2, all - 1)] {
-        let picks = [one, other].map(|index| plan.faults[index].pick);
-        let mut shrink = Shrink::new(plan.clone(), all, MinHits::EXACT);
-        let fails = |plan: &Plan, _| picks.iter().all(|pick| has(plan, *pick)) && plan.nodes == 5;
-        let (end, _) = searched(&mut shrink, fails);
-        let found = smallest(&end);
-        assert_eq!(found.faults.iter().map(|it| it.pick).collect::<Vec<_>>(), picks);
-        assert_eq!(found.faults.iter().map(|it| it.id).collect::<Vec<_>>(), [1, 2]);
-        assert_eq!(found.nodes, 5, "smaller clusters do not fail");
-    }
-}
-
-/// If the violation depends on the time of a fault, the search must not move that fault.
-#[test]
-fn faults_are_not_moved_if_their_timing_matters() {
-    let plan = generated(4);
-    let needed = plan.faults[6].clone();
-    let is_there = |it: &PlannedFault| it.pick == needed.pick && it.at_ms == needed.at_ms;
-    let mut shrink = Shrink::new(plan.clone(), 9, MinHits::EXACT);
-    let (end, _) = searched(&mut shrink, |plan, _| plan.faults.iter().any(is_there));
-    let found = smallest(&end);
-    assert_eq!(found.faults.len(), 1, "{}", found.size());
-    assert!(found.time_ms < plan.time_ms, "the time after the fault is removed");
-}
-
-#[test]
-fn a_violation_that_comes_four_times_of_five_is_still_found() {
-    let plan = generated(5);
-    let needed = plan.faults[4].pick;
-    for salt in 0..8 {
-        let mut rng = crate::engine::rng::SeededRng::new(salt, 0);
-        let mut shrink = Shrink::new(plan.clone(), 5, MinHits::DEFAULT);
-        let (end, _) = searched(&mut shrink, |plan, _| has(plan, needed) && !rng.one_in(5));
-        match &end {
-            Next::Shrunk(plan, rate) => {
-                assert!(has(plan, needed), "a plan without the causing fault never fails");
-                assert!(
-                    rate.runs == 3 && rate.hits >= 2,
-                    "the result was confirmed with new runs: {rate}"
-                );
-            }
-            // About one time in ten, the original plan passes twice in its first three runs.
-            Next::TooRare(rate) => assert!(rate.hits < 2, "{rate}"),
-            Next::Try(..) => unreachable!(),
-        }
-    }
-}
-
-#[test]
-fn a_plan_that_rarely_fails_is_abandoned_at_once() {
-    let mut shrink = Shrink::new(generated(1), 3, MinHits::DEFAULT);
-    let (end, runs) = searched(&mut shrink, |_, _| false);
-    assert_eq!((end, runs), (Next::TooRare(Rate { hits: 0, runs: 2 }), 2));
-}
-
-#[test]
-fn a_lucky_plan_is_not_confirmed_and_the_one_before_it_is() {
-    let plan = generated(2);
-    let needed = plan.faults[0].pick;
-    let mut shrink = Shrink::new(plan, 1, MinHits::DEFAULT);
-    // The plan without faults fails twice, and then never again.
-    let mut luck = 2;
-    let (end, _) = searched(&mut shrink, |plan, _| {
-        has(plan, needed)
-            || plan.faults.is_empty() && std::mem::replace(&mut luck, 0) > 0
-            || std::mem::replace(&mut luck, 0) > 0
-    });
-    assert!(has(smallest(&end), needed));
-}
-
-#[test]
-fn a_search_can_be_ended_early_and_resumed() {
+fn the_last_fault_is_found_in_a_few_short_runs_whichever_it_is() {
     let plan = generated(1);
-    let needed = plan.faults[5].pick;
-    let mut shrink = Shrink::new(plan, 6, MinHits::EXACT);
-    assert!(!shrink.end_search(), "the original plan has not been tried yet");
-    for _ in 0..2 {
-        let Next::Try(plan, _) = shrink.next() else { panic!("the search ended early") };
-        shrink.record_run(has(&plan, needed));
+    assert!(plan.size().faults >= 20, "{}", plan.size());
+    for needed in ids(&plan) {
+        let mut fake = Fake::new(&plan, needed, DETERMINISTIC);
+        assert_eq!(ids(fake.run(Some(1), |it| ids(it).contains(&needed))), [needed]);
+        let time_ms: u64 = fake.tried.iter().map(|it| it.time_ms).sum();
+        assert!(
+            fake.tried.len() <= 4 && time_ms < plan.time_ms,
+            "{needed}: {} runs",
+            fake.tried.len()
+        );
     }
-    assert!(shrink.end_search());
-    let (end, runs) = searched(&mut shrink, |plan, _| has(plan, needed));
-    let early = smallest(&end).clone();
-    assert_eq!(
-        (early.faults.len(), early.nodes, runs),
-        (1, 5, 1),
-        "the smallest plan so far is confirmed"
-    );
-    // Save and reload the search, as an interrupted command would.
-    let kept = serde_json::to_string(&shrink).unwrap();
-    shrink = serde_json::from_str(&kept).unwrap();
-    shrink.resume();
-    let (end, _) = searched(&mut shrink, |plan, _| has(plan, needed));
-    assert_eq!(smallest(&end).workload.clients, 1);
-    let done = shrink.clone();
-    shrink.resume();
-    assert_eq!(shrink, done, "a finished search has nothing to resume");
 }
 
 #[test]
-fn parallel_runs_give_the_same_result_as_sequential_ones() {
+fn a_complete_search_leaves_only_the_faults_and_settings_that_are_needed() {
+    let mut plan = generated(3);
+    plan.choices = [("a", "x"), ("b", "x"), ("value_bytes", "5000")]
+        .map(|(name, it)| (name.into(), it.into()))
+        .into();
+    let all = ids(&plan);
+    for needed in [[all[0], all[all.len() - 1]], [all[2], all[3]]] {
+        let mut fake = Fake::new(&plan, needed[1], SIMULATED);
+        let has_settings = |it: &Plan| {
+            it.nodes == 5 && it.choices.contains_key("b") && it.choices.contains_key("value_bytes")
+        };
+        let found =
+            fake.run(None, |it| needed.iter().all(|id| ids(it).contains(id)) && has_settings(it));
+        assert_eq!((ids(found), found.nodes, found.workload.clients), (needed.to_vec(), 5, 1));
+        assert_eq!(found.describe_choices().unwrap(), "choices: b=x, value_bytes=100");
+        assert!(fake.search.is_minimal());
+    }
+}
+
+#[test]
+fn a_fault_is_not_moved_if_its_time_matters() {
+    let plan = generated(4);
+    let needed =
+        plan.faults.iter().filter(|it| it.trigger.is_none() && !it.is_wait()).nth(6).unwrap();
+    let is_there = |it: &PlannedFault| (it.id, it.at_ms) == (needed.id, needed.at_ms);
+    let mut fake = Fake::new(&plan, needed.id + 2, SIMULATED);
+    assert_eq!(ids(fake.run(Some(1), |it| it.faults.iter().any(is_there))), [needed.id]);
+}
+
+#[test]
+fn a_bug_that_needs_a_lucky_seed_is_shrunk_to_a_plan_with_that_seed() {
+    let plan = generated(5);
+    let needed = ids(&plan)[12];
+    let fails = |it: &Plan| ids(it).contains(&needed) && it.seed % 5 == 4;
+    let mut fake = Fake::new(&plan, needed, DETERMINISTIC);
+    let found = fake.run(Some(1), fails);
+    assert!(fails(found) && ids(found) == [needed]);
+}
+
+#[test]
+fn in_real_time_a_plan_must_fail_twice() {
+    let plan = generated(5);
+    let needed = ids(&plan)[4];
+    for salt in 0..4 {
+        let (mut rng, mut luck) = (SeededRng::new(salt, 0), true);
+        let mut fake = Fake::new(&plan, needed, REAL_TIME);
+        // The first plan without the fault fails once, by chance.
+        let fails = |it: &Plan| {
+            if ids(it).contains(&needed) { !rng.one_in(5) } else { std::mem::take(&mut luck) }
+        };
+        assert_eq!(ids(fake.run(None, fails)), [needed]);
+        assert_eq!(fake.search.rate.unwrap().hits, 2);
+    }
+}
+
+#[test]
+fn a_failure_that_never_recurs_has_no_result_and_gets_no_edits() {
+    let plan = generated(1);
+    let mut fake = Fake::new(&plan, 3, REAL_TIME);
+    fake.run(None, |_| false);
+    assert!(!fake.search.has_result() && fake.tried.len() <= 2 * fake.guesses.len());
+}
+
+#[test]
+fn parallel_and_resumed_searches_give_the_same_result_as_a_plain_one() {
     let plan = generated(3);
-    let needed = plan.faults[7].pick;
-    let fails = |plan: &Plan| has(plan, needed);
-    let mut single = Shrink::new(plan.clone(), 12, MinHits::EXACT);
-    let (end, _) = searched(&mut single, |plan, _| fails(plan));
-    for cores in [1, 2, 7] {
-        let mut shrink = Shrink::new(plan.clone(), 12, MinHits::EXACT);
-        for round in 0.. {
-            assert!(round < 200, "the search does not terminate");
-            let tries = shrink.upcoming_runs(cores);
-            if tries.is_empty() {
+    let needed = ids(&plan)[7];
+    let fails = |it: &Plan| ids(it).contains(&needed);
+    let plain = Fake::new(&plan, needed + 4, SIMULATED).run(None, fails).clone();
+    for jobs in [2, 7] {
+        let Fake { mut search, guesses, .. } = Fake::new(&plan, needed + 4, SIMULATED);
+        loop {
+            let mut running: Vec<Attempt> = Vec::new();
+            while running.len() < jobs
+                && let Some(next) = search.next(&guesses, &Vec::from_iter(&running))
+            {
+                running.push(next);
+            }
+            if running.is_empty() {
                 break;
             }
-            for (plan, _) in tries {
-                shrink.record_run(fails(&plan));
-                if fails(&plan) {
-                    break;
-                }
-            }
+            running
+                .iter()
+                .find(|it| matches!(search.record(it, fails(&it.plan)), Decided::Fails(_)));
+            search = serde_json::from_str(&serde_json::to_string(&search).unwrap()).unwrap();
         }
-        assert_eq!(shrink.next(), end, "{cores}");
+        assert_eq!(search.smallest, plain, "{jobs}");
     }
 }
 
 #[test]
-fn a_plan_is_decided_as_soon_as_the_rest_could_not_change_it() {
-    let wanted: MinHits = "2/3".parse().unwrap();
-    let decided = |tries: &[bool]| {
-        let mut all = Tries::default();
-        tries.iter().for_each(|is_hit| all.add(*is_hit));
-        all.decided(wanted)
+fn guesses_name_the_step_at_which_a_node_was_crashed() {
+    let plan = (1..)
+        .map(generated)
+        .find(|it| it.faults.iter().any(|it| it.is_background() && it.awaits_step()))
+        .unwrap();
+    let armed = plan.faults.iter().find(|it| it.is_background() && it.awaits_step()).unwrap();
+    let point = CrashPoint {
+        step: DurabilityStep { call: "rename".into(), file: "*.tmp".into(), at_boot: false },
+        side: Side::After,
     };
-    assert_eq!(decided(&[true]), None);
-    assert_eq!(decided(&[true, true]), Some(true));
-    assert_eq!(decided(&[false, true]), None);
-    assert_eq!(decided(&[false, false]), Some(false));
-    assert_eq!(decided(&[false, true, false]), Some(false));
+    let mut clues = clues(&plan, armed.id);
+    clues.injected.last_mut().unwrap().step = Some(point.clone());
+    let all = guesses(&plan, &clues);
+    let alone = &all.iter().find(|it| ids(&it.plan) == [armed.id]).unwrap().plan.faults[0];
+    assert_eq!(
+        (alone.trigger.unwrap().on, &alone.step, alone.load()),
+        (TriggerKind::Step, &Some(point), Some(Load::Heavy))
+    );
+}
+
+#[test]
+fn the_rest_of_a_sequence_keeps_the_load_of_a_removed_statement() {
+    let sets_load = |it: &&PlannedFault| it.load() == Some(Load::Heavy) && it.stage_number() == 0;
+    let plan = generated(1);
+    let first = plan.faults.iter().find(sets_load).unwrap();
+    let rest = Edit::Remove { ids: vec![first.id], closes_gaps: true }.apply(&plan).unwrap();
+    let load_of = |plan: &Plan, id| {
+        let own =
+            plan.faults.iter().filter(|it| sequence_of(it) == sequence_of(first) && it.id <= id);
+        own.filter_map(PlannedFault::load).next_back()
+    };
+    let others: Vec<_> =
+        rest.faults.iter().filter(|it| sequence_of(it) == sequence_of(first)).collect();
+    assert!(!others.is_empty());
+    for other in others {
+        assert_eq!(load_of(&rest, other.id).unwrap_or_default(), load_of(&plan, other.id).unwrap());
+    }
+}
+
+#[test]
+fn min_hits_are_parsed() {
+    assert_eq!("2/3".parse(), Ok(MinHits::DEFAULT));
     for wrong in ["", "2", "0/3", "4/3", "1/0", "2/1000", "a/b"] {
         assert!(wrong.parse::<MinHits>().is_err(), "{wrong}");
     }
@@ -220,7 +241,9 @@ fn a_plan_is_decided_as_soon_as_the_rest_could_not_change_it() {
 fn a_smaller_cluster_keeps_the_bounds_of_the_plans_settings() {
     let plan = Plan { server_settings: Some(ServerSettings::from_seed(1)), ..generated(1) };
     let bounds = plan.adjust_bounds(whitewater_target::promises(BUNDLED, 5).unwrap());
-    let fewer = Dimension::Nodes.candidates(&plan.with_bounds(Some(bounds)), true).remove(0);
+    let fewer = Edit::Nodes(3)
+        .apply(&Plan { faults: Vec::new(), ..plan.with_bounds(Some(bounds)) })
+        .unwrap();
     let kept = fewer.bounds.unwrap();
     assert_eq!((fewer.nodes, kept.timeouts_ms), (3, bounds.timeouts_ms));
     assert_eq!(kept.undisturbed_ms, bounds.undisturbed_ms);
