@@ -8,7 +8,7 @@
 //!
 //! `load` reads a run folder, `story` builds the text that all outputs share, and `picture` lays
 //! out timelines. `page` renders the HTML report, with one file for each section, and `text_output`
-//! the other outputs of a run. `index`, `comparison` and `campaign` cover many runs.
+//! the other outputs of a run. `index`, `triage`, `comparison` and `campaign` cover many runs.
 //!
 //! All recorded text comes from the system under test, so it is escaped wherever it is printed.
 
@@ -37,6 +37,7 @@ mod page;
 mod picture;
 mod story;
 mod text_output;
+mod triage;
 
 #[cfg(feature = "campaigns")]
 pub use campaign::mutation_test::{Power, PowerRow, write_power};
@@ -61,6 +62,7 @@ pub use text_output::terminal::terminal;
 pub mod internal {
     pub use crate::story::families_untested;
     pub use crate::text_output::terminal::terminal_for_folder;
+    pub use crate::triage::{share_failures, unexamined_failures};
 }
 
 /// An error that prevented a report from being written.
@@ -109,6 +111,7 @@ pub fn write_with(folder: &Path, record: &RunRecord) -> Result<(), ReportError> 
     write(&folder.join(JUNIT), &text_output::junit::render(&run, &story))?;
     write(&folder.join(SUMMARY), &text_output::summary::render(&run, &story))?;
     write_witness(&run, &story)?;
+    triage::write_failures(&run, &story)?;
     let path = folder.join(FIGURES);
     write_json(&path, &story::figures(&run, &story)).map_err(failed("write", &path))?;
     write(&folder.join(REPORT), &page::render(&run, &story, Html::default(), true))

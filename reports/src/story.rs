@@ -1,7 +1,7 @@
 //! The text that all outputs share: the verdict, the headline, and the commands to run next.
 
 use std::cmp::Reverse;
-
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use whitewater_checker::Verdict;
@@ -22,8 +22,11 @@ use crate::explanation::causes::{Causes, known_in_words};
 use crate::explanation::client_errors::{ErrorDigest, refused_write};
 use crate::explanation::correlation::{self, Correlation};
 use crate::explanation::damaged_key;
+use crate::explanation::needed::Needed;
 use crate::explanation::pattern::Pattern;
-use crate::format::words::{Clock, clean, counted, dotted, duration, group_by_key, thousands};
+use crate::format::words::{
+    Clock, clean, counted, dotted, duration, group_by_key, listed, thousands,
+};
 use crate::load::Run;
 
 #[derive(Debug)]
@@ -39,6 +42,8 @@ pub(crate) struct Story<'a> {
     /// The remaining findings with their checks, in the order of [`whitewater_checker::run::ranking`].
     pub(crate) others: Vec<(&'a CheckResult, &'a Finding)>,
     pub(crate) correlation: Correlation,
+    /// The faults that are enough for the violation, if the plan has been shrunk.
+    pub(crate) needed: Option<Needed>,
     pub(crate) pattern: Option<Pattern>,
     pub(crate) errors: Option<ErrorDigest>,
     pub(crate) started_by: StartedBy,
@@ -123,6 +128,7 @@ impl<'a> Story<'a> {
             causes,
             others,
             correlation,
+            needed: None,
             pattern: None,
             errors: None,
             started_by: StartedBy::Flags,
@@ -146,12 +152,46 @@ impl<'a> Story<'a> {
             return self;
         }
         self.started_by = RunAdvice::read(folder).started_by;
-        // Watches and leases have clients of their own, which are not in the history.
-        if self.finding.and_then(witness_file).is_some() {
-            return self;
-        }
-        self.errors = ErrorDigest::read(folder, record);
         self.pattern = Pattern::read(folder, record, statistics);
+        // Watches and leases have clients of their own, which are not in the history.
+        match self.finding.and_then(witness_file) {
+            Some(_) => self.compare_nodes(record, statistics),
+            None => self.add_history(folder, record, statistics),
+        }
+        self.needed = Needed::read(folder, folder).filter(|_| record.verdict == Verdict::Violation);
+        if let Some((needed, finding)) = self.needed.as_ref().zip(self.finding) {
+            let clock = Clock(record.origin_ns);
+            self.causes.limit_to(&needed.ids, finding, statistics, clock);
+            let refused = refused_write(folder, finding, statistics, self.started_by);
+            let mut sentences =
+                Vec::from_iter(refused.and_then(|it| it.sentences.into_iter().next()));
+            sentences.extend(correlation::of_roles(statistics, clock, finding));
+            self.correlation = Correlation { sentences, fault: needed.ids.last().copied() };
+        }
+        self
+    }
+
+    /// If several nodes have made the same mistake with one key, no fault on one of them explains it.
+    fn compare_nodes(&mut self, record: &RunRecord, statistics: &Statistics) {
+        let Some((check, leading)) = ranking::leading(&record.analysis) else { return };
+        let same = check
+            .findings
+            .iter()
+            .filter(|it| (&it.anomaly, &it.key) == (&leading.anomaly, &leading.key));
+        let nodes = Vec::from_iter(same.flat_map(|it| &it.nodes).collect::<BTreeSet<_>>());
+        if nodes.len() > 1 {
+            let mut sentences = vec![format!(
+                "{} have this violation for the same key, so a fault on one node is unlikely to explain it.",
+                listed(&nodes)
+            )];
+            sentences.extend(correlation::of_roles(statistics, Clock(record.origin_ns), leading));
+            (self.correlation, self.causes.data_lost) =
+                (Correlation { sentences, fault: None }, None);
+        }
+    }
+
+    fn add_history(&mut self, folder: &Path, record: &RunRecord, statistics: &Statistics) {
+        self.errors = ErrorDigest::read(folder, record);
         if let Some((pattern, finding)) = self.pattern.as_ref().zip(self.finding) {
             // A fault near the leading finding may have begun long after the first occurrence.
             let node = correlation::blocked_operation(finding)
@@ -177,7 +217,6 @@ impl<'a> Story<'a> {
             Some(hint) => self.correlation.sentences.extend(hint.sentences),
             None => {}
         }
-        self
     }
 
     fn damaged_key(
@@ -260,7 +299,13 @@ pub(crate) fn short_title(check: &CheckResult) -> String {
     if let Some(levels) = check.levels() {
         return levels.required.to_string();
     }
-    if check.title.chars().count() <= FITS { check.title.clone() } else { words(&check.name) }
+    // Next to "violated" or a question mark, such a sentence would say the opposite of what is meant.
+    let is_sentence = ["no ", "the "].iter().any(|it| check.title.starts_with(it));
+    if check.title.chars().count() <= FITS && !is_sentence {
+        check.title.clone()
+    } else {
+        words(&check.name)
+    }
 }
 
 pub(crate) fn tagline(record: &RunRecord) -> String {
@@ -334,10 +379,8 @@ pub(crate) fn explanation(record: &RunRecord, statistics: &Statistics) -> String
     }
     if record.verdict == Verdict::Pass {
         return format!(
-            "Checked {} from {} client processes on {}, across {}. A pass covers only the \
-             recorded history; the details are below.",
+            "Checked {} on {}, across {}. A pass covers only the recorded history; the details are below.",
             counted(statistics.operations.total(), "operation"),
-            thousands(statistics.processes),
             counted(statistics.keys, "key"),
             counted(statistics.elections.won, "leader election"),
         );
@@ -458,7 +501,7 @@ fn witness_arguments(analysis: &Analysis, path: &str) -> Option<String> {
 
 /// The part of a run's command line that starts whitewater. Suggested commands use the same prefix,
 /// so that they work when pasted.
-fn program(command: &str) -> &str {
+pub(crate) fn program(command: &str) -> &str {
     // With `cargo run --release --`, the prefix ends after the `--`.
     let end = match command.starts_with("cargo run ") {
         true => command.find(" -- ").map(|at| at + 3),

@@ -94,13 +94,20 @@ pub mod lost_race {
     pub const OTHER_VERSION: &str = "the key has another version";
     /// A lock was not granted.
     pub const LOCK_HELD: &str = "the lock is held by another client";
+    /// A compare-and-set came before the key's first write, and was not sent.
+    pub const NOT_WRITTEN_YET: &str = "this target does not support a cas on an absent key";
 }
 
 /// Whether a client's error is one of [`lost_race`].
 pub(crate) fn is_lost_race(error: &str) -> bool {
-    [lost_race::OTHER_VALUE, lost_race::OTHER_VERSION, lost_race::LOCK_HELD]
-        .iter()
-        .any(|it| error.starts_with(it))
+    [
+        lost_race::OTHER_VALUE,
+        lost_race::OTHER_VERSION,
+        lost_race::LOCK_HELD,
+        lost_race::NOT_WRITTEN_YET,
+    ]
+    .iter()
+    .any(|it| error.starts_with(it))
 }
 
 /// The nodes that the reason of a [`Fact`] or of a skipped fault names.

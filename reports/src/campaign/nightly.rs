@@ -4,21 +4,21 @@
 //! Runs with the same failure signature are reported as one problem. Controls are listed
 //! separately, because they show whether the other results can be trusted.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::is_covered;
 use whitewater_checker::store::run_folder::night::{
     CampaignRun, CampaignRunResult, Investigation, KnownFailure, ShardRecord,
 };
 use whitewater_checker::store::run_folder::{REPORT, RunRecord, Shrunk, replays};
 
 use crate::format::palette::verdict_style;
-use crate::format::words::{counted, duration, group_by_key};
+use crate::format::words::{clean, dotted, duration, group_by_key};
 use crate::text_output::junit::{Case, Ending, Suite, document, ending};
-use crate::text_output::summary::{code, limited, plain};
+use crate::text_output::summary::{code, fenced, limited, plain};
+use crate::triage::{self, Failed, Problem};
 
 /// The maximum number of CI annotations, and of runs listed per problem.
 const SHOWN_MAX: usize = 10;
@@ -32,42 +32,6 @@ pub struct Night<'a> {
     pub runs_dir: &'a Path,
     /// Descriptions of the planned work that the campaign did not complete.
     pub missing: &'a [String],
-}
-
-#[derive(Debug)]
-struct Problem<'a> {
-    signature: &'a str,
-    headline: &'a str,
-    runs: Vec<(&'a CampaignRun, &'a CampaignRunResult)>,
-    known: Option<&'a KnownFailure>,
-    examined: Option<Investigation>,
-    /// The command that replays one of the runs exactly.
-    exact: Option<String>,
-}
-
-impl Problem<'_> {
-    /// The number of runs and their scenarios, such as `2 runs of cuts, kills`.
-    fn seen(&self) -> String {
-        let names: BTreeSet<&str> = self.runs.iter().map(|(run, _)| &*run.scenario).collect();
-        let names = names.into_iter().collect::<Vec<_>>().join(", ");
-        format!("{} of {names}", counted(self.runs.len() as u64, "run"))
-    }
-
-    fn facts(&self) -> Vec<String> {
-        let known = self.known.map(|KnownFailure { owner, link, expires, .. }| {
-            format!("known failure, owner {owner}, expires {expires}: {link}")
-        });
-        let commits = self.runs.iter().map(|(_, ended)| &ended.commits).find(|it| !it.is_empty());
-        let commits = commits.map(|it| format!("commits since the last pass: {}", it.join("; ")));
-        let examined = self.examined.iter().flat_map(found);
-        let beside = self.runs.iter().find_map(|(_, ended)| beside(ended));
-        let exact = self.exact.iter().map(|command| format!("exact replay: {command}"));
-        known.into_iter().chain(beside).chain(commits).chain(examined).chain(exact).collect()
-    }
-
-    fn first_run(&self) -> Option<&str> {
-        self.runs.iter().find_map(|(_, ended)| ended.run.as_deref())
-    }
 }
 
 /// The results of replaying and shrinking a failure, one sentence each.
@@ -146,6 +110,14 @@ impl<'a> Night<'a> {
         examined.into_iter().flat_map(found).map(|line| format!("{:11}{line}\n", "")).collect()
     }
 
+    /// The small plan of a failure that has just been examined, indented to follow the lines of the runs.
+    #[doc(hidden)]
+    pub fn examined_failure(&self, signature: &str) -> String {
+        let problems = self.problems();
+        let own = problems.iter().filter(|it| it.failure.signature == signature);
+        own.map(|it| format!("{:11}{signature}: {}\n", "", clean(&it.plan()))).collect()
+    }
+
     /// The replay and shrink results for a failure. They come from this campaign, from a later
     /// manual command, or from the earlier campaign in which the seed first failed.
     fn found_of(&self, run: &CampaignRun, ended: &CampaignRunResult) -> Option<Investigation> {
@@ -157,6 +129,39 @@ impl<'a> Night<'a> {
         };
         let examined = ended.examined.clone();
         examined.or_else(|| ended.run.iter().chain(&run.again).find_map(of_folder))
+    }
+
+    /// What a problem's runs add to its failure, one sentence each.
+    fn facts(&self, problem: &Problem<'_>) -> Vec<String> {
+        let Problem { failure, runs, .. } = problem;
+        // Replays and the campaign's record are about the violation that a run leads with.
+        let leading = || {
+            runs.iter().filter(|it| {
+                it.ended.signature.as_ref().is_some_and(|it| is_covered(it, &failure.signature))
+            })
+        };
+        let mut examined =
+            leading().find_map(|it| self.found_of(it.run, it.ended)).unwrap_or_default();
+        examined.shrunk.take_if(|_| failure.small.is_some());
+        examined
+            .missing
+            .retain(|it| failure.search.as_ref().is_none_or(|ending| !it.ends_with(ending)));
+        let commits = runs.iter().map(|it| &it.ended.commits).find(|it| !it.is_empty());
+        let commits = commits.map(|it| format!("commits since the last pass: {}", it.join("; ")));
+        let exact = leading()
+            .find_map(|it| self.exact_replay(it.ended))
+            .filter(|_| failure.small.is_none());
+        let beside = runs.iter().find_map(|it| beside(it.ended));
+        let plan = examined.shrunk.is_none().then(|| problem.plan());
+        let exact = exact.map(|command| format!("exact replay: {command}"));
+        problem
+            .relations()
+            .chain(beside)
+            .chain(commits)
+            .chain(plan)
+            .chain(found(&examined))
+            .chain(exact)
+            .collect()
     }
 
     fn exact_replay(&self, ended: &CampaignRunResult) -> Option<String> {
@@ -177,26 +182,8 @@ impl<'a> Night<'a> {
         self.record.runs.iter().filter_map(|run| Some((run, run.ended.as_ref()?)))
     }
 
-    /// The violations grouped by signature, most frequent first. Known failures come last.
     fn problems(&self) -> Vec<Problem<'a>> {
-        let failed = self.ended().filter(|(_, ended)| ended.verdict == Verdict::Violation);
-        let failed = failed.filter(|(run, _)| !run.is_to_fail());
-        let by_signature =
-            group_by_key(failed.map(|it| (it.1.signature.as_deref().unwrap_or(""), it)));
-        let problem =
-            |(signature, runs): (&'a str, Vec<(&'a CampaignRun, &'a CampaignRunResult)>)| Problem {
-                signature,
-                headline: runs[0].1.headline.as_deref().unwrap_or("A violation was found."),
-                known: self
-                    .known(Some(signature))
-                    .filter(|_| runs.iter().all(|(_, ended)| ended.beside.is_empty())),
-                examined: runs.iter().find_map(|(run, ended)| self.found_of(run, ended)),
-                exact: runs.iter().find_map(|(_, ended)| self.exact_replay(ended)),
-                runs,
-            };
-        let mut problems: Vec<Problem<'_>> = by_signature.into_iter().map(problem).collect();
-        problems.sort_by_key(|it| (it.known.is_some(), Reverse(it.runs.len()), it.signature));
-        problems
+        triage::problems(self.record, self.runs_dir)
     }
 
     /// The number of non-control runs with each outcome, such as `2 undecided`.
@@ -260,13 +247,63 @@ impl<'a> Night<'a> {
         for missing in self.missing {
             let _ = writeln!(text, "  missing   {missing}");
         }
-        for problem in self.problems() {
-            let _ = writeln!(text, "\n  {}", problem.headline);
-            let _ = writeln!(text, "    {} · {}", problem.signature, problem.seen());
-            let report = problem.first_run().map(|run| format!("report  {}", self.report(run)));
-            for line in problem.facts().into_iter().chain(report) {
-                let _ = writeln!(text, "    {line}");
-            }
+        for (number, problem) in (1..).zip(self.problems()) {
+            let failure = &problem.failure;
+            let _ = writeln!(text, "\n  {number}. {}", clean(&failure.title));
+            let mut lines =
+                vec![format!("{} · {} · {}", failure.signature, problem.seen(), problem.novelty())];
+            lines.push(failure.explanation.clone());
+            lines.extend(
+                (!failure.trigger.is_empty())
+                    .then(|| format!("{}: {}", problem.trigger_label(), failure.trigger)),
+            );
+            lines.extend(self.facts(&problem));
+            lines.extend(
+                failure.small.iter().flat_map(|it| it.program.lines()).map(|it| format!("  {it}")),
+            );
+            lines.extend(
+                (!failure.command.is_empty()).then(|| format!("next    {}", failure.command)),
+            );
+            lines.extend(problem.run_id().map(|run| format!("report  {}", self.report(run))));
+            text.extend(
+                lines
+                    .iter()
+                    .filter(|it| !it.is_empty())
+                    .map(|line| format!("    {}\n", clean(line))),
+            );
+        }
+        text.extend(triage::progress(self.record, self.runs_dir).map(|it| format!("\n{it}\n")));
+        text
+    }
+
+    fn entry(&self, number: usize, problem: &Problem<'_>) -> String {
+        let Problem { failure, runs, .. } = problem;
+        let mut text = format!("\n### {number}. {}\n\n", plain(&failure.title));
+        let about =
+            dotted([Some(failure.server.clone()), Some(problem.seen()), Some(problem.novelty())]);
+        let _ = writeln!(text, "`{}` · {}\n", code(&failure.signature), plain(&about));
+        let _ = writeln!(text, "{}\n", plain(&failure.explanation));
+        if !failure.trigger.is_empty() {
+            let _ =
+                writeln!(text, "**{}:** {}\n", problem.trigger_label(), plain(&failure.trigger));
+        }
+        text.extend(self.facts(problem).iter().map(|fact| format!("- {}\n", plain(fact))));
+        for Failed { run, ended, .. } in runs.iter().take(SHOWN_MAX) {
+            let report_path = ended.run.as_deref().map(|id| self.report(id)).unwrap_or_default();
+            let _ = writeln!(
+                text,
+                "- {} seed {}: `{}`",
+                plain(&run.scenario),
+                run.plan_seed(),
+                code(&report_path)
+            );
+        }
+        text.extend(
+            (runs.len() > SHOWN_MAX).then(|| format!("- {} more\n", runs.len() - SHOWN_MAX)),
+        );
+        let program = failure.small.as_ref().map_or("", |it| it.program.trim_end());
+        for (block, language) in [(program, "text"), (&failure.command, "sh")] {
+            text.extend((!block.is_empty()).then(|| format!("\n{}", fenced(block, language))));
         }
         text
     }
@@ -280,23 +317,10 @@ impl<'a> Night<'a> {
         for missing in self.missing {
             let _ = writeln!(text, "\n**{}**", plain(missing));
         }
-        for problem in self.problems() {
-            let Problem { signature, headline, runs, .. } = &problem;
-            let _ = writeln!(text, "\n### {}\n", plain(headline));
-            let _ = writeln!(text, "`{}` · {}\n", code(signature), plain(&problem.seen()));
-            for fact in problem.facts() {
-                let _ = writeln!(text, "- {}", plain(&fact));
-            }
-            for (run, ended) in runs.iter().take(SHOWN_MAX) {
-                let report_path =
-                    ended.run.as_deref().map(|id| self.report(id)).unwrap_or_default();
-                let (scenario, report_path) = (plain(&run.scenario), code(&report_path));
-                let _ = writeln!(text, "- {scenario} seed {}: `{report_path}`", run.plan_seed());
-            }
-            if runs.len() > SHOWN_MAX {
-                let _ = writeln!(text, "- {} more", runs.len() - SHOWN_MAX);
-            }
-        }
+        text.extend((1..).zip(self.problems()).map(|(number, it)| self.entry(number, &it)));
+        text.extend(
+            triage::progress(self.record, self.runs_dir).map(|it| format!("\n{}\n", plain(&it))),
+        );
         let _ = writeln!(text, "\nRun again: `{}`", code(&self.record.command));
         limited(text)
     }
@@ -304,9 +328,10 @@ impl<'a> Night<'a> {
     /// The CI annotations: whether each is an error, its title and its message.
     pub fn marks(&self) -> Vec<(bool, String, String)> {
         let problem = |problem: Problem<'_>| {
-            let report = problem.first_run().map(|run| self.report(run)).unwrap_or_default();
+            let report = problem.run_id().map(|run| self.report(run)).unwrap_or_default();
             let word = if problem.known.is_some() { "known violation" } else { "violation" };
-            let text = format!("{} {}", problem.headline, problem.seen());
+            let text =
+                format!("{}. {}", problem.failure.title.trim_end_matches('.'), problem.seen());
             (problem.known.is_none(), word.to_owned(), format!("{text}, report {report}"))
         };
         let missing = self.missing.iter().map(|it| (false, "undecided".to_owned(), it.clone()));

@@ -46,6 +46,19 @@ impl<'a> Causes<'a> {
         }
     }
 
+    /// Mentions a power loss only if it is one of these faults.
+    pub(crate) fn limit_to(
+        &mut self,
+        ids: &[u32],
+        finding: &Finding,
+        statistics: &Statistics,
+        clock: Clock,
+    ) {
+        let faults =
+            statistics.faults.iter().filter(|it| ids.contains(&it.record.id)).cloned().collect();
+        self.data_lost = data_lost(finding, &Statistics { faults, ..Statistics::default() }, clock);
+    }
+
     /// Whether a finding is shown as known or under its cause, instead of among the others.
     pub(crate) fn has(&self, finding: &Finding) -> bool {
         let linked = self.links.iter().map(|(_, (_, consequence))| *consequence);
@@ -92,7 +105,8 @@ fn data_lost(finding: &Finding, statistics: &Statistics, clock: Clock) -> Option
         let losses = fault.effects.iter().filter_map(|effect| power_loss_in(effect));
         let losses = losses.filter(|(node, _)| is_own(node));
         let losses: Vec<String> = losses.map(|(node, loss)| format!("{node} {loss}")).collect();
-        let (id, when) = (fault.id, clock.moment(from_ns));
+        // The other hints date a fault from its effect too.
+        let (id, when) = (fault.id, clock.moment(fault.effective_at_ns.unwrap_or(from_ns)));
         (!losses.is_empty()).then(|| format!("In fault {id} at {when}, {}.", losses.join("; ")))
     };
     faults.rev().find_map(describe)

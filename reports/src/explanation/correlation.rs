@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::internal::{OUTAGE, names_fault};
+use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::store::statistics::{
     InForce, NodeRoles, Reign, Span, State, Statistics, reigns,
 };
@@ -102,8 +103,24 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
     Correlation { sentences, fault: fault.map(|(fault, _)| fault.id) }
 }
 
+/// The nodes of a fault. A sequence assigns its roles when it begins, so a "follower" may lead by now.
+pub(crate) fn nodes_hit(fault: &FaultRecord) -> String {
+    let has_led = fault.leader_hit == Some(true)
+        && !fault.name.contains("leader")
+        && fault.name.contains("follower");
+    match (has_led, fault.nodes.len()) {
+        (false, _) => listed(&fault.nodes),
+        (true, 1) => format!("{}, which led by then", listed(&fault.nodes)),
+        (true, _) => format!("{}, one of which led by then", listed(&fault.nodes)),
+    }
+}
+
 /// The hints about a finding that name no fault.
 pub(crate) fn of_roles(statistics: &Statistics, clock: Clock, finding: &Finding) -> Vec<String> {
+    // Its only hint is the list of faults.
+    if finding.anomaly == "states-diverge" {
+        return Vec::new();
+    }
     let roles = Statistics { nodes: statistics.nodes.clone(), ..Statistics::default() };
     of_finding(&roles, clock, finding).sentences
 }
@@ -350,7 +367,7 @@ fn last_on_leader(statistics: &Statistics, at_ns: u64) -> Option<InForce<'_>> {
 }
 
 fn fault_then((fault, (from, to)): InForce<'_>, clock: Clock, at_ns: u64) -> String {
-    let nodes = listed(&fault.nodes);
+    let nodes = nodes_hit(fault);
     let name = format!("Fault {} ({}, {nodes})", fault.id, fault.name);
     if from > at_ns {
         format!("{name} was injected {} later.", duration(from - at_ns))

@@ -5,4 +5,5 @@ pub(crate) mod client_errors;
 pub(crate) mod correlation;
 pub(crate) mod damaged_key;
 pub(crate) mod isolation;
+pub(crate) mod needed;
 pub(crate) mod pattern;

@@ -11,7 +11,7 @@ use whitewater_checker::store::run_folder::{PlanOutline, RunRecord};
 use whitewater_checker::store::statistics::{InForce, Statistics};
 use whitewater_history::analysis::{CheckState, Finding};
 
-use super::correlation::{blocked_operation, leads};
+use super::correlation::{blocked_operation, leads, nodes_hit};
 use crate::format::words::{Clock, counted, duration, group_by_key, listed, thousands};
 
 /// A fault that begins within this time after the last occurrence may have ended them.
@@ -102,7 +102,7 @@ fn describe(all: &[Occurrence], noun: &str, statistics: &Statistics, clock: Cloc
         Some(fault) => {
             Some(format!("The first from {node} came {}.", relative_to(fault, period.0)))
         }
-        None => dominant.map(|_| format!("No fault had hit {node} before its first one.")),
+        None => dominant.map(|_| format!("No fault had hit {node} before the first of them.")),
     });
     let outdated_ns = own.iter().filter_map(|it| it.outdated_ns).min();
     circumstances
@@ -111,6 +111,13 @@ fn describe(all: &[Occurrence], noun: &str, statistics: &Statistics, clock: Cloc
     let end = later.find(|(_, (from_ns, to_ns))| {
         *to_ns >= period.1 && from_ns.abs_diff(period.1) <= END_REACH_NS
     });
+    // A leader that had stepped down before that fault would have stopped without it.
+    let leads_at = |at_ns| {
+        let mut spans =
+            statistics.nodes.iter().filter(|it| it.node == *node).flat_map(|it| &it.spans);
+        spans.any(|it| leads(it) && (it.start_ns..=it.end_ns).contains(&at_ns))
+    };
+    let end = end.filter(|(_, (from_ns, _))| !leads_at(period.1) || leads_at(*from_ns));
     circumstances.extend(
         end.map(|(fault, _)| format!("There were none from {node} after {}.", named(fault))),
     );
@@ -163,7 +170,7 @@ fn last_fault_on<'a>(statistics: &'a Statistics, node: &str, at_ns: u64) -> Opti
 }
 
 fn named(fault: &FaultRecord) -> String {
-    format!("fault {} ({}, {})", fault.id, fault.name, listed(&fault.nodes))
+    format!("fault {} ({}, {})", fault.id, fault.name, nodes_hit(fault))
 }
 
 fn relative_to((fault, (from_ns, to_ns)): InForce<'_>, at_ns: u64) -> String {

@@ -29,11 +29,21 @@ pub(super) struct Column<'a> {
     pub(super) runs: Vec<CalendarRun<'a>>,
 }
 
+impl Column<'_> {
+    /// The number of scenarios that test the server.
+    pub(super) fn scenarios(&self) -> u64 {
+        let own = self.runs.iter().filter(|it| !it.has_expectation);
+        own.map(|it| it.scenario).collect::<BTreeSet<_>>().len() as u64
+    }
+}
+
 /// A planned or finished run of a campaign.
 #[derive(Clone, Debug)]
 pub(super) struct CalendarRun<'a> {
     pub(super) scenario: &'a str,
     pub(super) is_control: bool,
+    /// Whether it tests the setup instead of the server. That includes controls that must pass.
+    pub(super) has_expectation: bool,
     pub(super) mark: Mark,
     /// The run's index entry, if it has a folder or a line in index.jsonl.
     pub(super) entry: Option<&'a Entry>,
@@ -46,7 +56,14 @@ impl<'a> CalendarRun<'a> {
     pub(super) fn by_hand(entry: &'a Entry) -> CalendarRun<'a> {
         let is_control = entry.is_canary();
         let (scenario, mark) = (&*entry.line.scenario, Mark::of_run(entry, is_control));
-        CalendarRun { scenario, is_control, mark, entry: Some(entry), end: None }
+        CalendarRun {
+            scenario,
+            is_control,
+            has_expectation: is_control,
+            mark,
+            entry: Some(entry),
+            end: None,
+        }
     }
 
     /// The run's headline, or the reason why it could not be executed.
@@ -146,7 +163,14 @@ pub(super) fn columns_of_campaigns<'a>(
         });
         let mark = allowed(Mark::of_run(entry, is_control), entry.signature(), &known);
         let scenario = &entry.line.scenario;
-        column.runs.push(CalendarRun { scenario, is_control, mark, entry: Some(entry), end: None });
+        column.runs.push(CalendarRun {
+            scenario,
+            is_control,
+            has_expectation: is_control,
+            mark,
+            entry: Some(entry),
+            end: None,
+        });
     }
     let mut columns: Vec<Column<'a>> = columns.into_values().collect();
     columns.sort_by(|one, other| (&one.began, &one.name).cmp(&(&other.began, &other.name)));
@@ -167,7 +191,14 @@ fn planned<'a>(
             let entry = end.and_then(|end| by_id.get(end.run.as_deref()?).copied());
             let mark = end.map_or(waiting, |end| mark(run, end, entry, known));
             let is_control = run.is_to_fail();
-            CalendarRun { scenario: &run.scenario, is_control, mark, entry, end }
+            CalendarRun {
+                scenario: &run.scenario,
+                is_control,
+                has_expectation: run.expect.is_some(),
+                mark,
+                entry,
+                end,
+            }
         }));
     }
     runs

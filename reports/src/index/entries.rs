@@ -10,8 +10,7 @@ use std::fs;
 use std::path::Path;
 
 use whitewater_checker::store::run_folder::{
-    Figures, LINKS, Part, PlanOutline, REPORT, RUN, RUN_LINES, RunLine, RunRecord, SHRUNK_PLAN,
-    is_run,
+    Figures, LINKS, Part, PlanOutline, REPORT, RUN, RUN_LINES, RunLine, RunRecord, is_run,
 };
 use whitewater_checker::{CheckError, Verdict};
 
@@ -80,16 +79,16 @@ impl Entry {
     }
 }
 
-/// Fixes the path of the shrunk plan in a command if the run has moved to another runs directory.
-fn moved(command: &str, id: &str, runs_dir_name: &str) -> String {
-    let plan = format!("{id}/{SHRUNK_PLAN}");
-    let Some(at) = command.find(&plan).filter(|_| !runs_dir_name.is_empty()) else {
+/// Fixes the path into a run in a command if the run has moved to another runs directory.
+pub(super) fn moved(command: &str, id: &str, runs_dir_name: &str) -> String {
+    let Some(at) = command.find(id).filter(|_| !runs_dir_name.is_empty()) else {
         return command.to_owned();
     };
+    let plan = command[at..].split(' ').next().unwrap_or_default();
     let start = command[..at].rfind([' ', '=']).map_or(0, |before| before + 1);
     let folder = Path::new(&command[start..at]);
     let is_there = match folder.is_absolute() {
-        true => folder.join(&plan).exists(),
+        true => folder.join(plan).exists(),
         false => folder.ends_with(runs_dir_name),
     };
     // The start of a quoted path cannot be found without parsing the shell syntax.

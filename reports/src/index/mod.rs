@@ -8,6 +8,7 @@
 
 mod calendar;
 mod entries;
+mod failures;
 mod news;
 mod trends;
 
@@ -21,12 +22,13 @@ use whitewater_checker::store::run_folder::{INDEX, Part, RunLine};
 
 use crate::ReportError;
 use crate::format::html::{
-    Html, Page, code, command, each, heads, link, num, section, some, table, tag, td, text, tr,
-    verdict,
+    Html, Page, code, command, each, heads, link, num, prose, section, some, table, tag, td, text,
+    tr, verdict,
 };
 use crate::format::words::{beyond, counted, dotted, duration, group_by_key, listed, thousands};
+use crate::triage::{self, Problem};
 use calendar::{
-    CalendarRun, Column, KnownFailures, Mark, Row, State, interval, leading, names, rows, state,
+    CalendarRun, Column, KnownFailures, Mark, Row, State, interval, leading, rows, state,
     state_of_known, worst,
 };
 use entries::{Entry, Runs};
@@ -57,7 +59,14 @@ pub fn write_index(runs_dir: &Path) -> Result<Headlines, ReportError> {
     let runs = Runs::read(runs_dir)?;
     runs.keep(runs_dir)?;
     let campaigns = calendar::read(runs_dir, &runs.entries);
-    let (news, size, page) = page(&runs.entries, &campaigns, &runs.remarks);
+    let newest =
+        campaigns.iter().max_by_key(|it| (it.started_at(), &it.name)).and_then(Campaign::joined);
+    let morning = newest.as_ref().map(|it| Triage {
+        campaign: &it.night,
+        problems: triage::problems(it, runs_dir),
+        progress: triage::progress(it, runs_dir),
+    });
+    let (news, size, page) = page(&runs.entries, &campaigns, morning, &runs.remarks);
     crate::write(&runs_dir.join(INDEX), &page)?;
     let shown = |item: &Item| format!("{} {}", item.mark.shown(false).sign, item.headline);
     let news = [&news.first].into_iter().chain(&news.also).map(shown).collect();
@@ -99,8 +108,21 @@ pub(crate) fn earlier(
     (!before.is_empty()).then_some((before.len(), same))
 }
 
+/// What the newest campaign has found, and how far it has come.
+#[derive(Default)]
+struct Triage<'a> {
+    campaign: &'a str,
+    problems: Vec<Problem<'a>>,
+    progress: Option<String>,
+}
+
 /// Renders the page from entries sorted oldest first. Returns the news, their scope and the HTML.
-fn page(entries: &[Entry], campaigns: &[Campaign], remarks: &[String]) -> (News, String, String) {
+fn page(
+    entries: &[Entry],
+    campaigns: &[Campaign],
+    triage: Option<Triage<'_>>,
+    remarks: &[String],
+) -> (News, String, String) {
     let (columns, known) = calendar::columns_of_campaigns(entries, campaigns);
     let latest_campaign = columns.last();
     // An interrupted run does not record its campaign, but the campaign's record may list it.
@@ -116,7 +138,14 @@ fn page(entries: &[Entry], campaigns: &[Campaign], remarks: &[String]) -> (News,
     let newest = latest_campaign.into_iter().chain(by_hand.last()).flat_map(|it| &it.runs);
     let newest: BTreeSet<&str> =
         newest.filter_map(|run| Some(run.entry?.line.id.as_str())).collect();
-    let news = news::of_campaign(&columns, &known).unwrap_or_else(|| news::of_runs(&by_hand));
+    let mut news = news::of_campaign(&columns, &known).unwrap_or_else(|| news::of_runs(&by_hand));
+    // The record of the newest campaign may be gone.
+    let triage = triage
+        .filter(|it| latest_campaign.is_some_and(|column| column.name == it.campaign))
+        .unwrap_or_default();
+    let (badge, headline) =
+        failures::headline(&triage.problems).filter(|_| news.class == "violation").unzip();
+    news.badge = badge.unwrap_or(news.badge);
     let size = latest_campaign.map_or_else(|| size_of_runs(&by_hand), size_of_campaign);
     let mut remarks = remarks.to_vec();
     remarks.extend(match parts(entries.iter()).as_slice() {
@@ -128,7 +157,7 @@ fn page(entries: &[Entry], campaigns: &[Campaign], remarks: &[String]) -> (News,
     });
     let has_by_hand = columns.is_empty() || !by_hand.is_empty();
     let main = [
-        top(&news, &size),
+        top(&news, &size, headline, &triage, entries),
         if columns.is_empty() { Html::default() } else { grid_of_campaigns(&columns, &known) },
         signatures(entries, &known, &newest),
         section("trends", "Trends", POINTS, trends::trend_charts(&columns, "campaign")),
@@ -149,8 +178,14 @@ fn page(entries: &[Entry], campaigns: &[Campaign], remarks: &[String]) -> (News,
     (news, size, page.render())
 }
 
-/// The card at the top: the most serious news item, followed by the others.
-fn top(news: &News, size: &str) -> Html {
+/// The card at the top: the failures if they have a `headline`, or else the most serious news item. The others follow.
+fn top(
+    news: &News,
+    size: &str,
+    headline: Option<String>,
+    triage: &Triage<'_>,
+    runs: &[Entry],
+) -> Html {
     let explained = |item: &Item| {
         let report = (!item.link.is_empty()).then(|| link(&item.link, item.link_text));
         let report = report.map(|link| Html::from([text(" "), link, text(".")]));
@@ -158,30 +193,39 @@ fn top(news: &News, size: &str) -> Html {
         let count = counted(item.commits.len() as u64, "commit");
         let since = format!(" {count} to the server since its last pass:");
         let since = (!commits.is_empty()).then(|| [text(since), tag("ul.commits", commits)]);
-        Html::from([text(&item.explanation), report.into(), since.into()])
+        Html::from([prose(&item.explanation), report.into(), since.into()])
     };
-    let also = news.also.iter().map(|item| {
+    let first = Some(&news.first).filter(|_| headline.is_none());
+    let also = headline.iter().map(|_| &news.first).chain(&news.also).map(|item| {
         let shown = item.mark.shown(false);
         let sign = tag(&format!("span.mark.{}", shown.tone), shown.sign);
         let headline = tag("b", format!("{}.", item.headline));
         tag("li", [sign, text(" "), headline, text(" "), explained(item)])
     });
     let also = some("ul.also", also.collect::<Html>());
-    let first = &news.first;
     let more = [
-        tag("div.lead", explained(first)),
-        command(&first.command),
+        first.map(|it| [tag("div.lead", explained(it)), command(&it.command)]).into(),
+        failures::entries(&triage.problems, runs),
+        triage.progress.as_ref().map(|it| tag("p.progress", it)).into(),
         (!also.is_empty()).then(|| [tag("h2.also", "Also"), also]).into(),
     ];
-    verdict(news.class, (&news.badge, size), &first.headline, more, Html::default())
+    verdict(
+        news.class,
+        (&news.badge, size),
+        headline.as_ref().unwrap_or(&news.first.headline),
+        more,
+        Html::default(),
+    )
 }
 
 fn size_of_campaign(campaign: &Column<'_>) -> String {
-    let made: Vec<&Entry> = campaign.runs.iter().filter_map(|run| run.entry).collect();
-    let scenarios = names(std::slice::from_ref(campaign), false).len() as u64;
-    let ended = campaign.runs.iter().filter(|run| run.mark.is_decided()).count();
-    let runs = counted(campaign.runs.len() as u64, "run");
-    let runs = if ended == campaign.runs.len() { runs } else { format!("{ended} of {runs}") };
+    // Controls say nothing about how much the server was tested.
+    let own: Vec<_> = campaign.runs.iter().filter(|run| !run.has_expectation).collect();
+    let made: Vec<&Entry> = own.iter().filter_map(|run| run.entry).collect();
+    let (scenarios, ended) =
+        (campaign.scenarios(), own.iter().filter(|run| run.mark.is_decided()).count());
+    let runs = counted(own.len() as u64, "run");
+    let runs = if ended == own.len() { runs } else { format!("{ended} of {runs}") };
     let size = format!("campaign {} · {} · {runs}", campaign.name, counted(scenarios, "scenario"));
     let shards = (campaign.shards > 1).then(|| format!("{} shards", campaign.shards));
     dotted([Some(size), Some(amount(&made)), shards])
@@ -363,7 +407,7 @@ fn run_row(run: &CalendarRun<'_>) -> Option<Html> {
         tag("td.nowrap", link(&entry.link, &entry.began)).with("title", &line.id),
         tag("td.nowrap", tag(&format!("span.mark.{tone}"), verdict)),
         td(&line.scenario),
-        td([text(&figures.headline), objectives.collect()]),
+        td([prose(&figures.headline), objectives.collect()]),
         num(line.seed.map(|seed| seed.to_string()).unwrap_or_default()),
         or_dash(has_figures, thousands(figures.ok)),
         or_dash(has_figures, faults),
@@ -467,7 +511,8 @@ fn signature(
         parts => tag("small", format!("and {}", parts.join(", "))),
     };
     let replays = own.iter().rev().find_map(|entry| entry.line.replays);
-    let replays = replays.map_or_else(|| tag("span.muted", "not tried"), |it| rate(it, "replay"));
+    let replays =
+        replays.map_or_else(|| tag("span.muted", "not measured"), |it| rate(it, "replay"));
     let shrunk = own.iter().rev().find(|entry| entry.line.shrunk.is_some() && entry.has_folder);
     let smallest = shrunk.and_then(|entry| entry.line.shrunk.as_ref());
     let smallest = smallest.map(|it| some("small", format!("smallest plan: {}", it.size)));

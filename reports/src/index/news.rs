@@ -105,7 +105,10 @@ fn card_class(mark: Mark) -> &'static str {
 }
 
 fn all_held(latest_campaign: &Column<'_>) -> Item {
-    let of = |is_control| names(std::slice::from_ref(latest_campaign), is_control).len() as u64;
+    let of = |is_control| match is_control {
+        true => names(std::slice::from_ref(latest_campaign), true).len() as u64,
+        false => latest_campaign.scenarios(),
+    };
     let controls = match of(true) {
         0 => "No control ran, so nothing shows that the checks can still find a bug.".to_owned(),
         1 => "The control found its bug.".to_owned(),

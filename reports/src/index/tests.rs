@@ -95,7 +95,7 @@ impl RenderedIndex {
 }
 
 fn shown(entries: &[Entry], campaigns: &[Campaign]) -> RenderedIndex {
-    let (news, size, html) = page(entries, campaigns, &[]);
+    let (news, size, html) = page(entries, campaigns, None, &[]);
     RenderedIndex { news, size, html }
 }
 
@@ -167,7 +167,7 @@ fn a_campaign_leads_with_its_new_failures() {
     assert_eq!((&*page.news.badge, page.news.class), ("✕ 1 new failure", "violation"));
     assert_eq!(page.news.first.commits, ["8c1e0d2 faster reads"]);
     assert!(page.news.first.command.starts_with("whitewater replay 2026-12-17T"));
-    assert!(page.size.starts_with("campaign 2026-12-17 · 2 scenarios · 3 runs"), "{}", page.size);
+    assert!(page.size.starts_with("campaign 2026-12-17 · 2 scenarios · 2 runs"), "{}", page.size);
     assert!(page.news.also.is_empty(), "{:?}", page.news.also);
     let signatures = page.section("signatures");
     assert!(signatures.contains(STALE) && signatures.contains("✕ new"), "{signatures}");
@@ -223,7 +223,7 @@ fn an_incomplete_campaign_is_not_a_pass() {
     let page = shown(&latest_campaign[1..], &[night([killed])]);
     assert!(page.news.first.headline.starts_with("Shard 1/1 has not ended: 1 of 2 runs"));
     assert!(page.html.contains(">…</span>"));
-    assert!(page.size.contains("1 of 2 runs"), "{}", page.size);
+    assert!(page.size.contains("0 of 1 run"), "{}", page.size);
 }
 
 #[test]

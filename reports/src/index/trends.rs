@@ -152,7 +152,7 @@ pub(super) fn coverage(entries: &[Entry], newest: &BTreeSet<&str>) -> Html {
     let never = NAMED_SITUATIONS.iter().map(|(name, _)| *name).filter(|name| !named.contains(name));
     let never: Vec<&str> = never.collect();
     if !never.is_empty() {
-        lines.push(format!("Never reached: {}.", never.join(", ")));
+        lines.push(format!("Never seen: {}.", never.join(", ")));
     }
     let untested = untested(entries, newest);
     if !untested.is_empty() {

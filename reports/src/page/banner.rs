@@ -1,6 +1,6 @@
 //! The first screen of report.html: the verdict, its explanation and the key facts.
 
-use whitewater_checker::internal::split_at_gap;
+use whitewater_checker::internal::{EXECUTION, split_at_gap};
 use whitewater_checker::run::ranking::known_findings;
 use whitewater_history::analysis::{CheckResult, CheckState, Finding};
 
@@ -36,6 +36,11 @@ pub(super) fn banner(run: &Run, story: &Story<'_>) -> Html {
             .map(|it| tag("p.lead", [tag("strong", "Pattern: "), text(&it.summary)]))
             .into(),
         some("p.lead", emphasised(story)),
+        story
+            .needed
+            .as_ref()
+            .map(|it| tag("p.clue", [tag("strong", "Shrunk: "), text(&it.sentence)]))
+            .into(),
         lost.into(),
         story.finding.map(|finding| findings::consequences(finding, story)).into(),
         clue.into(),
@@ -90,7 +95,7 @@ fn chips(run: &Run, story: &Story<'_>) -> Vec<Html> {
     shown.chain(weak).chain(counted).collect()
 }
 
-fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 13] {
+fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 15] {
     let record = &run.record;
     let settings = &record.settings;
     let at_ns = story.finding.and_then(|finding| finding.at_ns).filter(|_| !run.is_untimed);
@@ -135,6 +140,16 @@ fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 13] {
         ("Replays", run.replays.map(|rate| rate.to_string()).into()),
         ("Shrunk", shrunk.into()),
         ("Target", settings.is_foreign().then(|| code(&target)).into()),
+        ("Version", text(&record.environment.server_version)),
+        (
+            "Mode",
+            run.folder
+                .join(EXECUTION)
+                .exists()
+                .then_some("deterministic, in virtual time")
+                .filter(|_| !run.is_history())
+                .into(),
+        ),
         ("Mutant", settings.mutant.as_deref().map(code).into()),
         ("Size", (!run.has_only_checks()).then_some(size).into()),
         ("Lasted", (record.duration_ms > 0).then(|| lasted(record)).into()),

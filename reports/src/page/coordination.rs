@@ -15,7 +15,7 @@ pub(super) fn picture(id: &str, run: &Run, finding: &Finding) -> Option<(Html, S
     let (picture, caption) = match Exhibit::of(finding, &run.recording.faults)? {
         Exhibit::Watches(columns) => (
             side_by_side(&columns, Clock(run.record.origin_ns)),
-            "the changes involved; # is the order of delivery",
+            "the changes involved; # orders the notifications shown for each watch",
         ),
         Exhibit::Leases(witness) => (
             draw(id, run, &Finding { witness: Some(*witness), ..finding.clone() })?,

@@ -5,7 +5,7 @@ use whitewater_checker::run::ranking;
 use whitewater_history::analysis::{CheckResult, Finding};
 
 use crate::explanation::isolation;
-use crate::format::html::{Html, code, each, section, some, tag, text};
+use crate::format::html::{Html, code, each, prose, section, some, tag, text};
 use crate::format::palette::state_style;
 use crate::format::words::{Clock, counted, dotted, group_by_key};
 use crate::load::Run;
@@ -24,7 +24,7 @@ pub(super) fn known(story: &Story<'_>) -> Html {
     let occurred = story.causes.known.iter().map(|it| {
         let summary = tag("summary", [text(format!("{} ", it.headline)), code(&it.anomaly)]);
         let lines = (!it.evidence.is_empty()).then(|| recorded(&isolation::evidence(it)));
-        let parts = [summary, tag("p", &it.explanation), consequences(it, story), lines.into()];
+        let parts = [summary, explanation(it), consequences(it, story), lines.into()];
         tag("details", parts).with("open", "open")
     });
     let absent = story.causes.absent.iter().map(|note| tag("p.muted", format!("{note}.")));
@@ -36,6 +36,18 @@ pub(super) fn evidence(story: &Story<'_>) -> Option<Html> {
     let lines = story.finding.map(isolation::recorded_lines).filter(|lines| !lines.is_empty())?;
     let inside = tag("div.card.scroll", recorded(lines));
     Some(section("evidence", "Evidence", "the recorded lines that support the finding", inside))
+}
+
+fn explanation(finding: &Finding) -> Html {
+    // A witness quotes values, whose backticks must stay.
+    tag(
+        "p",
+        if finding.witness.is_some() {
+            text(&finding.explanation)
+        } else {
+            prose(&finding.explanation)
+        },
+    )
 }
 
 fn recorded(lines: &[String]) -> Html {
@@ -62,6 +74,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], story: &Story<'_>, clo
     const OPEN_MAX: usize = 3;
     let ((check, first), appearance) = (kind[0], state_style(kind[0].0.state));
     let mut keys: Vec<&str> = kind.iter().filter_map(|one| one.1.key.as_deref()).collect();
+    keys.sort_unstable();
     keys.dedup();
     let about = dotted([
         Some(short_title(check)),
@@ -70,7 +83,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], story: &Story<'_>, clo
         match keys.as_slice() {
             [] => None,
             [only] => Some(format!("key {only}")),
-            [first, .., last] => Some(format!("{} keys from {first} to {last}", keys.len())),
+            [first, ..] => Some(format!("{} keys, such as {first}", keys.len())),
         },
     ]);
     let at = first.at_ns.map(|at_ns| clock.bare(at_ns)).map(|at| {
@@ -83,7 +96,7 @@ fn alike(index: usize, kind: &[(&CheckResult, &Finding)], story: &Story<'_>, clo
         tag("span.muted", about),
         at.into(),
     ];
-    let explained = kind.iter().take(EXPLAINED_MAX).map(|one| tag("p", &one.1.explanation));
+    let explained = kind.iter().take(EXPLAINED_MAX).map(|one| explanation(one.1));
     let lines = (!first.evidence.is_empty()).then(|| recorded(&isolation::evidence(first)));
     tag(
         "details",

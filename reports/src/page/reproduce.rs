@@ -1,7 +1,7 @@
 //! The sections "Reproduce" and "Environment".
 
 use std::path::Path;
-use whitewater_checker::internal::SHRUNK_PROGRAM;
+use whitewater_checker::internal::{EXECUTION, SHRUNK_PROGRAM};
 use whitewater_checker::store::run_folder::{
     COORDINATION, FAULTS, HISTORY, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
 };
@@ -47,6 +47,9 @@ fn repetition(run: &Run) -> &'static str {
     match run.record.settings.is_simulated() {
         _ if run.is_history() => "",
         true => "A simulated run is exactly reproducible with the same build.",
+        false if run.folder.join(EXECUTION).exists() => {
+            "A deterministic run is exactly reproducible with the same builds."
+        }
         false => {
             "The seed fixes the workload and the fault schedule, but not the timing of processes \
              and threads, so another run may give a different result."

@@ -91,7 +91,8 @@ fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
         format!("{count} {} (p99 {})", it.function, duration(it.latency.p99_ns))
     });
     let load = format!(
-        "{} client processes, {}, {} ok operations per second",
+        "{} client numbers (a client gets a new one after each unknown outcome, and probes and bursts have their \
+         own), {}, {} ok operations per second",
         thousands(statistics.processes),
         counted(statistics.keys, "key"),
         thousands(statistics.rate_per_s.round() as u64)
@@ -111,10 +112,10 @@ fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
     let (faults, effective) = (statistics.faults.len() as u64, statistics.effective_faults());
     let faults = format!("{} recorded, {effective} with an observed effect", thousands(faults));
     let elections = statistics.elections;
-    let elections = format!(
-        "{} won, {} failed; highest term {}",
-        elections.won, elections.failed, elections.highest_term
-    );
+    let elections = match elections.highest_term {
+        0 => format!("{} won; the target reports no terms", elections.won),
+        term => format!("{} won, {} failed; highest term {term}", elections.won, elections.failed),
+    };
     let stale = stale_answers(run)
         .map(|count| format!("{count} ok operations, while another node led a higher term"));
     facts.extend([

@@ -189,7 +189,8 @@ impl Page<'_> {
             let [left, right] = [span.start_ns, span.end_ns].map(|time| self.ruler.column(time));
             lane.fill(left, right, mark(&span));
             let stale = if claim == Claim::Stale { "stale " } else { "" };
-            let text = format!(" {stale}leader t{} ", span.term);
+            let term = if span.term > 0 { format!("t{} ", span.term) } else { String::new() };
+            let text = format!(" {stale}leader {term}");
             if leads(&span) && right - left > text.chars().count() + 1 {
                 lane.write(left + 2, &text);
             }

@@ -310,7 +310,11 @@ impl<'a> Drawing<'a> {
             svg.rect("hatch", left, top, width, height);
             // Use the longest label that fits. For a leader, the shortest is just the term.
             let head = words.split(" · ").next().unwrap_or_default();
-            let term = if leads(span) { format!("t{}", span.term) } else { String::new() };
+            let term = if leads(span) && span.term > 0 {
+                format!("t{}", span.term)
+            } else {
+                String::new()
+            };
             let fits = |text: &&str| COLUMN * text.chars().count() as f64 + 6.0 < width;
             let texts = [&*words, head, &*term];
             let has_words = !["follower", "candidate"].contains(&kind);

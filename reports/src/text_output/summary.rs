@@ -48,6 +48,7 @@ fn head(run: &Run, story: &Story<'_>) -> String {
         text.push_str(&format!("\n**{}**\n\n", errors.title));
         text.extend(errors.lines().map(|line| format!("- {}\n", plain(&line))));
     }
+    text.extend(story.needed.iter().map(|it| format!("\n**Shrunk:** {}\n", plain(&it.sentence))));
     if let Some(lost) = &story.causes.data_lost {
         text.push_str(&format!("\n**Power loss:** {}\n", plain(lost)));
     }
@@ -210,7 +211,7 @@ pub(crate) fn code(text: &str) -> String {
 }
 
 /// A fenced code block whose fence is longer than any run of backquotes in the text.
-fn fenced(text: &str, language: &str) -> String {
+pub(crate) fn fenced(text: &str, language: &str) -> String {
     let longest = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
     let fence = "`".repeat(longest.max(2) + 1);
     let text: String =

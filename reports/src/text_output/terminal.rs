@@ -181,6 +181,7 @@ fn details(
     let blocks = [
         Some(head),
         story.pattern.as_ref().map(|it| paragraph(&format!("Pattern: {}", it.summary))),
+        story.needed.as_ref().map(|it| paragraph(&format!("Shrunk: {}", it.sentence))),
         lost,
         clients,
         picture,

@@ -327,8 +327,8 @@ impl<'a, 'h> Story<'a, 'h> {
         };
         let advice = match anomaly {
             Anomaly::Aborted { .. } | Anomaly::DirtyUpdate { .. } => {
-                " (If the failed transaction may have committed, as after a timeout, record it as \
-                 info.)"
+                " (An error that leaves the outcome open, such as a timeout, must count as unknown or “info”, not \
+                 as a failure.)"
             }
             _ => "",
         };

@@ -206,11 +206,15 @@ fn finding(
     violation: &Violation<'_>,
 ) -> Finding {
     let lines = witness::lines(calls, changes, violation).into_iter();
-    let compaction = witness::compaction(calls, violation)
-        .filter(|it| it.1.is_ok() && it.1.last_line() < violation.line);
-    let context = compaction
-        .map(|it| format!(" The history had been compacted at revision {}.", it.0))
-        .unwrap_or_default();
+    let context = match witness::compaction(calls, violation) {
+        Some((revision, call)) if call.is_ok() && call.last_line() < violation.line => {
+            format!(" The history had been compacted at revision {revision}.")
+        }
+        Some((revision, _)) => format!(
+            " A compaction at revision {revision} had been requested, and may have happened."
+        ),
+        None => String::new(),
+    };
     Finding {
         key: Some(violation.key.to_owned()),
         at_ns: Some(calls.records[violation.line].time_ns),

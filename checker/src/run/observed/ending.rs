@@ -227,7 +227,7 @@ fn busy_machine(history: &History) -> Option<String> {
     let unchecked_ns = whole_ns - length_ns(&Starvation::from_history(Some(history)).free(span));
     (unchecked_ns > 0 && unchecked_ns >= whole_ns / 4).then(|| {
         format!(
-            "{BUSY}, so the results for liveness and other time bounds leave out {} of the run's {}",
+            "{BUSY}, so the results for liveness and other time bounds skip each stall and the second after it, and leave out {} of the run's {}",
             seconds(unchecked_ns),
             seconds(whole_ns)
         )

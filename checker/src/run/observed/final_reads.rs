@@ -130,6 +130,10 @@ pub(crate) fn durability(history: Option<&History>, final_reads: FinalReads) -> 
         grouped(history.keys() as u64),
         grouped(writes)
     );
+    // The writes of unread keys are not counted, so this would claim that there were none.
+    if keys == 0 {
+        summary = format!("none of {} keys read at the end", grouped(history.keys() as u64));
+    }
     if let (FinalReads::MayBeStale, Some(first)) = (final_reads, lost.first()) {
         summary.push_str(&format!(", {} of them not visible", grouped(lost.len() as u64)));
         return DURABILITY.holds(summary).with_undecided([not_visible(history, *first)]);

@@ -308,7 +308,8 @@ fn summary(
             _ => format!("{} at applied index {index}", polls.len()),
         })
         .collect();
-    format!("{} nodes responded at the end: {}", last.len(), applied.join(", "))
+    let nodes = if last.len() == 1 { "node" } else { "nodes" };
+    format!("{} {nodes} responded at the end: {}", last.len(), applied.join(", "))
 }
 
 #[cfg(test)]

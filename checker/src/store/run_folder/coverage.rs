@@ -20,6 +20,20 @@ pub struct FaultCoverage {
     pub situations: BTreeMap<String, u64>,
 }
 
+/// The copy of a run's coverage in its campaign's folder, which outlives the run's.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RunCoverage {
+    /// The target's name.
+    pub target: String,
+    /// What the run has covered.
+    pub coverage: FaultCoverage,
+}
+
+impl RunCoverage {
+    /// The extension after the run's id. In a campaign's folder, `json` is reserved for shard records.
+    pub const EXTENSION: &str = "coverage";
+}
+
 /// How often a step was taken, and how often a node was crashed there.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepCoverage {

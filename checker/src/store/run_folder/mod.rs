@@ -22,10 +22,10 @@ pub(crate) mod advice;
 pub mod comparison;
 pub(crate) mod coverage;
 pub(crate) mod exact;
-pub(crate) mod needed;
 pub mod night;
 pub mod plan;
 mod record;
+pub(crate) mod shrinking;
 mod stream;
 
 use std::borrow::Cow;

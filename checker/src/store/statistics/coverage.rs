@@ -40,7 +40,8 @@ pub const NAMED: [Named; 10] = [
         count(all, |it| it.acts_as(Role::Leader)) > 1
     }),
     ("a leader that slept while another one led", |all| {
-        let sleeps = |it: &Node| it.is(State::Paused) && it.role == Role::Leader && !it.is_newest;
+        // Without terms, every node counts as being in the newest one.
+        let sleeps = |it: &Node| it.is(State::Paused) && it.role == Role::Leader;
         any(all, sleeps) && any(all, |it| it.acts_as(Role::Leader) && it.is_newest)
     }),
     ("a leader and another node away at once", |all| {

@@ -437,7 +437,7 @@ impl Comparison {
             "B has a violation; searching for a smaller plan for up to {budget}"
         ));
         // The result is still reported if shrinking is interrupted.
-        let looked = shrink::after_run(&folder, left, false, Verbosity::SILENT).await;
+        let looked = shrink::after_run(&folder, None, left, false, Verbosity::SILENT).await;
         FollowUp::from_result(looked, "shrink")
             .missing
             .iter()

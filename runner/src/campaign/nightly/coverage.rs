@@ -7,24 +7,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
-use whitewater_checker::internal::FaultCoverage;
+use whitewater_checker::internal::{FaultCoverage, RunCoverage};
 use whitewater_checker::store::run_folder::night::Campaign;
 use whitewater_checker::store::run_folder::{NIGHTS, write_json};
 
 use crate::campaign::nightly::plan::stable_hash;
 use crate::console::progress::print_error;
 
-/// The extension of a run's copy. In a campaign's folder, `json` is reserved for shard records.
-const OF_RUN: &str = "coverage";
 /// The extension of the file that a run gets as `--covered`.
 const BEFORE_RUN: &str = "covered";
-
-#[derive(Serialize, Deserialize)]
-struct RunCoverage {
-    target: String,
-    coverage: FaultCoverage,
-}
 
 /// The total coverage of each target.
 #[derive(Debug, Default)]
@@ -37,7 +28,9 @@ impl CoverageByTarget {
         let folders =
             Campaign::names(runs_dir).into_iter().map(|name| runs_dir.join(NIGHTS).join(name));
         let files = folders.flat_map(std::fs::read_dir).flatten().flatten().map(|it| it.path());
-        for file in files.filter(|file| file.extension().is_some_and(|it| it == OF_RUN)) {
+        for file in
+            files.filter(|file| file.extension().is_some_and(|it| it == RunCoverage::EXTENSION))
+        {
             match std::fs::read(&file).and_then(|text| Ok(serde_json::from_slice(&text)?)) {
                 Ok(RunCoverage { target, coverage }) => {
                     all.0.entry(target).or_default().add(&coverage)
@@ -61,7 +54,8 @@ impl CoverageByTarget {
             return Ok(());
         };
         self.0.entry(target.to_owned()).or_default().add(&coverage);
-        let name = format!("{}.{OF_RUN}", run.file_name().unwrap_or_default().display());
+        let name =
+            format!("{}.{}", run.file_name().unwrap_or_default().display(), RunCoverage::EXTENSION);
         Ok(write_json(&campaign.join(name), &RunCoverage { target: target.to_owned(), coverage })?)
     }
 

@@ -14,10 +14,16 @@ use crate::console::exit::Exit;
 use crate::console::progress::Verbosity;
 
 /// Returns an exit status if a signal arrived.
-pub(super) async fn examine(folder: &Path, budget: Examination) -> Result<Investigation, Exit> {
+pub(super) async fn examine(
+    folder: &Path,
+    signature: &str,
+    budget: Examination,
+) -> Result<Investigation, Exit> {
     let began = Instant::now();
     let shrink = async |time, deterministic| {
-        let result = shrink::after_run(folder, time, deterministic, Verbosity::SILENT).await;
+        let result =
+            shrink::after_run(folder, Some(signature), time, deterministic, Verbosity::SILENT)
+                .await;
         let result = FollowUp::from_result(result, "shrink");
         result.interrupted().map_or(Ok(result), Err)
     };

@@ -20,7 +20,7 @@ use anyhow::Context;
 use clap::{Args, FromArgMatches};
 use tokio::task::JoinSet;
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::violation_signatures;
+use whitewater_checker::internal::{is_covered, violation_signatures};
 use whitewater_checker::store::run_folder::night::{
     Campaign as StoredCampaign, CampaignRun, CampaignRunResult, KnownFailure, SCHEMA_VERSION,
     Shard, ShardRecord, shards,
@@ -30,6 +30,7 @@ use whitewater_checker::store::run_folder::{
     INDEX, NIGHTS, PLAN, Part, RunRecord, SHRUNK_PLAN, write_whole,
 };
 use whitewater_reports::Night;
+use whitewater_reports::internal::{share_failures, unexamined_failures};
 
 use crate::campaign::child_run::{self, RunRequest, RunResult};
 use crate::campaign::configuration::{Configuration, Profile, Scenario};
@@ -387,6 +388,7 @@ fn drive(
         spent,
         earlier: &earlier,
         coverage: CoverageByTarget::read(runs_dir),
+        examined: BTreeSet::new(),
         work: &work,
     };
     child_run::block_on(driver.drive())
@@ -402,6 +404,8 @@ struct Driver<'a> {
     spent: Duration,
     earlier: &'a [ShardRecord],
     coverage: CoverageByTarget,
+    /// The signatures that this process has examined. An examination that fails may leave no trace.
+    examined: BTreeSet<String>,
     work: &'a TaskProgress,
 }
 
@@ -475,34 +479,52 @@ impl Driver<'_> {
         ended.verdict() == Some(Verdict::Violation) && self.record.runs[at].expect.is_none()
     }
 
-    /// The next failure to replay and shrink, among those that no campaign has examined yet.
-    fn examination(&self, spent: Duration, is_last: bool) -> Option<Examination> {
-        let (runs, known) = (&self.record.runs, &self.record.known);
-        let is_examined = |run: &CampaignRun| {
-            let is_in_this_campaign =
-                run.ended.as_ref().is_some_and(|ended| ended.examined.is_some());
-            is_in_this_campaign || repeated_plan(self.runs_dir, run).is_some()
+    /// The most harmful failure that no campaign has examined yet: its run, its signature and its budget.
+    fn examination(&self, spent: Duration, is_last: bool) -> Option<(usize, String, Examination)> {
+        let runs = &self.record.runs;
+        let mut open = unexamined_failures(self.record, self.runs_dir);
+        let is_repeated = |run: &CampaignRun, signature: &str| {
+            run.again_signature.as_ref().is_some_and(|it| is_covered(it, signature))
+                && repeated_plan(self.runs_dir, run).is_some()
         };
-        let examined = (0..runs.len()).filter(|at| is_examined(&runs[*at])).collect();
-        self.agenda.examination((runs, known), &examined, spent, is_last)
+        open.retain(|(_, it)| {
+            !self.examined.contains(it) && !runs.iter().any(|run| is_repeated(run, it))
+        });
+        let (at, signature) = open.first()?.clone();
+        Some((
+            at,
+            signature,
+            self.agenda.examination(&runs[at], open.len() as u32, spent, is_last)?,
+        ))
     }
 
     /// Shrinks a failure, measures its rate, and records the results.
-    async fn examine(&mut self, examination: Examination) -> anyhow::Result<Option<Exit>> {
-        let at = examination.at;
-        let run = self.record.runs[at].ended.as_ref().and_then(|ended| ended.run.as_ref());
-        let folder = self.runs_dir.join(run.context("a run that failed has a folder")?);
-        let examined = match examination::examine(&folder, examination).await {
+    async fn examine(
+        &mut self,
+        (at, signature, mut budget): (usize, String, Examination),
+    ) -> anyhow::Result<Option<Exit>> {
+        let ended = self.record.runs[at].ended.as_mut().context("a run that failed has ended")?;
+        let folder =
+            self.runs_dir.join(ended.run.as_ref().context("a run that failed has a folder")?);
+        // A replay looks for the violation that the run leads with.
+        let is_leading = ended.signature.as_ref().is_some_and(|it| is_covered(it, &signature));
+        budget.replays *= u32::from(is_leading);
+        let mut examined = match examination::examine(&folder, &signature, budget).await {
             Ok(examined) => examined,
             Err(exit) => return Ok(Some(exit)),
         };
-        self.share_plan(&folder.join(SHRUNK_PLAN), &folder)?;
-        if let Some(ended) = &mut self.record.runs[at].ended {
-            ended.examined = Some(examined);
+        if let Some(earlier) = ended.examined.take() {
+            examined.took_ms += earlier.took_ms;
+            examined.others.extend(earlier.others);
+            examined.missing.extend(earlier.missing);
         }
+        ended.examined = Some(examined);
+        self.examined.insert(signature.clone());
+        self.share_plan(&folder.join(SHRUNK_PLAN), &folder)?;
+        share_failures(&folder, &self.folder())?;
         self.write()?;
         let report = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] };
-        let lines = report.examined(at);
+        let lines = report.examined_failure(&signature);
         self.work.suspend(|| print(&lines));
         Ok(None)
     }
@@ -602,6 +624,7 @@ impl Driver<'_> {
         if let (Some(plan), Some(folder)) = (plan, &ended.folder) {
             self.share_plan(&plan, folder)?;
         }
+        ended.folder.iter().try_for_each(|run| share_failures(run, &self.folder()))?;
         self.write()?;
         let line = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] }.line(at);
         self.work.suspend(|| print(&format!("{line}\n")));

@@ -67,8 +67,6 @@ pub(crate) enum CampaignStep {
 /// The budget for replaying and shrinking one failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Examination {
-    /// The index of the failed run.
-    pub(crate) at: usize,
     pub(crate) replays: u32,
     pub(crate) shrink: Duration,
 }
@@ -192,37 +190,22 @@ impl CampaignPlan {
         runs.extend(more);
     }
 
-    /// The next failure to examine before new seeds run: the first with a signature that is neither
-    /// known nor already examined. It is shrunk for a quarter of the remaining time, so that no failure
-    /// uses it all. If no more runs will start, the failures share all that is left.
+    /// The budget for one of `open` failures, which `run` has found. It is shrunk for a quarter of the remaining
+    /// time, so that no failure uses it all. If no more runs will start, the failures share all that is left.
     pub(crate) fn examination(
         &self,
-        (runs, known): (&[CampaignRun], &[KnownFailure]),
-        examined: &BTreeSet<usize>,
+        run: &CampaignRun,
+        open: u32,
         spent: Duration,
         is_last: bool,
     ) -> Option<Examination> {
-        let signature = |run: &CampaignRun| run.ended.as_ref()?.signature.clone();
-        let done: BTreeSet<Option<String>> =
-            examined.iter().filter_map(|at| runs.get(*at)).map(signature).collect();
-        let is_known = |run: &CampaignRun| {
-            signature(run).is_some_and(|own| known.iter().any(|it| is_covered(&it.signature, &own)))
-        };
-        let is_open = |run: &CampaignRun| {
-            let has_failed =
-                run.ended.as_ref().is_some_and(|ended| ended.verdict == Verdict::Violation);
-            has_failed && run.expect.is_none() && !done.contains(&signature(run)) && !is_known(run)
-        };
-        let at = runs.iter().position(is_open)?;
-        let open =
-            BTreeSet::from_iter(runs.iter().filter(|it| is_open(it)).map(signature)).len() as u32;
         let left = self.time_budget.saturating_sub(spent);
         let share = left / if is_last { open } else { 4 };
         let shrink = share.min(SHRINK_MAX);
         let spare = if is_last { share - shrink } else { share };
-        let takes = self.estimated_time(&runs[at]).as_secs().max(1);
+        let takes = self.estimated_time(run).as_secs().max(1);
         let replays = (spare.as_secs() / takes).min(REPLAYS_MAX.into()) as u32;
-        (shrink >= SHRINK_MIN).then_some(Examination { at, replays, shrink })
+        (shrink >= SHRINK_MIN).then_some(Examination { replays, shrink })
     }
 
     /// The candidates for the next new run, from scenarios that have not been abandoned.
@@ -532,32 +515,17 @@ mod tests {
     }
 
     #[test]
-    fn one_failure_per_signature_is_examined_while_there_is_time() {
+    fn a_failure_is_examined_while_there_is_time() {
         let agenda = agenda((1, 1), Some(2));
-        let mut runs = agenda.initial_runs(&[]);
-        for (at, signature) in [(0, "canary/canary"), (3, "a/b"), (4, "a/b"), (5, "c/d")] {
-            let (verdict, signature) = (Verdict::Violation, Some(signature.to_owned()));
-            runs[at].ended =
-                Some(CampaignRunResult { verdict, signature, ..CampaignRunResult::default() });
-        }
-        let of = |examined: &[usize], known: &[KnownFailure], spent| {
-            let examined = examined.iter().copied().collect();
-            agenda.examination((&runs, known), &examined, Duration::from_secs(spent), false)
+        let run = &agenda.initial_runs(&[])[3];
+        let of = |spent, is_last| {
+            let budget = agenda.examination(run, 2, Duration::from_secs(spent), is_last)?;
+            Some((budget.replays, budget.shrink.as_secs()))
         };
         // A quarter of the 600 s is for replays of 28 s each, and another quarter for shrinking.
-        let first = Examination { at: 3, replays: 5, shrink: Duration::from_secs(150) };
-        assert_eq!(of(&[], &[], 0), Some(first));
-        assert_eq!(
-            of(&[3], &[], 0).map(|it| it.at),
-            Some(5),
-            "run 4 has the same signature as run 3"
-        );
-        assert_eq!(of(&[3, 5], &[], 0), None);
-        assert_eq!(of(&[], &[], 570), None, "no time for a run or two");
-        let last =
-            agenda.examination((&runs, &[]), &BTreeSet::new(), Duration::from_secs(570), true);
-        assert_eq!(last, Some(Examination { at: 3, replays: 0, shrink: Duration::from_secs(15) }));
-        assert_eq!(of(&[], &[known("a/b")], 0).map(|it| it.at), Some(5));
+        assert_eq!(of(0, false), Some((5, 150)));
+        assert_eq!(of(570, false), None, "no time for a run or two");
+        assert_eq!(of(570, true), Some((0, 15)), "the time that no run fits into is used too");
     }
 
     #[test]

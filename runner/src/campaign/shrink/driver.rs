@@ -24,6 +24,7 @@ use crate::console::exit::{Exit, usage};
 use crate::console::progress::Verbosity;
 use crate::engine::machine::environment::cores;
 use crate::engine::plan::Plan;
+use crate::engine::store::RunFolder;
 use crate::sim;
 
 /// The search stops after this many consecutive runs that could not be executed, which indicates a
@@ -116,6 +117,8 @@ struct Running<'a> {
 
 pub(super) struct Driver<'a> {
     pub(super) original: &'a OriginalRun,
+    /// The folder that holds `shrunk/`.
+    pub(super) folder: &'a RunFolder,
     pub(super) guesses: Vec<Guess>,
     pub(super) state: State,
     pub(super) begun: Instant,
@@ -175,7 +178,14 @@ impl<'a> Driver<'a> {
         let (plan, signature) = (numbered(&attempt.plan), self.state.signature.clone());
         let outcome: Pin<Box<dyn Future<Output = _>>> = match self.state.mode {
             Mode::Simulated => Box::pin(simulate(self.original, plan, signature, abandoned)?),
-            mode => Box::pin(execute(self.original, plan, signature, mode, abandoned)),
+            mode => Box::pin(execute(
+                self.original,
+                self.folder.join(SHRINK_RUNS),
+                plan,
+                signature,
+                mode,
+                abandoned,
+            )),
         };
         Ok(Running { attempt, wanted: Some(wanted), outcome })
     }
@@ -213,7 +223,7 @@ impl<'a> Driver<'a> {
                     folder = std::mem::replace(&mut self.state.newest, folder);
                 }
                 self.report(&attempt.plan, decided);
-                self.original.folder.write_json(SHRINK_STEPS, &self.state)?;
+                self.folder.write_json(SHRINK_STEPS, &self.state)?;
             }
         }
         // A folder that cannot be removed only wastes space.
@@ -278,12 +288,12 @@ pub(super) fn numbered(plan: &Plan) -> Plan {
 
 async fn execute(
     original: &OriginalRun,
+    runs_dir: PathBuf,
     plan: Plan,
     signature: String,
     mode: Mode,
     abandoned: oneshot::Receiver<()>,
 ) -> anyhow::Result<Outcome> {
-    let runs_dir = original.folder.join(SHRINK_RUNS);
     let file = candidate_file(&runs_dir, &plan)
         .with_context(|| format!("write a plan to {}", runs_dir.display()))?;
     let part = Part::Shrink { run: original.folder.id.clone() };
@@ -305,7 +315,6 @@ async fn execute(
 }
 
 fn candidate_file(folder: &Path, plan: &Plan) -> anyhow::Result<tempfile::NamedTempFile> {
-    fs::create_dir_all(folder)?;
     let file = tempfile::Builder::new().prefix("candidate-").suffix(".json").tempfile_in(folder)?;
     fs::write(&file, serde_json::to_vec_pretty(plan)?)?;
     Ok(file)
@@ -326,8 +335,13 @@ fn simulate(
             _ = abandoned => return Ok(Outcome::default()),
         };
         Ok(Outcome {
-            shown: Some(Reproduction::from_seed(&outcome, &signature)),
+            shown: Some(Reproduction::from_seed(&outcome, &short(&signature))),
             ..Outcome::default()
         })
     })
+}
+
+/// The check and the anomaly of a signature. The simulator reports no more.
+pub(super) fn short(signature: &str) -> String {
+    Vec::from_iter(signature.split('/').take(2)).join("/")
 }

@@ -17,7 +17,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::Args;
 use serde_json::json;
-use whitewater_checker::internal::{ExactRun, NeededFaults, SHRUNK_PROGRAM, violation_signatures};
+use whitewater_checker::internal::{
+    ExactRun, SHRUNK_PROGRAM, ShrinkResult, is_covered, shrink_folder, violation_signatures,
+};
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{
     LAST_FAILED, REPORT, SHRINK_RUNS, SHRINK_STEPS, SHRUNK, SHRUNK_PLAN, STORED_FAULTS, Shrunk,
@@ -33,9 +35,9 @@ use crate::console::run_options::format_duration;
 use crate::engine::plan::{Plan, Size};
 use crate::engine::program;
 use crate::engine::run::relative_to_cwd;
-use crate::engine::store::Store;
+use crate::engine::store::{RunFolder, Store};
 use crate::sim::{self, Origin};
-use driver::{Driver, End, Mode, OtherViolation, REBUILT, State, numbered};
+use driver::{Driver, End, Mode, OtherViolation, REBUILT, State, numbered, short};
 use guesses::{Clues, guesses};
 use search::{MinHits, Rules, Search};
 
@@ -48,6 +50,9 @@ pub(crate) struct ShrinkArguments {
     /// Time limit for the search. Run the command again to continue
     #[arg(long, default_value = SHRINK_BUDGET, value_parser = duration, value_name = "DURATION")]
     budget: Duration,
+    /// Shrink the violation with this signature, if the run has several [default: the one that its report leads with]
+    #[arg(long)]
+    signature: Option<String>,
     /// Shrink a real-time run with deterministic runs, which is faster and gives a plan that fails every time
     #[arg(long)]
     deterministic: bool,
@@ -80,9 +85,10 @@ pub(crate) fn run(arguments: &ShrinkArguments) -> anyhow::Result<Exit> {
     Ok(child_run::block_on(shrink(arguments, Verbosity::new(arguments.json)))?.exit)
 }
 
-/// Shrinks the plan of a run that has just failed. `deterministic` is the flag of that name.
+/// Shrinks the plan of a run that has just failed. `signature` and `deterministic` are the flags of those names.
 pub(crate) async fn after_run(
     folder: &Path,
+    signature: Option<&str>,
     budget: Duration,
     deterministic: bool,
     verbosity: Verbosity,
@@ -90,6 +96,7 @@ pub(crate) async fn after_run(
     let arguments = ShrinkArguments {
         run: folder.display().to_string(),
         budget,
+        signature: signature.map(Into::into),
         deterministic,
         min_hits: None,
         anew: false,
@@ -102,19 +109,18 @@ pub(crate) async fn after_run(
 async fn shrink(arguments: &ShrinkArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
     let begun = Instant::now();
     let original = &OriginalRun::find(&arguments.store.open(), &arguments.run)?;
-    verbosity.info(&format!(
-        "{}: {}, {}",
-        original.folder.id,
-        original.signature,
-        original.plan.size()
-    ));
-    let state = initial_state(arguments, original, verbosity);
+    let signature = full_signature(original, arguments.signature.as_deref())?;
+    verbosity.info(&format!("{}: {signature}, {}", original.folder.id, original.plan.size()));
+    let path = shrink_folder(&original.folder.path, &original.record.analysis, &signature);
+    let folder = &RunFolder { path, ..original.folder.clone() };
+    let state = initial_state(arguments, original, (folder, signature), verbosity);
     let faults = STORED_FAULTS.read_leniently(&original.folder.path, &mut Vec::new());
     let guesses = guesses(&original.plan, &Clues::new(&original.record, &faults, &state.signature));
-    let runs_dir = original.folder.join(SHRINK_RUNS);
+    let runs_dir = folder.join(SHRINK_RUNS);
     fs::create_dir_all(&runs_dir).with_context(|| format!("create {}", runs_dir.display()))?;
     let mut driver = Driver {
         original,
+        folder,
         guesses,
         state,
         begun,
@@ -125,13 +131,31 @@ async fn shrink(arguments: &ShrinkArguments, verbosity: Verbosity) -> anyhow::Re
     };
     let end = driver.drive(arguments.budget).await?;
     let Driver { state, runs, .. } = driver;
-    Conclusion { original, state, end, runs, budget: arguments.budget, verbosity }.report()
+    Conclusion { original, folder, state, end, runs, budget: arguments.budget, verbosity }.report()
+}
+
+/// The signature of a crash includes its message, because the smaller plan of another crash would explain nothing.
+fn full_signature(original: &OriginalRun, wanted: Option<&str>) -> anyhow::Result<String> {
+    let all = violation_signatures(&original.record.analysis);
+    let Some(wanted) = wanted else {
+        return Ok(all.into_iter().next().unwrap_or(original.signature.clone()));
+    };
+    let found =
+        all.iter().find(|it| *it == wanted).or(all.iter().find(|it| is_covered(wanted, it)));
+    found.cloned().ok_or_else(|| {
+        usage(format!(
+            "{} has no violation `{wanted}`; pass one of these as --signature: {}",
+            original.folder.id,
+            all.join(", ")
+        ))
+    })
 }
 
 /// The saved state if it belongs to the same search, or else a new one.
 fn initial_state(
     arguments: &ShrinkArguments,
     original: &OriginalRun,
+    (folder, signature): (&RunFolder, String),
     verbosity: Verbosity,
 ) -> State {
     let (mode, usual) = match original.record.settings.is_simulated() {
@@ -146,12 +170,9 @@ fn initial_state(
         is_exact: mode != Mode::RealTime,
         adapts: arguments.min_hits.is_none() && mode != Mode::Simulated,
     };
-    // The smaller plan of another crash would explain nothing. The simulator reports only short signatures.
-    let full = violation_signatures(&original.record.analysis).into_iter().next();
-    let signature = full.filter(|_| mode != Mode::Simulated).unwrap_or(original.signature.clone());
     let is_same_server = !original.warn_of_another_build(verbosity);
     let server = original.current_server_digest();
-    let saved = fs::read(original.folder.join(SHRINK_STEPS)).ok().filter(|_| !arguments.anew);
+    let saved = fs::read(folder.join(SHRINK_STEPS)).ok().filter(|_| !arguments.anew);
     match saved.map(|it| serde_json::from_slice::<State>(&it)) {
         Some(Ok(it))
             if !it.server.is_empty() && server.as_ref().is_some_and(|now| *now != it.server) =>
@@ -181,6 +202,8 @@ fn initial_state(
 
 struct Conclusion<'a> {
     original: &'a OriginalRun,
+    /// The folder that holds `shrunk/`.
+    folder: &'a RunFolder,
     state: State,
     end: End,
     runs: u32,
@@ -196,6 +219,7 @@ impl Conclusion<'_> {
         let rate = search.rate.or(is_own.then_some(Rate { hits: 1, runs: 1 }));
         let after = rate.map(|rate| self.store(rate)).transpose()?;
         let (before, why) = (self.original.plan.size(), self.end_in_words());
+        self.add_to_report(after.is_some(), &why)?;
         match (&self.end, after) {
             (End::Errors(reason), None) => {
                 return Err(SetupError::Environment(reason.clone()).into());
@@ -217,8 +241,8 @@ impl Conclusion<'_> {
         let (folder, Rate { hits, runs }) = (&self.original.folder, rate.unwrap_or_default());
         self.verbosity.event(&json!({
             "event": "summary", "result": result, "ended_by": ended_by, "run": folder.path,
-            "signature": self.original.signature, "before": before, "after": after, "hits": hits, "runs": runs,
-            "plan": after.map(|_| folder.join(SHRUNK_PLAN)), "newest": self.state.newest,
+            "signature": short(&self.state.signature), "before": before, "after": after, "hits": hits, "runs": runs,
+            "plan": after.map(|_| self.folder.join(SHRUNK_PLAN)), "newest": self.state.newest,
         }));
         let others = self.state.others.into_iter();
         let others =
@@ -231,7 +255,10 @@ impl Conclusion<'_> {
     }
 
     fn end_in_words(&self) -> String {
-        let flag = self.adds_deterministic().then_some("--deterministic");
+        let mut flag = Vec::from_iter(self.adds_deterministic().then_some("--deterministic"));
+        flag.extend(
+            ["--signature", &self.state.signature].into_iter().filter(|_| !self.is_leading()),
+        );
         let folder = relative_to_cwd(&self.original.folder.path).display().to_string();
         let again = command(["shrink", &folder].into_iter().chain(flag));
         let runs = format!("{} run{}", self.runs, if self.runs == 1 { "" } else { "s" });
@@ -258,13 +285,32 @@ impl Conclusion<'_> {
         }
     }
 
+    fn is_leading(&self) -> bool {
+        self.folder.path == self.original.folder.path
+    }
+
     fn adds_deterministic(&self) -> bool {
         self.state.mode == Mode::Deterministic && !self.original.is_deterministic()
     }
 
-    /// Writes the smallest plan, and adds it to the original's report.
+    fn add_to_report(&self, has_plan: bool, ending: &str) -> anyhow::Result<()> {
+        let faults = self.state.search.smallest.faults.iter().filter(|it| !it.is_wait());
+        let needed = has_plan.then(|| faults.map(|it| it.id).collect());
+        let result = ShrinkResult {
+            needed,
+            is_minimal: self.state.search.is_minimal(),
+            ending: ending.into(),
+        };
+        // The plan of an earlier search is still there, and its result still describes it.
+        if has_plan || Shrunk::read(&self.folder.path).is_none() {
+            self.folder.write_json(ShrinkResult::FILE, &result)?;
+        }
+        whitewater_reports::write_all(&self.original.folder.path).context("write the report")
+    }
+
+    /// Writes the smallest plan.
     fn store(&mut self, rate: Rate) -> anyhow::Result<Size> {
-        let (folder, plan) = (&self.original.folder, numbered(&self.state.search.smallest));
+        let (folder, plan) = (self.folder, numbered(&self.state.search.smallest));
         folder.write_json(SHRUNK_PLAN, &plan)?;
         let path = folder.join(SHRUNK_PROGRAM);
         fs::write(&path, program::print(&plan.faults))
@@ -277,21 +323,16 @@ impl Conclusion<'_> {
             command: self.again(),
         };
         folder.write_json(SHRUNK, &shrunk)?;
-        let faults = self.state.search.smallest.faults.iter().filter(|it| !it.is_wait());
-        let ids = faults.map(|it| it.id).collect();
-        folder.write_json(
-            NeededFaults::FILE,
-            &NeededFaults { ids, is_minimal: self.state.search.is_minimal() },
-        )?;
         if self.state.mode == Mode::Simulated && self.state.newest.is_none() {
             self.state.newest = Some(self.keep_simulated(&plan)?);
         }
-        if let Some(run) = self.state.newest.as_ref().filter(|_| self.adds_deterministic()) {
+        if let Some(run) =
+            self.state.newest.as_ref().filter(|_| self.adds_deterministic() && self.is_leading())
+        {
             let run = Path::new(SHRINK_RUNS).join(run.file_name().unwrap_or_default());
             folder.write_json(ExactRun::FILE, &ExactRun { run })?;
         }
         folder.write_json(SHRINK_STEPS, &self.state)?;
-        whitewater_reports::write_all(&folder.path).context("write the report")?;
         Ok(plan.size())
     }
 
@@ -299,14 +340,14 @@ impl Conclusion<'_> {
         let mutant = self.original.mutant()?;
         let origin = Origin { command: self.again(), mutant: mutant.map(|it| it.to_string()) };
         let effective = sim::effective_plan(plan, plan.seed).map_err(usage)?;
-        let store = Store::new(self.original.folder.join(SHRINK_RUNS));
+        let store = Store::new(self.folder.join(SHRINK_RUNS));
         Ok(sim::save(&store, &effective, &sim::simulate(&effective, mutant), &origin)?.path)
     }
 
     /// The command that runs the smallest plan.
     fn again(&self) -> String {
         let shown = |path: &Path| relative_to_cwd(path).display().to_string();
-        let plan = shown(&self.original.folder.join(SHRUNK_PLAN));
+        let plan = shown(&self.folder.join(SHRUNK_PLAN));
         let mut setup = self.original.setup();
         setup.extend(self.adds_deterministic().then(|| "--deterministic".into()));
         let mutant = self.original.record.settings.mutant.iter().flat_map(|it| ["--mutant", it]);
@@ -347,7 +388,7 @@ impl Conclusion<'_> {
         if !plan.faults.is_empty() {
             line(
                 "program",
-                &relative_to_cwd(&self.original.folder.join(SHRUNK_PROGRAM)).display().to_string(),
+                &relative_to_cwd(&self.folder.join(SHRUNK_PROGRAM)).display().to_string(),
             );
         }
         line("repeat", &self.again());

@@ -449,7 +449,8 @@ impl ActiveFault {
         let Some(started_ns) = self.record.started_at_ns else { return };
         for led in backend.leaders_since(started_ns) {
             let after_s = (led.at_ns - started_ns) as f64 / 1e9;
-            let fact = format!("n{} led term {} after {after_s:.2} s", led.node, led.term);
+            let term = if led.term > 0 { format!(" term {}", led.term) } else { String::new() };
+            let fact = format!("n{} led{term} after {after_s:.2} s", led.node);
             self.record.effects.push(fact);
         }
     }

@@ -91,6 +91,8 @@ impl TriggerEvent {
     pub(super) fn describe(&self) -> String {
         let node = self.node;
         let what = match &self.kind {
+            // The target reports no terms.
+            TriggerEventKind::Led { term: 0 } => format!("n{node} led"),
             TriggerEventKind::Led { term } => format!("n{node} led term {term}"),
             TriggerEventKind::Appended => format!("n{node} appended as leader"),
             TriggerEventKind::SnapshotSent { from } => format!("n{from} sent n{node} a snapshot"),

@@ -107,7 +107,7 @@ impl DialStats {
             if listed.is_empty() { String::new() } else { format!(" ({})", listed.join(", ")) };
         format!(
             "{seen} of {all} pairs of nodes connected through the proxies, and {elsewhere} \
-             connection attempts went to other addresses{listed}"
+             connection attempts went to services or other addresses{listed}"
         )
     }
 
@@ -243,7 +243,7 @@ mod tests {
         dials.note(Dial::Unread("permission denied".into()));
         assert_eq!(dialled.uninspected(), [(1, "permission denied".to_owned())].into());
         let text = "1 of 2 pairs of nodes connected through the proxies, and 101 connection attempts \
-             went to other addresses";
+             went to services or other addresses";
         let summary = dialled.summary(2);
         assert!(
             summary.starts_with(&format!("{text} (1 to 10.0.0.1:1, "))

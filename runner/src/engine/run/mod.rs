@@ -33,6 +33,7 @@ use whitewater_checker::internal::{FaultCoverage, MILLISECOND};
 use whitewater_checker::recording::starvation::Starvation;
 use whitewater_checker::store::run_folder::{LOGS, RUNNER_LOG};
 use whitewater_processes::monotonic_ns;
+use whitewater_reports::counted;
 use whitewater_target::Reads;
 
 use crate::engine::cluster::Cluster;
@@ -221,14 +222,14 @@ fn save_coverage(plan: &Plan, context: &RunContext) -> anyhow::Result<()> {
 fn announce(plan: &Plan, context: &RunContext) {
     let progress = &context.progress;
     progress.report(RunEvent::Started { folder: &context.folder.path, plan });
-    let nodes = plan.nodes;
-    let clients = plan.workload.clients;
+    let nodes = counted(plan.nodes.into(), "node");
+    let clients = counted(plan.workload.clients.into(), "client");
     let seed = plan.seed;
-    let faults = plan.size().faults;
+    let faults = counted(plan.size().faults as u64, "fault");
     let about = if plan.provisional.is_some() { "about " } else { "" };
     let folder = relative_to_cwd(&context.folder.path);
     progress.info(&format!(
-        "{nodes} nodes, {clients} clients, seed {seed}, {about}{faults} faults planned: {}",
+        "{nodes}, {clients}, seed {seed}, {about}{faults} planned: {}",
         folder.display()
     ));
     plan.describe_choices().iter().for_each(|note| progress.info(note));

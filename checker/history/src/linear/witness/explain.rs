@@ -171,8 +171,8 @@ impl Case<'_> {
         let blocked =
             if change == self.blocked { "it".to_owned() } else { self.describe(self.blocked) };
         format!(
-            "{} {reported}, so it must never take effect. But {blocked} {shows}. (If an \
-             operation may have taken effect, as after a timeout, record it as info.)",
+            "{} {reported}, so it must never take effect. But {blocked} {shows}. (An \
+             error that leaves the outcome open, such as a timeout, must count as unknown or “info”, not as a failure.)",
             self.describe_capitalized(change),
         )
     }

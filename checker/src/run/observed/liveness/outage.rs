@@ -265,7 +265,10 @@ impl Outage<'_> {
                 (begin, true) => format!("from {} on", seconds(begin)),
                 (begin, false) => format!("from {} to {}", seconds(begin), seconds(end)),
             };
-            Some(format!("n{node} led term {} {when}", reign.term))
+            Some(match reign.term {
+                0 => format!("n{node} led {when}"),
+                term => format!("n{node} led term {term} {when}"),
+            })
         };
         let mut parts: Vec<String> = reigns.iter().filter_map(describe).collect();
         if reigns.is_empty() {

@@ -459,7 +459,10 @@ fn summary(
         summary.push_str(&format!(", {} contended transactions", grouped(count)));
     }
     for (kind, count) in effective {
-        summary.push_str(&format!(", {kind} effective {}", times(count)));
+        summary.push_str(&match count {
+            0 => format!(", {kind} never effective"),
+            _ => format!(", {kind} effective {}", times(count)),
+        });
     }
     if let Some(served) = served.and_then(|served| served.summary()) {
         summary.push_str(&format!(", {served}"));

@@ -1,0 +1,57 @@
+//! Names the faults that a violation has needed, once its plan has been shrunk. That is an experiment, so it
+//! replaces the hints about the faults that were merely near.
+
+use std::path::Path;
+
+use whitewater_checker::internal::{ShrinkResult, StoredFault};
+use whitewater_checker::store::run_folder::STORED_FAULTS;
+
+use super::correlation::nodes_hit;
+use crate::format::words::listed;
+
+/// The most faults that the sentence lists.
+const FAULTS_MAX: usize = 5;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Needed {
+    pub(crate) sentence: String,
+    /// The ids of the recorded faults, in the order of their injection.
+    pub(crate) ids: Vec<u32>,
+}
+
+impl Needed {
+    /// `shrink_folder` holds the results of the search. `None` if it has found no plan.
+    pub(crate) fn read(run: &Path, shrink_folder: &Path) -> Option<Self> {
+        let result = ShrinkResult::read(shrink_folder)?;
+        Some(Self::new(
+            &result.needed?,
+            result.is_minimal,
+            STORED_FAULTS.read_leniently(run, &mut Vec::new()),
+        ))
+    }
+
+    fn new(needed: &[u32], is_minimal: bool, mut faults: Vec<StoredFault>) -> Self {
+        faults.retain(|it| needed.contains(&it.planned_id()) && it.started_at_ns.is_some());
+        faults.sort_by_key(|it| it.started_at_ns);
+        let describe = |it: &StoredFault| {
+            let step = it.step.as_ref().map(|point| format!(", {point}")).unwrap_or_default();
+            format!("fault {} ({}, {}{step})", it.id, it.name, nodes_hit(it))
+        };
+        let last: Vec<_> =
+            faults[faults.len().saturating_sub(FAULTS_MAX)..].iter().map(describe).collect();
+        let mut sentence = match needed.len() {
+            0 => "It also happens without any fault.".to_owned(),
+            all if all <= last.len() => format!("It also happens with only {}.", listed(&last)),
+            all if last.is_empty() => {
+                format!("It also happens with only {all} of the planned faults.")
+            }
+            all => {
+                format!("It also happens with only {all} faults, which include {}.", listed(&last))
+            }
+        };
+        if !is_minimal && needed.len() > 1 {
+            sentence += " The search has not yet tried to remove each of them.";
+        }
+        Self { sentence, ids: faults.iter().map(|it| it.id).collect() }
+    }
+}
