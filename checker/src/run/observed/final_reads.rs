@@ -2,8 +2,8 @@
 //! and writes have stopped, every key is read through every node.
 //!
 //! **Durability:** every acknowledged write is still visible or was overwritten. If a key with
-//! acknowledged writes was not read at the end, the check is undecided. For a register whose values
-//! are unique, the final value must not have been written before another acknowledged write began.
+//! acknowledged writes was not read at the end, the check is undecided. For a register, the final
+//! value must not have been written only before another acknowledged write or delete began.
 //! For a list or set, every acknowledged element must be present. Counters are left to the
 //! linearizability check, because a sum does not identify its writes. Linearizability implies
 //! durability, but this check reports the problem as data loss and runs in linear time regardless
@@ -17,7 +17,7 @@
 //! stale reads, neither check can prove a violation (see [`FinalReads::MayBeStale`]).
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use serde_json::Value as Json;
 use whitewater_history::analysis::{CheckState, Finding};
@@ -131,8 +131,8 @@ pub(crate) fn durability(history: Option<&History>, final_reads: FinalReads) -> 
         grouped(writes)
     );
     // The writes of unread keys are not counted, so this would claim that there were none.
-    if keys == 0 {
-        summary = format!("none of {} keys read at the end", grouped(history.keys() as u64));
+    if keys == 0 && others == 0 {
+        summary = "no key was read at the end".into();
     }
     if let (FinalReads::MayBeStale, Some(first)) = (final_reads, lost.first()) {
         summary.push_str(&format!(", {} of them not visible", grouped(lost.len() as u64)));
@@ -184,7 +184,7 @@ fn not_read(keys: u64) -> Finding {
 
 /// The data type of a key, inferred from its operations.
 enum Kind {
-    /// Writes and cas operations with unique values.
+    /// Writes, deletes and cas operations.
     Register,
     /// Appends, or additions to a set.
     List,
@@ -202,10 +202,8 @@ impl Kind {
             let is_sum = history.values.json(read.value).is_number();
             return (!is_sum).then_some(Kind::List);
         }
-        let mut seen = HashSet::new();
-        let mut written = operations.iter().filter_map(|operation| operation.written());
-        let is_register = all(&[Function::Read, Function::Write, Function::Cas]);
-        (is_register && written.all(|value| seen.insert(value))).then_some(Kind::Register)
+        all(&[Function::Read, Function::Write, Function::Cas, Function::Delete])
+            .then_some(Kind::Register)
     }
 
     /// The acknowledged writes that `read` shows to be lost.
@@ -223,21 +221,28 @@ impl Kind {
             }
             Kind::Register => {
                 let newest = acknowledged.into_iter().max_by_key(|operation| operation.invoked);
-                let writer = operations.iter().find(|it| it.written() == Some(read.value));
-                let is_lost = |newest: &&Operation| match writer {
-                    // A write with an unknown outcome may have taken effect at any time.
-                    Some(writer) => {
-                        writer.outcome == Outcome::Ok && writer.completed < newest.invoked
-                    }
-                    // Null or the initial value means that the writes are gone. Any other value
-                    // without a writer is left to the linearizability check.
-                    None => read.value == Value::NIL || read.value == history.initial(read.key),
+                let writers = || operations.iter().filter(|it| stored_by(it) == Some(read.value));
+                // Null or the initial value needs no writer. Any other value without one is left to the
+                // linearizability check.
+                let has_source = writers().next().is_some()
+                    || read.value == Value::NIL
+                    || read.value == history.initial(read.key);
+                // A write with an unknown outcome may have taken effect at any time.
+                let is_lost = |newest: &&Operation| {
+                    has_source
+                        && writers()
+                            .all(|it| it.outcome == Outcome::Ok && it.completed < newest.invoked)
                 };
                 acknowledged = newest.filter(is_lost).into_iter().collect();
             }
         }
         acknowledged
     }
+}
+
+/// The value that an operation leaves in a register.
+fn stored_by(operation: &Operation) -> Option<Value> {
+    if operation.function == Function::Delete { Some(Value::NIL) } else { operation.written() }
 }
 
 /// Returns a test for whether a read value contains an element. The value is a list, or a string of
@@ -284,11 +289,15 @@ fn is_lost(history: &History, (write, read): (&Operation, &Operation)) -> Findin
         None => String::new(),
     };
     let explanation = format!(
-        "Client {}’s {} of {}{} was acknowledged. {:.1} s later, in the final reads, client {} \
+        "Client {}’s {}{}{} was acknowledged. {:.1} s later, in the final reads, client {} \
          read {}{}, which neither includes that write nor comes from a later one.",
         write.process,
         write.function.word(),
-        history.values.words(value),
+        if write.function == Function::Delete {
+            String::new()
+        } else {
+            format!(" of {}", history.values.words(value))
+        },
         node(write),
         read.invoked_at_ns.saturating_sub(write.completed_at_ns) as f64 / 1e9,
         read.process,
@@ -380,16 +389,11 @@ pub(crate) fn readers(history: Option<&History>) -> BTreeSet<String> {
 
 /// Whether a write with an unknown outcome may have produced one of the values read.
 fn is_open(operations: &[&Operation], seen: &BTreeMap<&str, Value>) -> bool {
-    let mut writers: HashMap<Value, Outcome> = HashMap::new();
-    for operation in operations {
+    operations.iter().filter(|it| it.outcome == Outcome::Info).any(|operation| {
         // Any such write may have extended a list, a set or a counter.
-        let grows = matches!(operation.function, Function::Append | Function::Add);
-        if grows && operation.outcome == Outcome::Info {
-            return true;
-        }
-        writers.extend(operation.written().map(|value| (value, operation.outcome)));
-    }
-    seen.values().any(|value| writers.get(value) == Some(&Outcome::Info))
+        matches!(operation.function, Function::Append | Function::Add)
+            || seen.values().any(|value| stored_by(operation) == Some(*value))
+    })
 }
 
 /// The undecided finding for nodes that served no final read.
@@ -465,6 +469,21 @@ mod tests {
     }
 
     #[test]
+    fn a_delete_must_survive_like_a_write() {
+        assert_eq!(lost("write 1 ok\ndelete null ok\nfinal\nread null ok"), 0);
+        assert_eq!(lost("write 1 ok\ndelete null ok\nfinal\nread 1 ok"), 1);
+        assert_eq!(lost("write 1 ok\ndelete null info\nfinal\nread 1 ok"), 0);
+        assert_eq!(
+            lost("delete null info\nwrite 1 ok\ndelete null ok\nwrite 2 ok\nfinal\nread null ok"),
+            0
+        );
+        assert_eq!(
+            lost("delete null ok\nwrite 1 ok\ndelete null ok\nwrite 2 ok\nfinal\nread null ok"),
+            1
+        );
+    }
+
+    #[test]
     fn null_may_be_a_written_value() {
         assert_eq!(lost("write 1 ok\nwrite null ok\nfinal\nread null ok"), 0);
         assert_eq!(lost("write 1 ok\ncas [1,null] ok\nfinal\nread null ok"), 0);
@@ -506,7 +525,7 @@ mod tests {
     fn without_final_reads_the_check_is_not_exercised() {
         assert_eq!(check("write 1 ok").state, CheckState::NotExercised);
         let unread = check("write 1 ok\nfinal\nread 1 fail");
-        assert_eq!(unread.summary, "0 of 1 keys read at the end, 0 acknowledged writes");
+        assert_eq!(unread.summary, "no key was read at the end");
         assert_eq!(unread.state, CheckState::Undecided);
         assert_eq!(check("write 1 fail\nfinal\nread 1 fail").state, CheckState::NotExercised);
     }
