@@ -1,7 +1,8 @@
 //! Long values that stand for a number, so that a history stays small however much the clients write.
 //!
-//! A long value is `NUMBERxLENGTHx` and a filler that follows from the number. It is recorded as that number
-//! only if every byte is right. Otherwise it is recorded as text that no client has written.
+//! A long value is `xNUMBERxLENGTHx` and a filler that follows from the number. It is recorded as that number
+//! only if every byte is right. Otherwise it is recorded as text that no client has written. It begins with a letter,
+//! because a value that was cut after its number would otherwise look like an intact one.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -17,7 +18,7 @@ const PERIOD: usize = 4_099;
 pub(super) fn padded(number: u64, length: usize) -> Bytes {
     let mut rng = SeededRng::new(number, 0);
     let filler: Vec<u8> = (0..length.min(PERIOD)).map(|_| b'a' + rng.below(26) as u8).collect();
-    let mut value = format!("{number}x{length}x").into_bytes();
+    let mut value = format!("x{number}x{length}x").into_bytes();
     while value.len() < length {
         value.extend_from_slice(&filler[..filler.len().min(length - value.len())]);
     }
@@ -26,8 +27,10 @@ pub(super) fn padded(number: u64, length: usize) -> Bytes {
 
 /// The form in the history of a value that is not a plain number.
 pub(super) fn to_history(stored: &[u8]) -> Value {
-    let mut fields =
-        stored.split(|byte| *byte == b'x').map(|it| str::from_utf8(it).ok()?.parse::<u64>().ok());
+    let mut fields = stored
+        .split(|byte| *byte == b'x')
+        .skip(1)
+        .map(|it| str::from_utf8(it).ok()?.parse::<u64>().ok());
     match fields.next().flatten().zip(fields.next().flatten()) {
         Some((number, length))
             if length <= stored.len() as u64 && padded(number, length as usize) == stored =>
@@ -48,19 +51,18 @@ pub(super) fn to_history(stored: &[u8]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::workload::catalogue::number;
 
     #[test]
     fn any_changed_or_missing_byte_makes_another_value() {
+        let is_text = |stored: &[u8]| number(Some(&Bytes::copy_from_slice(stored))).is_string();
         for length in [1, 8, 9, 100, 1_500] {
             let value = padded(1234, length);
             assert_eq!(to_history(&value), 1234);
             for at in 0..value.len() {
                 let mut changed = value.to_vec();
                 changed[at] ^= 0x40;
-                assert!(
-                    to_history(&changed).is_string() && to_history(&value[..at]).is_string(),
-                    "{length}, {at}"
-                );
+                assert!(is_text(&changed) && is_text(&value[..at]), "{length}, {at}");
             }
         }
     }
