@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::is_covered;
 use whitewater_checker::store::run_folder::night::{CampaignRun, KnownFailure, Shard, ShardRecord};
 
 use crate::campaign::configuration::{CONTROLS, Scenario};

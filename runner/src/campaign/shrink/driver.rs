@@ -13,6 +13,7 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::sync::oneshot;
+use whitewater_checker::internal::violation_signatures;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{Part, SHRINK_RUNS, SHRINK_STEPS};
 
@@ -297,7 +298,11 @@ async fn execute(
     let file = candidate_file(&runs_dir, &plan)
         .with_context(|| format!("write a plan to {}", runs_dir.display()))?;
     let part = Part::Shrink { run: original.folder.id.clone() };
-    let mut request = original.run_request(file.path().into(), runs_dir, part, Some(&signature));
+    // After another crash, a run would mostly wait for a recovery. But if the original had that crash first too, this
+    // one must go on.
+    let is_leading = violation_signatures(&original.record.analysis).first() == Some(&signature);
+    let stops_at = if is_leading { short(&signature) } else { signature.clone() };
+    let mut request = original.run_request(file.path().into(), runs_dir, part, Some(&stops_at));
     if mode == Mode::Deterministic && !original.is_deterministic() {
         request.arguments.push("--deterministic".into());
     }

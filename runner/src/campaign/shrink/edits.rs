@@ -21,6 +21,9 @@ pub(super) const TAIL_MS: u64 = 500;
 const GAP_MS: u64 = 1_200;
 /// The shortest fault that halving leaves: one or two heartbeats.
 const DURATION_MIN_MS: u64 = 100;
+/// The successes of each kind of operation before and after the faults. The usual number would take most of a
+/// short run's time.
+const EDGE_OPERATIONS: u64 = 3;
 /// A snapshot interval that no short run reaches.
 const NO_SNAPSHOTS: u64 = 100_000;
 /// The largest value that still counts as small.
@@ -279,8 +282,12 @@ pub(super) fn fitted(mut plan: Plan) -> Plan {
     let families = plan.faults.iter().filter_map(|fault| Some(find(&fault.fault)?.0.name));
     let families = BTreeSet::from_iter(families).into_iter().map(str::to_owned).collect();
     plan.covered.sequences.clear();
-    Plan { families, extras: Vec::new(), objectives: Vec::new(), ..plan }
-        .with_attainable_requirements()
+    plan = Plan { families, extras: Vec::new(), objectives: Vec::new(), ..plan }
+        .with_attainable_requirements();
+    for minimum in plan.requirements.operations_ok_min.values_mut() {
+        (minimum.before, minimum.after) = (EDGE_OPERATIONS, EDGE_OPERATIONS);
+    }
+    plan
 }
 
 /// Reduces a plan to the clients and keys that appear in a witness. A client's behavior depends on

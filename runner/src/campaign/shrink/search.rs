@@ -15,7 +15,7 @@ use super::guesses::Guess;
 use crate::engine::plan::Plan;
 
 /// The time that a run takes besides its fault phase.
-const OVERHEAD_MS: u64 = 4_000;
+const OVERHEAD_MS: u64 = 2_000;
 /// How fast misses lower the chance of the next run. With a fixed failure rate it would fall exponentially, but
 /// some plans fail nearly always, and some rarely.
 const MISS_EXPONENT: f64 = 1.5;

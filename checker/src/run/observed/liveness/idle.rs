@@ -81,7 +81,8 @@ fn laggard(
         if lasted_ns > bound_ns && poll.commit < announced && replicas.contains(&poll.node) {
             let explanation = format!(
                 "{} stayed at commit index {} for more than {}, while a majority was further, and the leader {} \
-                 was at {}. No fault was active, and the clients were stopped.",
+                 was at {}. No fault was active, and the clients were stopped. If a catch-up may take that \
+                 long without moving the commit index, raise `[times] liveness`.",
                 poll.node,
                 poll.commit,
                 seconds(bound_ns),

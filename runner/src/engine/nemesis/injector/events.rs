@@ -68,9 +68,14 @@ impl Injector {
                 || self.named_nodes(&it.planned).is_none_or(|it| it.contains(&trigger_event.node));
             // Other faults hit their nodes at the event of any node.
             let is_about_own_nodes = it.planned.awaits_step() || it.planned.is_wait();
-            trigger.is_some_and(|it| {
-                it.is_fired_by(trigger_event) && (!is_about_own_nodes || has_role())
-            }) && (trigger_event.kind != TriggerEventKind::Served || is_again())
+            let is_named_step = it.planned.step.as_ref().is_none_or(|named| {
+                matches!(&trigger_event.kind, TriggerEventKind::Halted(point) if point.step == named.step)
+            });
+            is_named_step
+                && trigger.is_some_and(|it| {
+                    it.is_fired_by(trigger_event) && (!is_about_own_nodes || has_role())
+                })
+                && (trigger_event.kind != TriggerEventKind::Served || is_again())
         };
         // An event fires one trigger, and a sequence needs it more than a background fault does.
         let met = (0..self.waiting.len())
