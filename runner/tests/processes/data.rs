@@ -11,7 +11,7 @@ ports = ["http"]
 command = "python3 {here}/misbehaving.py {choice.habit} {id} {dir} {all.http}"
 
 [choices]
-habit = ["none", "refuses-long", "cuts-long", "numbers-only", "undeletes", "drops-long", "fails-long", "fails-deleted"]
+habit = ["none", "refuses-long", "cuts-long", "numbers-only", "undeletes", "drops-long", "fails-long", "fails-deleted", "blanks-long"]
 
 [client.http]
 read = { get = "/keys/{key}", value = "/value" }
@@ -55,6 +55,7 @@ fn a_damaged_lost_or_undeleted_value_is_a_violation_and_the_history_stays_small(
     let Some(bench) = deterministic::bench() else { return };
     run(&bench, "cuts-long --deterministic").expect(1);
     run(&bench, "drops-long --deterministic").expect(1);
+    run(&bench, "blanks-long --deterministic").expect(1);
     run(&bench, "undeletes --deterministic").expect(1);
     run(&bench, "none --deterministic").expect(0);
     let history = bench.read("history.jsonl");

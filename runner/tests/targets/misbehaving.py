@@ -83,6 +83,8 @@ class Handler(minimal.Handler):
         content = self.store.handle(self.command, key, body)
         if self.habit == "fails-long" and is_read and len(content["value"] or "") == 4096:
             return self.answer(500, b'{"error":"bad length"}')
+        if self.habit == "blanks-long" and is_read and key.startswith("k9") and len(key) > 5:
+            return self.answer(200, b"")
         if self.habit == "fails-deleted" and is_read and content["value"] is None and key == "probedelete":
             return self.answer(500, b'{"error":"nil value"}')
         if self.habit == "stale" and is_read:
