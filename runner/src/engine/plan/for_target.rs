@@ -21,7 +21,9 @@ use super::choices;
 use super::latency::Latency;
 use super::pools::ClusterTraits;
 use super::schedule::FULL_RUN_MS;
-use super::{Plan, PlanSettings, ProgramFile, ServerSettings, TargetFeatures, WorkloadPlan};
+use super::{
+    Plan, PlanError, PlanSettings, ProgramFile, ServerSettings, TargetFeatures, WorkloadPlan,
+};
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis::{self, AdminSupport, DISK, Family, LINK, family};
 use crate::engine::timing::Timing;
@@ -237,10 +239,14 @@ fn generate_with_workload(
     let mut extras = Vec::new();
     if options.faults.is_empty() {
         extras = nemesis::families_by_default(target, options.tier);
-        if options.nodes == 1 {
-            // A single server has no peers to be cut off from.
+        if options.nodes < 3 {
+            // Such a cluster has no minority to cut off, and the user has not asked for that.
+            let (nodes, clients, reports_leader) =
+                (options.nodes, options.clients, profile.tells.leads);
+            let (admin, timing) = (AdminSupport::for_target(target), Timing::default());
+            let cluster = ClusterTraits { nodes, clients, reports_leader, admin, timing };
             extras.retain(|name| {
-                family(name).is_none_or(|it| it.faults.iter().any(|fault| fault.nodes_min() <= 1))
+                !matches!(cluster.usable(name), Err(PlanError::FamilyNeedsNodes { .. }))
             });
         }
         families =
