@@ -89,8 +89,12 @@ impl<'a> Words<'a> {
             (0.0..=TIME_MAX_MS).contains(&ms).then_some(ms.round() as u64)
         };
         let (from, to) = range.split_once("..").unwrap_or((range, range));
-        let time = to_ms(from).zip(to_ms(to)).filter(|(from, to)| from <= to);
-        time.ok_or_else(|| Mistake::expected(A_TIME, Some(word)))
+        match to_ms(from).zip(to_ms(to)) {
+            Some((from, to)) if from > to => {
+                Err(Mistake::expected("a range with the shorter time first", Some(word)))
+            }
+            time => time.ok_or_else(|| Mistake::expected(A_TIME, Some(word))),
+        }
     }
 }
 
