@@ -220,7 +220,7 @@ the value was 5 for the whole duration
 had begun to write 5 by then | 10.0 ms later
 
 1+w5 3+r 1! 3=5 => failed-write-read 1
-record it as info
+must count as unknown
 
 1+w1 1. 2+c[3,5] 2x 3+r 3=5 => failed-write-read 1
 was rejected

@@ -66,7 +66,7 @@ fn the_combined_coverage_and_its_gaps_are_shown() {
     let html = read(&root.path().join("index.html"));
     for text in [
         "2 distinct cluster states in 11 runs; the newest 10 added 1.",
-        "Never reached: an election while a node was down",
+        "Never seen: an election while a node was down",
         "tested: link (the plan has none); swap (the plan has none).",
     ] {
         assert!(html.contains(text), "{text}: {html}");

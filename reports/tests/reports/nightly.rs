@@ -86,7 +86,7 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
     assert_eq!(text.matches("A client read").count(), 1, "{text}");
     let summary = night.summary();
     assert!(summary.starts_with("## ✕ VIOLATION · campaign 2026-12-17"), "{summary}");
-    assert!(summary.contains("### A client read &lt;an older&gt; value."), "{summary}");
+    assert!(summary.contains("### 1. A client read &lt;an older&gt; value."), "{summary}");
     let marks = night.marks();
     assert_eq!(marks.len(), 3);
     assert!(marks[0].0 && marks[0].2.contains("`mutant` must find a violation"), "{marks:?}");

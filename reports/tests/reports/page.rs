@@ -162,7 +162,7 @@ fn findings_of_one_kind_stand_together() {
     assert_balanced(&html);
     let others = html.split("id=\"others\"").nth(1).unwrap().split("</section>").next().unwrap();
     assert_eq!(others.matches("<details").count(), 1);
-    assert!(others.contains("5 times · 5 keys from k30 to k34"));
+    assert!(others.contains("5 times · 5 keys, such as k30"));
     assert!(others.contains("Case 2.") && !others.contains("Case 3."));
 }
 
@@ -225,7 +225,7 @@ fn chips_are_sorted_and_passing_checks_share_one() {
     let chips = html.split("class=\"chips\"").nth(1).unwrap().split("</ul>").next().unwrap();
     let texts: Vec<&str> =
         chips.split("<li").skip(1).map(|one| one.split('>').nth(1).unwrap()).collect();
-    assert!(texts[0].starts_with("✕ no crash or panic"), "{texts:?}");
+    assert!(texts[0].starts_with("✕ processes"), "{texts:?}");
     assert!(texts.last().unwrap().starts_with("✓ 7 held"), "{texts:?}");
 }
 

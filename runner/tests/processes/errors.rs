@@ -140,7 +140,11 @@ const RUN_ERRORS: &[Case] = &[
     ("run --target cockroach", 2, &["cockroach", "bundled"]),
     ("run --slo p98<5ms", 2, &["unknown metric `p98`", "failover_p95", "served"]),
     ("run --address-block 127.218.8 --port 7199", 4, &["127.218.8.2:7199", "not free"]),
-    ("run --nodes 2", 2, &["`partition` needs more nodes than 2; remove it from --faults"]),
+    (
+        "run --nodes 2 --faults partition",
+        2,
+        &["`partition` needs more nodes than 2; remove it from --faults"],
+    ),
     ("run --faults none,kill", 2, &["cannot be combined with other fault families"]),
     ("run --rate 5 --time 20s", 2, &["--rate 5", "at least --rate"]),
     ("run --time 2s", 2, &["--time 2s is too short", "use at least --time"]),

@@ -353,18 +353,7 @@ impl<'a> Phases<'a> {
             }
             Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
             Awaited::Reads(unchanged) => self.after_reads(unchanged, now_ns, shared, history),
-            Awaited::Agreement => {
-                let has_hashes = self.reported.applied
-                    || input.view.answers.values().any(|(_, it)| it.state_hash.is_some());
-                let behind = self.laggards(&input);
-                let is_settled = behind.is_empty() && (!has_hashes || self.is_settled(input));
-                // If its reads are forwarded and it has no state hash, no check would notice such a node.
-                let behind = behind.into_iter().filter(|_| is_late);
-                self.log.incomplete.extend(behind.map(|it| {
-                    format!("at the end, {it}; check its log, and raise `[times] restart` if it only needs more time")
-                }));
-                self.poll(is_settled, is_late)
-            }
+            Awaited::Agreement => self.await_agreement(input, is_late),
             Awaited::FinalPoll => Some(PhaseInstruction::Over(Ending::Complete)),
             Awaited::Calm => {
                 let signature = self.certain.clone().unwrap_or_default();
@@ -373,6 +362,19 @@ impl<'a> Phases<'a> {
             }
         };
         next.unwrap_or(PhaseInstruction::Wait { until_ns: self.until_ns })
+    }
+
+    fn await_agreement(&mut self, input: PhaseInput, is_late: bool) -> Option<PhaseInstruction> {
+        let has_hashes = self.reported.applied
+            || input.view.answers.values().any(|(_, it)| it.state_hash.is_some());
+        let behind = self.laggards(&input);
+        let is_settled = behind.is_empty() && (!has_hashes || self.is_settled(input));
+        // If its reads are forwarded and it has no state hash, no check would notice such a node.
+        let behind = behind.into_iter().filter(|_| is_late);
+        self.log.incomplete.extend(behind.map(|it| {
+                    format!("at the end, {it}; check its log, and raise `[times] restart` if it only needs more time")
+                }));
+        self.poll(is_settled, is_late)
     }
 
     fn note_served(&mut self, ok: u64, now_ns: u64) {

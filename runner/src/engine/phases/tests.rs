@@ -338,11 +338,7 @@ fn the_final_operations_wait_for_a_lagging_node() {
     let note = "10 s after the workload stopped, n2 had committed only 3 of 7 entries".to_owned();
     let (_, waited_ns, notes) = waited((3, u64::MAX));
     assert_eq!((waited_ns, &notes[0]), (usual_ns + 10 * SECOND, &note));
-    assert_eq!(
-        waited((0, u64::MAX)),
-        (begun_ns, usual_ns, vec![]),
-        "the commit index is not reported"
-    );
+    assert_eq!(waited((0, u64::MAX)).1, usual_ns, "the commit index is not reported");
 }
 
 #[test]

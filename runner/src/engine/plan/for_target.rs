@@ -226,6 +226,21 @@ pub(crate) fn script_plan(
     Ok(plan.for_script(families, options.time.as_millis() as u64))
 }
 
+fn default_families(options: &PlanOptions, target: &dyn Target) -> Vec<String> {
+    let mut names = nemesis::families_by_default(target, options.tier);
+    if options.nodes < 3 {
+        // Such a cluster has no minority to cut off, and the user has not asked for that.
+        let (nodes, clients, reports_leader) =
+            (options.nodes, options.clients, target.profile().tells.leads);
+        let (admin, timing) = (AdminSupport::for_target(target), Timing::default());
+        let cluster = ClusterTraits { nodes, clients, reports_leader, admin, timing };
+        names.retain(|name| {
+            !matches!(cluster.usable(name), Err(PlanError::FamilyNeedsNodes { .. }))
+        });
+    }
+    names
+}
+
 fn generate_with_workload(
     options: &PlanOptions,
     target: &dyn Target,
@@ -238,17 +253,7 @@ fn generate_with_workload(
         options.faults.iter().filter(|family| *family != NO_FAULTS).cloned().collect();
     let mut extras = Vec::new();
     if options.faults.is_empty() {
-        extras = nemesis::families_by_default(target, options.tier);
-        if options.nodes < 3 {
-            // Such a cluster has no minority to cut off, and the user has not asked for that.
-            let (nodes, clients, reports_leader) =
-                (options.nodes, options.clients, profile.tells.leads);
-            let (admin, timing) = (AdminSupport::for_target(target), Timing::default());
-            let cluster = ClusterTraits { nodes, clients, reports_leader, admin, timing };
-            extras.retain(|name| {
-                !matches!(cluster.usable(name), Err(PlanError::FamilyNeedsNodes { .. }))
-            });
-        }
+        extras = default_families(options, target);
         families =
             extras.extract_if(.., |name| family(name).is_some_and(|it| it.is_default)).collect();
     }

@@ -15,6 +15,7 @@ use crate::engine::workload::scripted::ScriptedCall;
 /// Starts a script for a plan, and returns at once.
 pub(crate) type Script = Arc<dyn Fn(&Plan, Sender<Command>) + Send + Sync>;
 
+#[expect(clippy::large_enum_variant, reason = "a script sends one command at a time")]
 pub(crate) enum Command {
     /// The reply comes when the fault is in effect or was skipped. Its id and times are filled in.
     Inject(PlannedFault, Sender<FaultRecord>),

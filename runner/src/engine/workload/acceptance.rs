@@ -97,7 +97,7 @@ impl DataProbe {
             let result = self.store(&length.to_string(), Some(padded(1, length))).await;
             let is_working = self.overwrite(&length.to_string()).await;
             let result = match result {
-                // That may only have been a stale read, which the checker can tell.
+                // That may only have been a stale read, which is for the checker to decide.
                 Err(Refusal::Absent) if largest > 0 && self.has_stale_reads => return length,
                 // The workload is likely to get the same damage into the history.
                 Err(why @ (Refusal::Different | Refusal::Absent | Refusal::Unreadable(_)))

@@ -63,14 +63,15 @@ fn a_lock_that_forgets_its_tokens_fails_the_test_with_an_explanation() {
     let message = panic.downcast_ref::<String>().unwrap();
     for part in [
         "VIOLATION",
-        "Granted { token:",
+        // The witness can end in a grant or in a refusal.
+        "Acquire { owner:",
         "A token was reused.",
         "report.html",
         "WHITEWATER_SEED=5 cargo test",
     ] {
         assert!(message.contains(part), "{part} is not in {message}");
     }
-    assert!(std::fs::read_to_string(outcome.report()).unwrap().contains("Granted { token:"));
+    assert!(std::fs::read_to_string(outcome.report()).unwrap().contains("Acquire { owner:"));
     bench.call("check latest").expect(1);
     assert!(bench.read("../index.html").contains("illegal-acquire"));
     for command in ["replay latest", "shrink latest"] {
