@@ -93,8 +93,13 @@ fn a_failure_is_replayed_from_its_export_and_shrunk_to_a_plan_that_always_fails(
     let replayed = elsewhere.call(&format!("replay {archive} --json")).expect(1);
     assert!(replayed.stdout.contains(r#""is_identical":true"#), "{replayed:?}");
     assert_same(&bench.latest(), &elsewhere.latest());
-    let shrunk = bench.call("shrink --budget 15s --json").expect(0).json();
-    let plan = shrunk["plan"].as_str().unwrap();
+    // A short budget would depend on the machine's speed, so the search is stopped at its first result.
+    let mut search = bench.command("shrink --json").spawn().unwrap();
+    let mut events = BufReader::new(search.stdout.as_mut().unwrap()).lines();
+    assert!(events.any(|it| it.unwrap().contains(r#""fails":true"#)));
+    signal(&search, Signal::SIGINT);
+    finish(search, "shrink");
+    let plan = bench.latest().join("shrunk/plan.json").display().to_string();
     bench.call(&format!("run --deterministic --mutant term-volatile --plan {plan}")).expect(1);
 }
 
