@@ -26,6 +26,7 @@ pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::advice::RunAdvice;
 pub use crate::store::run_folder::coverage::{FaultCoverage, RunCoverage, StepCoverage};
 pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, STALLS, TURNS};
+pub use crate::store::run_folder::lines::{ChangedLine, ChangedLines, FileLines, LineCoverage};
 pub use crate::store::run_folder::shrinking::{SHRUNK_PROGRAM, ShrinkResult, shrink_folder};
 pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};
 pub use crate::store::statistics::key_times::KeyTimes;

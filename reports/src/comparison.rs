@@ -9,6 +9,7 @@ use std::path::Path;
 
 use anstyle::Style;
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::ChangedLines;
 use whitewater_checker::store::comparison::broken;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::REPORT;
@@ -24,15 +25,17 @@ use crate::format::palette::verdict_style;
 use crate::format::words::{
     clean, counted, duration, group_by_key, listed, plain, thousands, wrapped,
 };
+use crate::lines::changed;
 use crate::text_output::terminal::{indented, ink, painted};
 use crate::{ReportError, TerminalStyle};
 
 /// Writes a comparison's page into its folder under the runs directory.
 pub fn write_comparison(runs_dir: &Path, record: &ComparisonRecord) -> Result<(), ReportError> {
-    crate::write(&comparison::page(runs_dir, &record.name), &page(record))
+    let changed = ChangedLines::read(&comparison::folder(runs_dir, &record.name));
+    crate::write(&comparison::page(runs_dir, &record.name), &page(record, changed.as_ref()))
 }
 
-fn page(record: &ComparisonRecord) -> String {
+fn page(record: &ComparisonRecord, changed: Option<&ChangedLines>) -> String {
     let judgement = &record.judgement;
     let warnings = judgement.warnings.iter().map(|warning| tag("li", warning));
     let warnings = some("div.card.warnings", some("ul", warnings.collect::<Html>()));
@@ -41,8 +44,9 @@ fn page(record: &ComparisonRecord) -> String {
     let violations = violations.map(|(side, rate)| (side, rate.to_string().into()));
     let builds = [Side::A, Side::B].map(|side| build(record, side));
     let main = [
-        top(record),
+        top(record, changed),
         warnings,
+        changed.map(changed::section).into(),
         section(
             "violations",
             "Violations",
@@ -54,7 +58,8 @@ fn page(record: &ComparisonRecord) -> String {
             "measures",
             "Measures",
             "change from A to B; throughput and latency are measured while no fault is active",
-            tag("div.card.scroll", measures(judgement)),
+            changed
+                .map_or_else(|| tag("div.card.scroll", measures(judgement)), |_| Html::default()),
         ),
         section("failovers", "Failover", "distribution of failover times", failovers(record)),
         section("builds", "Builds", "", tag("div.two", builds)),
@@ -77,7 +82,7 @@ fn page(record: &ComparisonRecord) -> String {
     page.render()
 }
 
-fn top(record: &ComparisonRecord) -> Html {
+fn top(record: &ComparisonRecord, changed: Option<&ChangedLines>) -> Html {
     let words = Words::of(record);
     let pairs = record.runs.iter().filter(|run| !run.again).map(|run| run.pair).max().unwrap_or(0);
     let note = format!(
@@ -99,6 +104,7 @@ fn top(record: &ComparisonRecord) -> Html {
     });
     let more = [
         tag("p.lead", [text(words.explanation), failure.into()]),
+        changed.map(|it| tag("p.lead", link("#lines", changed::sentence(it)))).into(),
         shrunk.into(),
         command(&record.command),
     ];
@@ -253,6 +259,15 @@ pub fn comparison_headline(record: &ComparisonRecord) -> String {
 
 /// Renders the result for a terminal.
 pub fn comparison_text(record: &ComparisonRecord, style: TerminalStyle) -> String {
+    comparison_text_with(record, None, style)
+}
+
+/// Like [`comparison_text`], with the changed lines of a deterministic comparison.
+pub fn comparison_text_with(
+    record: &ComparisonRecord,
+    changed: Option<&ChangedLines>,
+    style: TerminalStyle,
+) -> String {
     let style = TerminalStyle { width: style.width.clamp(40, 110), ..style };
     let (judgement, words) = (&record.judgement, Words::of(record));
     let paragraph = |text: &String| wrapped(&plain(text, style.unicode), style.width - 2);
@@ -273,6 +288,7 @@ pub fn comparison_text(record: &ComparisonRecord, style: TerminalStyle) -> Strin
     let blocks = [
         Some(headline.chain(paragraph(&words.explanation)).collect()),
         Some(measures.collect()).filter(|measures: &Vec<String>| !measures.is_empty()),
+        changed.map(|it| changed::summary(it).iter().flat_map(paragraph).collect()),
         Some(more.iter().flat_map(paragraph).collect()),
     ];
     let lines = std::iter::once(format!("{badge}  {sides}"));
@@ -358,6 +374,9 @@ fn headline(judgement: &Conclusion) -> String {
         }
         ComparisonOutcome::Worse => stated(MeasureResult::Worse),
         ComparisonOutcome::Better => stated(MeasureResult::Better),
+        ComparisonOutcome::Same if judgement.measures.is_empty() => {
+            format!("No violation in {}", counted(a.runs.min(b.runs), "pair"))
+        }
         ComparisonOutcome::Same => {
             let pairs = counted(a.runs.min(b.runs), "pair");
             format!("No violation and no change beyond the margin in {pairs}")

@@ -32,6 +32,7 @@ mod compat;
 mod explanation;
 mod format;
 mod index;
+mod lines;
 mod load;
 mod page;
 mod picture;
@@ -60,6 +61,11 @@ pub use text_output::terminal::terminal;
 /// Items that only Whitewater's own crates use. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    #[cfg(feature = "campaigns")]
+    pub use crate::comparison::comparison_text_with;
+    pub use crate::index::line_coverage_summary;
+    #[cfg(feature = "campaigns")]
+    pub use crate::lines::changed::{Unreached, unreached_ranges};
     pub use crate::story::families_untested;
     pub use crate::text_output::terminal::terminal_for_folder;
     pub use crate::triage::{share_failures, unexamined_failures};
@@ -112,6 +118,7 @@ pub fn write_with(folder: &Path, record: &RunRecord) -> Result<(), ReportError> 
     write(&folder.join(SUMMARY), &text_output::summary::render(&run, &story))?;
     write_witness(&run, &story)?;
     triage::write_failures(&run, &story)?;
+    run.lines.iter().try_for_each(|it| it.write_lcov(folder))?;
     let path = folder.join(FIGURES);
     write_json(&path, &story::figures(&run, &story)).map_err(failed("write", &path))?;
     write(&folder.join(REPORT), &page::render(&run, &story, Html::default(), true))

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use memchr::memmem;
 use serde_json::Value;
-use whitewater_checker::internal::FaultCoverage;
+use whitewater_checker::internal::{FaultCoverage, LineCoverage};
 use whitewater_checker::run::custom::Test;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
@@ -19,6 +19,7 @@ use whitewater_history::analysis::{Analysis, Finding, OperationId, WitnessOperat
 use whitewater_history::custom;
 use whitewater_history::event::{Event, EventType, Process};
 
+use crate::lines::Lines;
 use crate::{ReportError, failed};
 
 #[derive(Debug, Default)]
@@ -35,6 +36,7 @@ pub(crate) struct Run {
     /// The Rust test that made the run, if one did.
     pub(crate) test: Option<Test>,
     pub(crate) coverage: Option<Result<FaultCoverage, CheckError>>,
+    pub(crate) lines: Option<Lines>,
     /// Whether this is a history without timestamps, whose times only count events.
     pub(crate) is_untimed: bool,
 }
@@ -62,6 +64,7 @@ impl Run {
         let test = Test::read(&folder).ok().flatten();
         let coverage = FaultCoverage::read(&folder.join(FaultCoverage::FILE)).transpose();
         Ok(Run {
+            lines: Lines::merge(LineCoverage::read(&folder)),
             folder,
             record,
             recording,

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::LineCoverage;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::night::Campaign;
 use whitewater_checker::store::run_folder::{INDEX, Part, RunLine};
@@ -26,6 +27,7 @@ use crate::format::html::{
     tr, verdict,
 };
 use crate::format::words::{beyond, counted, dotted, duration, group_by_key, listed, thousands};
+use crate::lines::{self, Lines};
 use crate::triage::{self, Problem};
 use calendar::{
     CalendarRun, Column, KnownFailures, Mark, Row, State, interval, leading, rows, state,
@@ -41,6 +43,8 @@ const SCENARIOS_MAX: usize = 100;
 const CELLS_MAX: usize = 42;
 const POINTS: &str =
     "each point is the median of a campaign's runs; only runs of the same length are compared";
+/// The index is written after every run, and reads the line coverage of this many.
+const COVERED_RUNS_MAX: usize = 200;
 const SIGNATURES_MAX: usize = 60;
 
 /// The summary at the top of the index, for reuse in other outputs.
@@ -66,11 +70,27 @@ pub fn write_index(runs_dir: &Path) -> Result<Headlines, ReportError> {
         problems: triage::problems(it, runs_dir),
         progress: triage::progress(it, runs_dir),
     });
-    let (news, size, page) = page(&runs.entries, &campaigns, morning, &runs.remarks);
+    let lines = line_coverage(runs_dir, &runs.entries);
+    lines.iter().try_for_each(|it| it.write_lcov(runs_dir))?;
+    let (news, size, page) = page(&runs.entries, &campaigns, (morning, lines), &runs.remarks);
     crate::write(&runs_dir.join(INDEX), &page)?;
     let shown = |item: &Item| format!("{} {}", item.mark.shown(false).sign, item.headline);
     let news = [&news.first].into_iter().chain(&news.also).map(shown).collect();
     Ok(Headlines { size, news, remarks: runs.remarks })
+}
+
+/// The sum of the stored runs that have the executable of the newest one with line coverage.
+fn line_coverage(runs_dir: &Path, entries: &[Entry]) -> Option<Lines> {
+    let own =
+        entries.iter().rev().filter(|it| it.has_folder && !it.campaign().is_some_and(|it| it.1));
+    Lines::merge(
+        own.filter_map(|it| LineCoverage::read(&runs_dir.join(&it.line.id))).take(COVERED_RUNS_MAX),
+    )
+}
+
+/// A sentence on the lines that the stored runs have reached, if any has recorded them.
+pub fn line_coverage_summary(runs_dir: &Path) -> Option<String> {
+    Some(line_coverage(runs_dir, &Runs::read(runs_dir).ok()?.entries)?.summary())
 }
 
 /// The index lines of all runs in a runs directory, including runs whose folder was deleted.
@@ -120,7 +140,7 @@ struct Triage<'a> {
 fn page(
     entries: &[Entry],
     campaigns: &[Campaign],
-    triage: Option<Triage<'_>>,
+    (triage, lines): (Option<Triage<'_>>, Option<Lines>),
     remarks: &[String],
 ) -> (News, String, String) {
     let (columns, known) = calendar::columns_of_campaigns(entries, campaigns);
@@ -162,6 +182,7 @@ fn page(
         signatures(entries, &known, &newest),
         section("trends", "Trends", POINTS, trends::trend_charts(&columns, "campaign")),
         trends::coverage(entries, &newest),
+        lines.as_ref().map(lines::section).into(),
         latest_campaign.map(runs_of_campaign).unwrap_or_default(),
         if has_by_hand { made_by_hand(&by_hand) } else { Html::default() },
         some("ul.remarks", remarks.iter().map(|remark| tag("li", remark)).collect::<Html>()),

@@ -95,7 +95,7 @@ impl RenderedIndex {
 }
 
 fn shown(entries: &[Entry], campaigns: &[Campaign]) -> RenderedIndex {
-    let (news, size, html) = page(entries, campaigns, None, &[]);
+    let (news, size, html) = page(entries, campaigns, (None, None), &[]);
     RenderedIndex { news, size, html }
 }
 

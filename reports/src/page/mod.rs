@@ -97,6 +97,7 @@ fn sections(
         Some(figures::figures(run)),
         later.filter(|_| !run.has_only_checks()),
         coverage::coverage(run),
+        run.lines.as_ref().map(crate::lines::section),
         faults::faults(run, story),
         client_errors::all(run),
         logs::section(run, story.finding),

@@ -158,6 +158,7 @@ impl Settings {
             fail_fast: self.fail_fast.then(|| run::ANY.to_owned()),
             mutant: None,
             journal_extension: None,
+            line_coverage: None,
             part: None,
         };
         Ok(RunConfig {

@@ -15,7 +15,9 @@ use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
-use whitewater_checker::internal::{EXECUTION, FaultCoverage, RunAdvice, STALLS, TURNS};
+use whitewater_checker::internal::{
+    EXECUTION, FaultCoverage, LineCoverage, RunAdvice, STALLS, TURNS,
+};
 use whitewater_checker::store::run_folder::{
     ATTEMPTS, BACKGROUND_FAULTS, CONFORMANCE, COORDINATION, EVENT_SOURCES, EVENTS, EXPLANATION,
     FAULTS, FIGURES, HISTORY, JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG,
@@ -91,6 +93,8 @@ pub(crate) fn is_listed(name: &str) -> bool {
         RunAdvice::FILE,
         EVENT_SOURCES,
         FaultCoverage::FILE,
+        LineCoverage::FILE,
+        LineCoverage::LCOV,
         EXECUTION,
         STALLS,
         TURNS,

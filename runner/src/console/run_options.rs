@@ -59,6 +59,11 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
     }
     let command = format!("{} {}", program(), command_line(arguments, &plan));
     let options = arguments.run_options();
+    if options.line_coverage.is_some() && !arguments.deterministic {
+        return Err(usage(
+            "line coverage needs the tracer of a deterministic run; add --deterministic",
+        ));
+    }
     let setup = arguments.given.clone().with_paths(absolute_path);
     let setup = setup.to_split_args(&flags::RUN, |key| SERVER_FLAGS.contains(&key));
     let mut server_arguments: Vec<OsString> = arguments.server_arg.iter().map(Into::into).collect();

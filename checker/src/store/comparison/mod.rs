@@ -103,6 +103,12 @@ pub fn evaluate(record: &ComparisonRecord) -> Conclusion {
             {
                 ComparisonOutcome::Undecided
             }
+            // A deterministic comparison has no measures, so only violations could differ.
+            ComparisonOutcome::Undecided
+                if record.measures.is_empty() && is_enough(record) && is_one_build =>
+            {
+                ComparisonOutcome::Same
+            }
             outcome => outcome,
         },
         violations_a,

@@ -22,6 +22,7 @@ pub(crate) mod advice;
 pub mod comparison;
 pub(crate) mod coverage;
 pub(crate) mod exact;
+pub(crate) mod lines;
 pub mod night;
 pub mod plan;
 mod record;

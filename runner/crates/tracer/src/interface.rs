@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -70,6 +70,23 @@ pub trait Host {
     fn answer(&mut self, message: &[u8]) -> io::Result<Vec<u8>>;
     /// Reports that the processes are stopped and that a debugger can attach. They stay so until the tracer is killed.
     fn frozen(&mut self, frozen: Frozen) -> io::Result<()>;
+    /// Whether a process with this [label](Moment::label) and these arguments is to get breakpoints.
+    fn wants_breakpoints(&self, _label: &str, _arguments: &[&[u8]]) -> bool {
+        false
+    }
+    /// The breakpoints of a program. It is asked once for each.
+    fn breakpoints(&mut self, _program: &Path) -> io::Result<Breakpoints> {
+        Ok(Breakpoints::default())
+    }
+}
+
+/// The instructions of a program whose first execution is to be recorded, by their addresses in its file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Breakpoints {
+    /// The program's entry point.
+    pub entry: u64,
+    /// In ascending order.
+    pub addresses: Vec<u64>,
 }
 
 /// A process at one instant.
@@ -98,6 +115,9 @@ pub struct Summary {
     /// private.
     #[serde(default)]
     pub written: BTreeMap<PathBuf, bool>,
+    /// For each program with [`Breakpoints`], those that were reached, each with the virtual time of the first hit.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hits: BTreeMap<PathBuf, Vec<(u64, u64)>>,
 }
 
 /// An execution that has reached [`Settings::stop_at_ns`].

@@ -30,7 +30,7 @@ use whitewater_checker::store::run_folder::{
     INDEX, NIGHTS, PLAN, Part, RunRecord, SHRUNK_PLAN, write_whole,
 };
 use whitewater_reports::Night;
-use whitewater_reports::internal::{share_failures, unexamined_failures};
+use whitewater_reports::internal::{line_coverage_summary, share_failures, unexamined_failures};
 
 use crate::campaign::child_run::{self, RunRequest, RunResult};
 use crate::campaign::configuration::{Configuration, Profile, Scenario};
@@ -663,7 +663,7 @@ fn headline(record: &RunRecord) -> String {
 }
 
 /// The plan for retrying a failed run: the smallest that still fails, or else the original.
-fn stored_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
+pub(super) fn stored_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
     let own = || Some(runs_dir.join(run).join(PLAN)).filter(|path| path.is_file());
     smallest_plan(runs_dir, run).or_else(own)
 }
@@ -706,7 +706,8 @@ pub(crate) fn report_campaign(
     missing: &[String],
 ) -> anyhow::Result<()> {
     let report = Night { record, runs_dir, missing };
-    let coverage = CoverageByTarget::read(runs_dir).describe();
+    let mut coverage = CoverageByTarget::read(runs_dir).describe();
+    coverage.extend(line_coverage_summary(runs_dir).map(|it| format!("\n{it}\n")));
     let summary = report.summary() + &coverage;
     print(&(report.terminal() + &coverage));
     let files =

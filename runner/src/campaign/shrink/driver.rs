@@ -333,7 +333,7 @@ fn simulate(
     abandoned: oneshot::Receiver<()>,
 ) -> anyhow::Result<impl Future<Output = anyhow::Result<Outcome>> + use<>> {
     let (mutant, (finished, result)) = (original.mutant()?, oneshot::channel());
-    std::thread::spawn(move || finished.send(sim::outcome(&plan, plan.seed, mutant)));
+    std::thread::spawn(move || finished.send(sim::outcome(&plan, plan.seed, mutant)).is_ok());
     Ok(async move {
         let outcome = tokio::select! {
             outcome = result => outcome.context("the simulator failed")?.map_err(usage)?,

@@ -138,6 +138,14 @@ pub(crate) struct RunArguments {
     /// rules after the run (bundled server only)
     #[arg(long, env = "WHITEWATER_JOURNAL", help_heading = "Checking")]
     pub(crate) journal: bool,
+    /// Record which source lines of the server are reached. This needs --deterministic, and a Go program or one with
+    /// DWARF line tables
+    #[arg(long, help_heading = "Checking")]
+    pub(crate) line_coverage: bool,
+    /// Like --line-coverage, for the source files whose path contains TEXT. Can be repeated [default: the server's own
+    /// code and its Raft library]
+    #[arg(long, value_name = "TEXT", help_heading = "Checking")]
+    pub(crate) line_coverage_path: Vec<String>,
     /// First three octets of the nodes' loopback addresses, such as 127.7.1 [default: a free block]
     #[arg(
         long,
@@ -245,6 +253,8 @@ impl RunArguments {
             fail_fast: self.fail_fast.clone(),
             mutant: self.mutant.clone(),
             journal_extension: self.journal.then_some(whitewater_server::journal::EXTENSION),
+            line_coverage: (self.line_coverage || !self.line_coverage_path.is_empty())
+                .then(|| self.line_coverage_path.clone()),
             part: self.part.clone(),
         }
     }

@@ -149,7 +149,7 @@ pub(crate) fn digest(file: &Path) -> Option<String> {
     (bytes <= PROGRAM_BYTES_MAX).then(|| fs::read(file).ok().map(digest_of))?
 }
 
-fn digest_of(bytes: Vec<u8>) -> String {
+pub(crate) fn digest_of(bytes: Vec<u8>) -> String {
     format!("{:08x}{:08x}", bytes.len(), crc32fast::hash(&bytes))
 }
 

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use whitewater_processes::{HELPER_NAME, OWN_PROGRAM, SetupError, helper_command};
 use whitewater_redirect::{receive_descriptor, send_descriptor};
-use whitewater_tracer::{Frozen, Host, Settings, Summary};
+use whitewater_tracer::{Breakpoints, Frozen, Host, Settings, Summary};
 
 /// How often a caller gets control back while the tracer is silent.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -26,12 +26,16 @@ pub(crate) struct TraceRequest {
     pub(crate) arguments: Vec<String>,
     /// Variables to set, or to remove if they are `None`.
     pub(crate) variables: BTreeMap<String, Option<String>>,
+    /// The labels of the processes that get breakpoints.
+    pub(crate) covered: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum TracerEvent {
     /// A message of the traced program, which waits for [`TracerProcess::answer`].
     Message(String),
+    /// A covered process has started this program. The tracer waits for its [`Breakpoints`].
+    Program(PathBuf),
     Frozen(Frozen),
     Finished(Summary),
     Failed(String),
@@ -131,8 +135,10 @@ fn send(mut socket: &UnixStream, value: &impl Serialize) -> io::Result<()> {
 
 /// The work of the tracer's process.
 pub(crate) fn serve() -> anyhow::Result<()> {
-    let mut parent = Parent(BufReader::new(io::stdin().as_fd().try_clone_to_owned()?.into()));
+    let socket = BufReader::new(io::stdin().as_fd().try_clone_to_owned()?.into());
+    let mut parent = Parent { socket, covered: Vec::new() };
     let request: TraceRequest = serde_json::from_slice(&parent.receive()?)?;
+    parent.covered = request.covered;
     let mut command = Command::new(OWN_PROGRAM);
     command.arg0(HELPER_NAME).args(&request.arguments).stdin(Stdio::null());
     for (name, value) in &request.variables {
@@ -143,18 +149,21 @@ pub(crate) fn serve() -> anyhow::Result<()> {
     }
     let result = whitewater_tracer::trace(&request.settings, command, &mut parent);
     // After an early failure, the parent still waits for a byte that carries the data folder.
-    parent.0.get_ref().write_all(b" ")?;
+    parent.socket.get_ref().write_all(b" ")?;
     let event =
         result.map_or_else(|error| TracerEvent::Failed(error.to_string()), TracerEvent::Finished);
-    Ok(send(parent.0.get_ref(), &event)?)
+    Ok(send(parent.socket.get_ref(), &event)?)
 }
 
-struct Parent(BufReader<UnixStream>);
+struct Parent {
+    socket: BufReader<UnixStream>,
+    covered: Vec<String>,
+}
 
 impl Parent {
     fn receive(&mut self) -> io::Result<Vec<u8>> {
         let mut line = Vec::new();
-        match self.0.read_until(b'\n', &mut line)? {
+        match self.socket.read_until(b'\n', &mut line)? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(line),
         }
@@ -163,19 +172,31 @@ impl Parent {
 
 impl Host for Parent {
     fn started(&mut self, data: File) -> io::Result<()> {
-        send_descriptor(self.0.get_ref().as_fd(), data.as_fd())
+        send_descriptor(self.socket.get_ref().as_fd(), data.as_fd())
     }
 
     fn answer(&mut self, message: &[u8]) -> io::Result<Vec<u8>> {
         send(
-            self.0.get_ref(),
+            self.socket.get_ref(),
             &TracerEvent::Message(String::from_utf8_lossy(message).into_owned()),
         )?;
         self.receive()
     }
 
     fn frozen(&mut self, frozen: Frozen) -> io::Result<()> {
-        send(self.0.get_ref(), &TracerEvent::Frozen(frozen))
+        send(self.socket.get_ref(), &TracerEvent::Frozen(frozen))
+    }
+
+    fn wants_breakpoints(&self, label: &str, arguments: &[&[u8]]) -> bool {
+        // A node begins as this executable, which then executes the server.
+        let is_launcher = arguments.first() == Some(&HELPER_NAME.as_bytes())
+            && arguments.get(1) != Some(&&b"server"[..]);
+        !is_launcher && self.covered.iter().any(|it| it == label)
+    }
+
+    fn breakpoints(&mut self, program: &Path) -> io::Result<Breakpoints> {
+        send(self.socket.get_ref(), &TracerEvent::Program(program.into()))?;
+        Ok(serde_json::from_slice(&self.receive()?)?)
     }
 }
 

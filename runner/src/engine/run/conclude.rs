@@ -87,6 +87,12 @@ impl Executed {
         Self { plan, ending, log, unrecorded, environment, time_ns, unavailable, warnings }
     }
 
+    /// When the load had ended: the start of the final phase, or of the shutdown.
+    pub(super) fn final_ns(&self) -> u64 {
+        let mut phases = self.log.phases.iter();
+        phases.find(|(name, _)| name == "final" || name == "end").map_or(self.time_ns.1, |it| it.1)
+    }
+
     /// Flushes the history of a run whose nodes have stopped.
     pub(super) fn new(
         config: &RunConfig,

@@ -77,6 +77,9 @@ pub(crate) struct RunOptions {
     pub(crate) mutant: Option<String>,
     /// The extension of the nodes' journal files, if they are to write any.
     pub(crate) journal_extension: Option<&'static str>,
+    /// Set if a deterministic run is to record the lines that it reaches: parts of the source files' paths, or none
+    /// for the usual files.
+    pub(crate) line_coverage: Option<Vec<String>>,
     /// The campaign, comparison or replay that the run belongs to.
     pub(crate) part: Option<Part>,
 }

@@ -70,15 +70,17 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         private_folders,
         memory,
         random_instructions: Default::default(),
+        coverage: Default::default(),
         vdso,
         delays: Delays::new(settings.seed, settings.stall_max_ns as i64),
         digest,
     };
     let (result, summary) = (tracer.run(), tracer.digest.finish());
+    let hits = tracer.coverage.take_hits();
     // This closes the FUSE devices, on which a dying process could wait.
     drop(tracer);
     reap_all();
-    result.and(Ok(summary?))
+    result.and(Ok(Summary { hits, ..summary? }))
 }
 
 /// Kills the remaining processes. The kernel would do that too, but their CPU time would then count for no parent.

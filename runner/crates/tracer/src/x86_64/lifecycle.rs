@@ -28,6 +28,7 @@ impl Tracer<'_> {
         if !Path::new(&format!("/proc/{}/task/{id}", process.id)).exists() {
             process = Rc::new(Process::open(id, Some(&process), process.wall_offset)?);
             self.processes.insert(id, process.clone());
+            self.coverage.on_fork(parent.process.id, id)?;
         }
         self.threads.push(Thread::new(id, process, parent.random.next())?);
         if is_vfork {
@@ -59,6 +60,7 @@ impl Tracer<'_> {
             );
         }
         self.random_instructions.trap(thread.id)?;
+        self.coverage.on_exec(&process, self.host)?;
         self.vdso.install(thread)
     }
 
@@ -106,6 +108,7 @@ impl Tracer<'_> {
             }
         }
         drop(threads);
+        self.coverage.on_exit(process.id);
         process.supervisor.take();
         self.timers.retain(|id, _| !matches!(id, TimerId::Interval(owner, _) | TimerId::Posix(owner, _) if *owner == process.id));
         self.wake_changed_futexes(process);

@@ -1,5 +1,6 @@
 //! The tracer for x86-64 Linux.
 
+mod breakpoints;
 mod calls;
 mod delays;
 mod digest;

@@ -73,6 +73,11 @@ impl Tracer<'_> {
             }
             kernel::resume(thread.id, std::mem::take(&mut thread.signal), stops_at_all_calls)?;
             let event = self.watch(thread.id, &thread.process, &mut watchdog)?;
+            let is_trap = !event.has_exited && event.status == libc::SIGTRAP;
+            if is_trap && self.coverage.on_trap(thread, self.vdso.now())? {
+                may_spin = false;
+                continue;
+            }
             may_spin = watchdog.has_preempted()
                 && event.status >> 8 == libc::PTRACE_EVENT_STOP
                 && !self.has_interrupted;
@@ -132,6 +137,8 @@ impl Tracer<'_> {
             if thread.read(thread.registers.rip, 2).is_ok_and(|it| it == SYSCALL) {
                 return Ok(Some(Probe::Computes));
             }
+            // A step onto a breakpoint would look like any other.
+            self.coverage.hit(thread.process.id, thread.registers.rip, self.now);
             ptrace::step(thread.id, None)?;
             let event = self.next_event(thread.id, &thread.process)?;
             if event.has_exited || event.status != libc::SIGTRAP {

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use nix::unistd::Pid;
 use whitewater_redirect::WaitEvent;
 
+use super::breakpoints::Coverage;
 use super::delays::Delays;
 use super::digest::Digest;
 use super::file_times::FileTimes;
@@ -48,6 +49,7 @@ pub(super) struct Tracer<'a> {
     /// The file systems in memory.
     pub(super) memory: Vec<File>,
     pub(super) random_instructions: RandomInstructions,
+    pub(super) coverage: Coverage,
     pub(super) vdso: Vdso,
     pub(super) delays: Delays,
     pub(super) digest: Digest,

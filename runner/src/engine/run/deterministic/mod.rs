@@ -7,6 +7,7 @@
 mod debugger;
 mod execution;
 mod inner;
+mod lines;
 mod outer;
 mod protocol;
 mod replay;

@@ -18,6 +18,7 @@ use whitewater_tracer::{FOLDER, Frozen, START_NS, Settings, Summary};
 
 use super::debugger;
 use super::execution::{Execution, Variables};
+use super::lines::Programs;
 use super::protocol::{Answer, Job, Message};
 use super::replay::Replay;
 use super::surroundings::{Surroundings, foreign_folders};
@@ -25,6 +26,7 @@ use crate::engine::error::format_error;
 use crate::engine::machine::environment;
 use crate::engine::machine::tier::Tier;
 use crate::engine::machine::tracer::{TraceRequest, TracerEvent, TracerProcess, refusal};
+use crate::engine::node::node_name;
 use crate::engine::run::conclude::{Executed, conclude};
 use crate::engine::run::fail_fast::{InterimChecks, pause_after};
 use crate::engine::run::progress::Progress;
@@ -70,9 +72,11 @@ pub(in crate::engine::run) fn execute(
     let job = job(&config, recipe, support, &variables);
     folder.write_json(Job::FILE, &job)?;
     let settings = settings(&job, &config, &folder, &surroundings, replay.as_ref());
-    let mut tracer = TracerProcess::start(&request(&job, settings, &variables))?;
+    let mut tracer = TracerProcess::start(&request(&job, &config, settings, &variables))?;
     let mut time_ns = (START_NS, START_NS);
-    let end = follow(&mut tracer, &config, &folder, &progress, cancellation, &mut time_ns);
+    let mut programs = Programs::new(config.options.line_coverage.clone());
+    let traced = (&mut tracer, &mut programs);
+    let end = follow(traced, &config, &folder, &progress, cancellation, &mut time_ns);
     fs::remove_file(folder.join(Job::FILE))?;
     let (memory, data) = (tracer.data.take(), folder.join(DATA));
     let save_data = || {
@@ -81,7 +85,7 @@ pub(in crate::engine::run) fn execute(
         })
     };
     let warn = |line: &str| progress.report(RunEvent::Notice(line));
-    let (mut executed, summary) = match end {
+    let (mut executed, mut summary) = match end {
         Ok(End::Finished(executed, summary)) => (*executed, summary),
         Ok(End::Frozen(frozen)) => {
             save_data()?;
@@ -103,6 +107,11 @@ pub(in crate::engine::run) fn execute(
         }
     };
     discarded_files(&summary).iter().for_each(|it| progress.info(it));
+    if config.options.line_coverage.is_some() {
+        let hits = std::mem::take(&mut summary.hits);
+        let saved = programs.save(&folder, &hits, (executed.time_ns.0, executed.final_ns()));
+        warn(&saved.unwrap_or_else(|error| format!("warning: no line coverage: {error:#}")));
+    }
     let Environment { server_files, fault_tier, .. } = executed.environment;
     let mut execution =
         Execution::new(job.recipe, variables, surroundings, summary, &server_files, &folder.path)?;
@@ -240,7 +249,12 @@ fn settings(
     }
 }
 
-fn request(job: &Job, settings: Settings, variables: &Variables) -> TraceRequest {
+fn request(
+    job: &Job,
+    config: &RunConfig,
+    settings: Settings,
+    variables: &Variables,
+) -> TraceRequest {
     let arguments = match &job.recipe {
         Recipe::Command { .. } => vec![Job::COMMAND],
         Recipe::Test { name, .. } => vec![
@@ -256,6 +270,10 @@ fn request(job: &Job, settings: Settings, variables: &Variables) -> TraceRequest
         settings,
         arguments: arguments.into_iter().map(Into::into).collect(),
         variables: variables.for_inner_process(),
+        covered: (1..=config.plan.nodes)
+            .filter(|_| config.options.line_coverage.is_some())
+            .map(node_name)
+            .collect(),
     }
 }
 
@@ -266,7 +284,7 @@ enum End {
 
 /// Passes on the progress of the inner process, and decides when it ends early.
 fn follow(
-    tracer: &mut TracerProcess,
+    (tracer, programs): (&mut TracerProcess, &mut Programs),
     config: &RunConfig,
     folder: &RunFolder,
     progress: &Progress,
@@ -286,6 +304,10 @@ fn follow(
             None => return Err(refusal(format!("it made no progress for {silence_max:?}"))),
             Some(TracerEvent::Message(text)) => {
                 serde_json::from_str(&text.replace(FOLDER, &quoted[1..quoted.len() - 1]))?
+            }
+            Some(TracerEvent::Program(program)) => {
+                tracer.answer(&programs.breakpoints(program))?;
+                continue;
             }
             Some(TracerEvent::Frozen(frozen)) => return Ok(End::Frozen(frozen)),
             Some(TracerEvent::Failed(reason)) => return Err(refusal(reason)),
