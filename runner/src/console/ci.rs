@@ -81,6 +81,18 @@ impl Github {
         Some(mark(command, word, &text))
     }
 
+    /// An annotation on lines of a file in the repository, which GitHub shows in a pull request's diff.
+    pub(crate) fn warning_at(&self, file: &str, (first, last): (u32, u32), text: &str) -> String {
+        let file: String = file.chars().filter(|c| !c.is_control()).collect();
+        let file = file.replace('%', "%25").replace(':', "%3A").replace(',', "%2C");
+        match self.annotates {
+            true => format!(
+                "::warning file={file},line={first},endLine={last},title=whitewater%3A not reached::{text}\n"
+            ),
+            false => String::new(),
+        }
+    }
+
     /// The annotations for a campaign. Each entry is `(is_error, title, text)`.
     pub(crate) fn annotations(&self, marks: &[(bool, String, String)]) -> String {
         let command = |is_error: bool| if is_error { "error" } else { "warning" };

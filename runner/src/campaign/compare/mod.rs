@@ -3,6 +3,9 @@
 //! The statistics are in `whitewater_checker::store::comparison`; this module schedules the runs. The
 //! record is rewritten after every run, so an interrupted comparison still has a result.
 
+mod change;
+mod exact;
+mod focus;
 mod side;
 #[cfg(test)]
 mod tests;
@@ -15,6 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, Args, Command};
+use whitewater_checker::internal::ChangedLines;
 use whitewater_checker::recording::target::BUNDLED;
 use whitewater_checker::store::comparison::{broken, evaluate, may_end_at};
 use whitewater_checker::store::run_folder::comparison::{
@@ -24,9 +28,8 @@ use whitewater_checker::store::run_folder::comparison::{
 use whitewater_checker::store::run_folder::{PLAN, Part, REPORT, SHRUNK_PLAN, Shrunk, write_json};
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_processes::Spawner;
-use whitewater_reports::{
-    TerminalStyle, comparison_headline, comparison_line, comparison_text, write_comparison,
-};
+use whitewater_reports::internal::{comparison_text_with, unreached_ranges};
+use whitewater_reports::{TerminalStyle, comparison_headline, comparison_line, write_comparison};
 
 use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
 use crate::console::ci::Github;
@@ -43,6 +46,8 @@ use crate::engine::run::relative_to_cwd;
 
 use crate::campaign::shrink;
 use crate::console::run_options::{format_duration, target_and_plan};
+use exact::Change;
+use focus::Focus;
 
 #[derive(Debug, Args)]
 #[command(after_help = COMPARE_HELP, args = flags_of_run())]
@@ -73,6 +78,13 @@ pub(crate) struct CompareArguments {
     /// version
     #[arg(long, conflicts_with_all = ["a_server_arg", "b_server_arg"], help_heading = "Builds")]
     rolling: bool,
+    /// Use deterministic runs. They measure no speed, but show which changed lines were reached, aim at those, and try
+    /// the stored failures in --runs-dir first
+    #[arg(long, conflicts_with_all = ["measures", "margin", "rolling"], help_heading = "Comparison")]
+    deterministic: bool,
+    /// The change from A to B as a unified diff, if they are not git revisions
+    #[arg(long, value_name = "FILE", requires = "deterministic", help_heading = "Comparison")]
+    diff: Option<PathBuf>,
     /// Metrics to compare in addition to violations, separated by commas [default: all]
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Measure::ALL.map(Measure::name)), value_name = "MEASURES", help_heading = "Comparison")]
     measures: Vec<String>,
@@ -101,8 +113,16 @@ pub(crate) struct CompareArguments {
 }
 
 /// The flags that a run needs in addition to its plan.
-const SETUP: [&str; 7] =
-    ["target", "etcd_reads", "server_arg", "tier", "address_block", "port", "check_budget"];
+const SETUP: [&str; 8] = [
+    "target",
+    "etcd_reads",
+    "server_arg",
+    "tier",
+    "address_block",
+    "port",
+    "check_budget",
+    "line_coverage_path",
+];
 
 /// The flags of `run` that this command also accepts and forwards.
 fn flags_of_run() -> Vec<Arg> {
@@ -110,15 +130,19 @@ fn flags_of_run() -> Vec<Arg> {
         SETUP.contains(&key) || PLAN_FLAGS.contains(&key) && !["seed", "time"].contains(&key)
     };
     let run = RunArguments::augment_args(Command::new("run"));
-    run.get_arguments().filter(|flag| is_taken(flag.get_id().as_str())).cloned().collect()
+    let taken = run.get_arguments().filter(|flag| is_taken(flag.get_id().as_str())).cloned();
+    taken
+        .map(
+            |it| {
+                if it.get_id() == "line_coverage_path" { it.requires("deterministic") } else { it }
+            },
+        )
+        .collect()
 }
 
-/// Shrinking uses the remaining budget, up to this limit or twice the time of the minimum number of
-/// runs, whichever is longer.
+/// Shrinking uses the remaining budget, up to this limit. It is not begun with less than the minimum.
 const SHRINK_MAX: Duration = Duration::from_secs(600);
-/// Shrinking needs time for this many runs: up to three each for the original plan and a smaller
-/// one.
-const SHRINK_RUNS_MIN: u32 = 6;
+const SHRINK_MIN: Duration = Duration::from_secs(10);
 /// The fault-free period at the start of a generated plan. The gaps between faults are too short
 /// for measurements.
 const CALM_MS: u64 = 5_000;
@@ -135,6 +159,8 @@ Examples:
   whitewater compare --a main --b HEAD
   # Two executables, including their maximum throughput
   whitewater compare --a old/server --b new/server --rate 0
+  # A pull request: which changed lines does no run reach?
+  whitewater compare --target store.toml --a main --b HEAD --deterministic
   # Two releases of etcd
   whitewater compare --target etcd --a PATH/etcd --b etcd
   # A rolling upgrade and downgrade under load
@@ -165,6 +191,8 @@ struct Comparison {
     time: Duration,
     start: Instant,
     longest: Duration,
+    /// Set for a deterministic comparison.
+    change: Option<Change>,
 }
 
 enum Plans {
@@ -178,14 +206,23 @@ enum Plans {
 }
 
 impl Plans {
-    fn for_pair(&self, pair: u32, swaps: u32) -> anyhow::Result<Plan> {
+    fn for_pair(&self, pair: u32, swaps: u32, focus: Option<Focus>) -> anyhow::Result<Plan> {
         let rolled = |plan: Plan| if swaps > 0 { plan.rolling(swaps) } else { plan };
         match self {
             Plans::One(plan) => Ok(rolled((**plan).clone())),
             Plans::Generated { from, seed, server } => {
                 let mut from = from.clone();
                 from.set("seed", seed.wrapping_add(u64::from(pair) - 1));
-                Ok(rolled(plan_of(from, server)?).with_quiet_start(CALM_MS))
+                let Some(focus) = focus else {
+                    let is_measured = from.get("deterministic").is_none();
+                    let plan = rolled(plan_of(from, server)?);
+                    return Ok(if is_measured { plan.with_quiet_start(CALM_MS) } else { plan });
+                };
+                from.set("nodes", focus.nodes);
+                let choices: Vec<_> =
+                    focus.choices.iter().map(|(name, value)| format!("{name}={value}")).collect();
+                from.add("choice", choices.iter());
+                Ok(focus.weave_into(plan_of(from, server)?))
             }
         }
     }
@@ -195,13 +232,17 @@ impl Plans {
 fn plan_of(mut given: ExplicitFlags, server: &Path) -> anyhow::Result<Plan> {
     given.set("server", server.display());
     let is_forwarded = |key: &str| {
-        SETUP.contains(&key) || PLAN_FLAGS.contains(&key) || ["plan", "server"].contains(&key)
+        SETUP.contains(&key)
+            || PLAN_FLAGS.contains(&key)
+            || ["plan", "server", "deterministic"].contains(&key)
     };
     let run = flags::arguments(&given.to_args(&flags::RUN, is_forwarded));
     let run = run.map_err(|error| SetupError::Usage(error.to_string()))?;
     let mut plan = target_and_plan(&run)?.1;
     // An older build ignores the election settings, which would make it look faster.
-    if let Some(drawn) = plan.server_settings.as_mut().filter(|_| run.plan.is_none()) {
+    if let Some(drawn) =
+        plan.server_settings.as_mut().filter(|_| run.plan.is_none() && !run.deterministic)
+    {
         drawn.elections = Elections::default();
         let usual = whitewater_target::promises(&run.target, plan.nodes);
         plan.bounds = usual.map(|usual| plan.adjust_bounds(usual));
@@ -233,16 +274,26 @@ pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
                  the upgrade",
         );
     }
-    let ended = child_run::block_on(comparison.execute_all())?;
+    let ended = child_run::block_on(async {
+        match comparison.retry_stored_failures().await? {
+            None => comparison.execute_all().await,
+            interrupted => Ok(interrupted),
+        }
+    })?;
     comparison.end()?;
     if ended.is_none() {
         // The outcome of shrinking does not affect the result.
         child_run::block_on(comparison.shrink())?;
     }
     if comparison.arguments.json {
-        print_json(&serde_json::to_value(&comparison.record)?);
+        let mut result = serde_json::to_value(&comparison.record)?;
+        if let Some(changed) = comparison.changed() {
+            result["changed_lines"] = serde_json::to_value(changed)?;
+        }
+        print_json(&result);
     } else {
-        let text = comparison_text(&comparison.record, terminal::style(false));
+        let text =
+            comparison_text_with(&comparison.record, comparison.changed(), terminal::style(false));
         print(&format!("{text}{}", comparison.links()));
     }
     comparison.report_to_ci();
@@ -253,7 +304,9 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     let CompareArguments { given, runs, margin, .. } = &arguments;
     let runs_dir = std::path::absolute(&arguments.store.runs_dir).context("resolve --runs-dir")?;
     let spawner = Spawner::new().context("start a thread")?;
-    let cache = side::BuildCache::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
+    let mut cache =
+        side::BuildCache::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
+    cache.needs_line_tables = arguments.deterministic;
     // Resolve both names first, so that a typo in the second is reported before the first is built.
     let (a, b) = (cache.find("--a", &arguments.a)?, cache.find("--b", &arguments.b)?);
     let build = |found, name: &String, own: &Vec<String>| -> anyhow::Result<_> {
@@ -272,8 +325,16 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     };
     let swaps = if arguments.rolling { cache.swaps(&a.program, &b.program)? } else { 0 };
     // Report invalid flags before anything runs.
-    let first = plans.for_pair(1, swaps)?;
-    let measures = measures(&arguments.measures, first.workload.rate)?;
+    let first = plans.for_pair(1, swaps, None)?;
+    let change = arguments
+        .deterministic
+        .then(|| Change::new(arguments.diff.as_deref(), &cache.here, [&a, &b]))
+        .transpose()?;
+    let measures = if change.is_some() {
+        Vec::new()
+    } else {
+        measures(&arguments.measures, first.workload.rate)?
+    };
     let started = jiff::Timestamp::now();
     let record = ComparisonRecord {
         schema_version: SCHEMA_VERSION,
@@ -303,7 +364,8 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
         target_files: [described_a, described_b],
         time,
         start: Instant::now(),
-        longest: time,
+        longest: if change.is_some() { Duration::ZERO } else { time },
+        change,
     })
 }
 
@@ -328,7 +390,10 @@ fn command_line(arguments: &CompareArguments, seed: u64, builds: [&ComparedBuild
     let [a, b] = builds.map(|build| build.revision.as_ref().unwrap_or(&build.name));
     given.set("a", a);
     given.set("b", b);
-    given.fill_defaults(&flags, &["runs", "time_budget", "margin"]);
+    given.fill_defaults(
+        &flags,
+        &["runs", "time_budget", "margin"][..3 - usize::from(arguments.deterministic)],
+    );
     if arguments.plan.is_none() {
         given.fill_defaults(&flags, &["time"]);
         given.set("seed", seed);
@@ -354,7 +419,8 @@ impl Comparison {
                     return Ok(Some(Exit::Environment));
                 }
             };
-            let ended = child_run::execute(&self.run_request(pair, side, again)?).await?;
+            let plan = self.plan_file(pair, again)?;
+            let ended = child_run::execute(&self.run_request(&plan, side, again)).await?;
             if ended.interrupted.is_some() {
                 self.record.ended_early = Some("it was interrupted".into());
                 return Ok(ended.interrupted);
@@ -364,19 +430,38 @@ impl Comparison {
                 return Err(usage(format!("could not run {side}: {why}")));
             }
             self.longest = self.longest.max(ended.took);
+            self.change.iter_mut().for_each(|it| it.add_run(&ended));
             self.take(ComparedRun { pair, side, again, ..compared_run(ended, side) })?;
         }
     }
 
-    fn run_request(&self, pair: u32, side: Side, again: bool) -> anyhow::Result<RunRequest> {
-        let (name, build) = (&self.record.name, self.record.build(side));
-        let file = comparison::plan(&self.runs_dir, name, pair);
+    /// The file with the plan of the next run.
+    fn plan_file(&mut self, pair: u32, again: bool) -> anyhow::Result<PathBuf> {
+        let file = comparison::plan(&self.runs_dir, &self.record.name, pair);
         if !file.exists() {
-            let folder = file.parent().unwrap_or(Path::new("."));
-            fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-            write_json(&file, &self.plans.for_pair(pair, self.swaps)?)
-                .with_context(|| format!("write {}", file.display()))?;
+            let focus = self.change.as_mut().and_then(|it| it.focus_for(pair));
+            focus.iter().for_each(|_| {
+                self.report_line(&format!(
+                    "pair {pair} repeats faults and settings that have reached changed lines"
+                ))
+            });
+            write_plan(&file, &self.plans.for_pair(pair, self.swaps, focus)?)?;
         }
+        if !again || self.change.is_none() {
+            return Ok(file);
+        }
+        // The same seed would only repeat the run. Others show whether A has the bug too.
+        let round = self.record.runs.iter().filter(|it| it.again).count() as u64 / 2 + 1;
+        let (plan, other) = (read_plan(&file)?, file.with_extension(format!("{round}.json")));
+        write_plan(&other, &Plan { seed: plan.seed.wrapping_add(round), ..plan }).map(|()| other)
+    }
+
+    fn changed(&self) -> Option<&ChangedLines> {
+        self.change.as_ref().map(|it| &it.lines)
+    }
+
+    fn run_request(&self, file: &Path, side: Side, again: bool) -> RunRequest {
+        let (name, build) = (&self.record.name, self.record.build(side));
         let mut arguments: Vec<OsString> = vec!["--plan".into(), file.into()];
         if self.record.is_rolling {
             let from = self.record.build(Side::A).program.clone();
@@ -390,7 +475,13 @@ impl Comparison {
         let described = self.target_files[described].as_ref();
         let mut given = self.arguments.given.clone();
         described.iter().for_each(|path| given.set("target", path.display()));
-        let setup = given.to_args(&flags::RUN, |key| SETUP.contains(&key));
+        // Only B has the changed lines.
+        let is_covered = self.change.is_some() && side == Side::B;
+        let setup = given.to_args(&flags::RUN, |key| {
+            SETUP.contains(&key) && (is_covered || key != "line_coverage_path")
+        });
+        arguments.extend(self.change.as_ref().map(|_| "--deterministic".into()));
+        arguments.extend(is_covered.then(|| "--line-coverage".into()));
         arguments.extend(setup.into_iter().map(OsString::from));
         arguments.extend(build.arguments.iter().map(|it| format!("--server-arg={it}").into()));
         // A repeated run only checks for violations and contributes no metrics.
@@ -398,7 +489,7 @@ impl Comparison {
         let part =
             Part::Compare { comparison: name.clone(), side: side.to_string().to_lowercase() };
         let runs_dir = self.runs_dir.clone();
-        Ok(RunRequest { arguments, time: self.time, part: Some(part), runs_dir })
+        RunRequest { arguments, time: self.time, part: Some(part), runs_dir }
     }
 
     fn take(&mut self, run: ComparedRun) -> anyhow::Result<()> {
@@ -420,15 +511,16 @@ impl Comparison {
     fn write(&self) -> anyhow::Result<()> {
         let folder = comparison::folder(&self.runs_dir, &self.record.name);
         self.record.write(&self.runs_dir).with_context(|| format!("write {}", folder.display()))?;
+        let changed = self.changed().map(|it| write_json(&folder.join(ChangedLines::FILE), it));
+        changed.transpose().with_context(|| format!("write {}", folder.display()))?;
         Ok(write_comparison(&self.runs_dir, &self.record)?)
     }
 
     /// Uses the remaining time to search for a smaller plan that breaks B.
     async fn shrink(&mut self) -> anyhow::Result<()> {
-        let most = SHRINK_MAX.max(self.longest * SHRINK_RUNS_MIN * 2);
-        let left = self.arguments.time_budget.saturating_sub(self.start.elapsed()).min(most);
+        let left = self.arguments.time_budget.saturating_sub(self.start.elapsed()).min(SHRINK_MAX);
         let is_proven = self.record.judgement.outcome == ComparisonOutcome::BBroken;
-        let has_time = left >= self.longest * SHRINK_RUNS_MIN;
+        let has_time = left >= SHRINK_MIN;
         let Some(folder) = self.failure().filter(|_| is_proven && has_time) else {
             return Ok(());
         };
@@ -442,7 +534,7 @@ impl Comparison {
             .missing
             .iter()
             .for_each(|why| self.report_line(why));
-        // If time ran out early, the smallest plan is still the original one.
+        // An exact run may be its own smallest plan.
         let size = |name| read_plan(&folder.join(name)).ok().map(|plan| plan.size());
         let [own, smallest] = [PLAN, SHRUNK_PLAN].map(size);
         self.record.shrunk = Shrunk::read(&folder).filter(|_| own != smallest);
@@ -480,7 +572,7 @@ impl Comparison {
     fn report_to_ci(&self) {
         let github = Github::from_environment();
         let plain = TerminalStyle { color: false, unicode: true, width: 110 };
-        let text = comparison_text(&self.record, plain);
+        let text = comparison_text_with(&self.record, self.changed(), plain);
         if let Err(error) = github.add(&format!("```\n{text}```\n")) {
             print_error(&format!("warning: could not write the step summary: {error}"));
         }
@@ -490,6 +582,12 @@ impl Comparison {
         let annotation = github.annotations(&[mark]);
         if exit != Exit::Pass && !annotation.is_empty() {
             anstream::eprint!("{annotation}");
+        }
+        for range in self.changed().into_iter().flat_map(unreached_ranges) {
+            anstream::eprint!(
+                "{}",
+                github.warning_at(range.file, range.lines, "No run reached these changed lines.")
+            );
         }
     }
 
@@ -508,6 +606,12 @@ impl Comparison {
             print_error(&format!("[{:7.1}s] {text}", self.start.elapsed().as_secs_f64()));
         }
     }
+}
+
+fn write_plan(file: &Path, plan: &Plan) -> anyhow::Result<()> {
+    let folder = file.parent().unwrap_or(Path::new("."));
+    fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
+    write_json(file, plan).with_context(|| format!("write {}", file.display()))
 }
 
 fn compared_run(ended: RunResult, side: Side) -> ComparedRun {

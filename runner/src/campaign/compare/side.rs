@@ -33,7 +33,9 @@ const BUILT: &str = "built";
 pub(super) struct BuildCache {
     target: String,
     /// The folder in which revisions are resolved: that of the target file, or the current one.
-    here: PathBuf,
+    pub(super) here: PathBuf,
+    /// Whether the bundled server is built for line coverage. A target file's build is up to its author.
+    pub(super) needs_line_tables: bool,
     builds: PathBuf,
     spawner: Spawner,
 }
@@ -82,7 +84,7 @@ impl BuildCache {
             true => file.parent().unwrap_or(Path::new("/")).to_owned(),
             false => std::env::current_dir().unwrap_or_default(),
         };
-        Self { target: target.to_owned(), here, builds, spawner }
+        Self { target: target.to_owned(), here, needs_line_tables: false, builds, spawner }
     }
 
     /// Resolves a name as a file, a git revision or a program on PATH, in that order.
@@ -171,6 +173,12 @@ impl BuildCache {
         }
     }
 
+    /// The argument with which cargo keeps the bundled server's line tables, if they are needed.
+    fn line_tables(&self) -> Option<String> {
+        (self.needs_line_tables && self.target == BUNDLED)
+            .then(|| format!("--config=profile.{}.debug=\"line-tables-only\"", profile()))
+    }
+
     /// A cache key for the build settings.
     fn recipe(&self) -> u32 {
         let described = fs::read(&self.target).unwrap_or_default();
@@ -180,6 +188,7 @@ impl BuildCache {
                 self.here.as_os_str().as_encoded_bytes(),
                 profile().as_bytes(),
                 described.as_slice(),
+                self.line_tables().unwrap_or_default().as_bytes(),
             ]
             .concat(),
         )
@@ -215,7 +224,11 @@ impl BuildCache {
             profile(),
             "--target-dir",
         ];
-        let words = words.into_iter().map(str::to_owned).chain([shared.display().to_string()]);
+        let words = words
+            .into_iter()
+            .map(str::to_owned)
+            .chain([shared.display().to_string()])
+            .chain(self.line_tables());
         let made = shared.join(if profile() == "dev" { "debug" } else { profile() }).join(PROGRAM);
         let built =
             run_build(&self.spawner, &words.collect::<Vec<_>>(), &made, BUILD_WITHIN, &source)

@@ -140,7 +140,7 @@ fn generated_plans_start_with_a_fault_free_period() {
     let arguments = parse("--rate 500").unwrap();
     let (drawn, server) = (plan_of_7(&arguments), PathBuf::from("/bin/true"));
     let plans = Plans::Generated { from: arguments.drawn_from(), seed: 7, server };
-    let plan = plans.for_pair(1, 0).unwrap();
+    let plan = plans.for_pair(1, 0, None).unwrap();
     assert_eq!(plan.time_ms, drawn.time_ms + CALM_MS);
     let begin = |plan: &Plan| plan.faults.iter().map(|it| it.at_ms).collect::<Vec<_>>();
     let later: Vec<u64> = begin(&drawn).iter().map(|at_ms| at_ms + CALM_MS).collect();

@@ -1,0 +1,178 @@
+//! What `compare --deterministic` adds: it tries stored failures first, follows the changed lines, and aims at them.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use whitewater_checker::Verdict;
+use whitewater_checker::internal::{ChangedLines, LineCoverage, MILLISECOND, text_of};
+use whitewater_checker::store::run_folder::comparison::{self, ComparedBuild, ComparedRun, Side};
+use whitewater_checker::store::run_folder::{PLAN, STORED_FAULTS};
+
+use super::focus::Focus;
+use super::{Comparison, Plans, change, compared_run, write_plan};
+use crate::campaign::child_run::{self, RunResult};
+use crate::campaign::nightly::stored_plan;
+use crate::console::exit::{Exit, usage};
+use crate::console::plan_file::read_plan;
+use crate::engine::machine::environment::git;
+use crate::engine::plan::Plan;
+use crate::engine::run::relative_to_cwd;
+
+/// The most stored failures that are tried, so that there is time for new seeds.
+const STORED_MAX: usize = 5;
+
+pub(super) struct Change {
+    pub(super) lines: ChangedLines,
+    /// The files of the repository, as far as they are known.
+    files: BTreeSet<String>,
+    /// What has reached changed lines under faults, and has not been repeated yet.
+    focuses: Vec<Focus>,
+}
+
+impl Change {
+    /// Takes the changed lines from a file, or else from the revisions.
+    pub(super) fn new(
+        diff: Option<&Path>,
+        repository: &Path,
+        [a, b]: [&ComparedBuild; 2],
+    ) -> anyhow::Result<Self> {
+        let (mut lines, mut files) = (ChangedLines::default(), BTreeSet::new());
+        match (diff, a.revision.as_deref().zip(b.revision.as_deref())) {
+            (Some(path), _) => {
+                let wrong = |why: &dyn std::fmt::Display| {
+                    usage(format!("--diff {}: {why}", path.display()))
+                };
+                lines.files = change::parse(&text_of(path).map_err(|it| wrong(&it))?)
+                    .map_err(|it| wrong(&it))?;
+            }
+            (None, Some((a, b))) => {
+                // The user's settings must not change the format.
+                let format = [
+                    "--unified=0",
+                    "--no-color",
+                    "--no-ext-diff",
+                    "--no-textconv",
+                    "--no-relative",
+                    "--find-renames",
+                    "--dst-prefix=b/",
+                ];
+                let diff = git(
+                    repository,
+                    &[&["-c", "core.quotePath=false", "diff"], &format[..], &[a, b]].concat(),
+                )?;
+                lines.files = change::parse(&diff).unwrap_or_default();
+                let tree =
+                    git(repository, &["ls-tree", "-r", "-z", "--name-only", "--full-tree", b])?;
+                files.extend(tree.split('\0').map(str::to_owned));
+            }
+            (None, None) => {
+                lines.missing = Some(
+                    "the builds are not both git revisions; pass their difference as --diff".into(),
+                )
+            }
+        }
+        files.extend(lines.files.keys().cloned());
+        Ok(Self { lines, files, focuses: Vec::new() })
+    }
+
+    pub(super) fn add_run(&mut self, ended: &RunResult) {
+        let Some((folder, record)) = ended.folder.as_deref().zip(ended.record.as_ref()) else {
+            return;
+        };
+        let Some(run) = LineCoverage::read(folder) else { return };
+        let reached = change::add_run(&mut self.lines, &self.files, &run).into_iter();
+        // A time is rounded down to a millisecond.
+        let reached: Vec<_> = reached
+            .map(|(ms, runs)| (record.origin_ns + u64::from(ms + 1) * MILLISECOND, runs))
+            .collect();
+        let faults = STORED_FAULTS.read_leniently(folder, &mut Vec::new());
+        self.focuses.extend(
+            read_plan(&folder.join(PLAN))
+                .ok()
+                .and_then(|plan| Focus::new(&plan, &faults, &reached)),
+        );
+    }
+
+    /// The focus of a new pair. Every second pair goes without while a changed line has not been reached, because only
+    /// other programs and settings can reach it. Otherwise every fourth does.
+    pub(super) fn focus_for(&mut self, pair: u32) -> Option<Focus> {
+        let has_unreached = self.lines.files.values().flatten().any(|it| it.runs == Some(0));
+        if pair % if has_unreached { 2 } else { 4 } == 1 {
+            return None;
+        }
+        let best = (0..self.focuses.len())
+            .max_by(|one, other| self.focuses[*one].worth.total_cmp(&self.focuses[*other].worth))?;
+        Some(self.focuses.swap_remove(best))
+    }
+}
+
+impl Comparison {
+    /// Runs B with the plans of earlier failures. One that breaks B and not A becomes the first pair. The others do not
+    /// count, because a known failure of both would hide a new one. Returns an exit status if a signal arrived.
+    pub(super) async fn retry_stored_failures(&mut self) -> anyhow::Result<Option<Exit>> {
+        if self.change.is_none() || matches!(self.plans, Plans::One(_)) {
+            return Ok(None);
+        }
+        let target = self.plans.for_pair(1, self.swaps, None)?.target.map(|it| it.name);
+        for (signature, file) in stored_failures(&self.runs_dir) {
+            let is_ours = |it: &Plan| it.target.as_ref().map(|it| &it.name) == target.as_ref();
+            let Some(plan) = read_plan(&file).ok().filter(|it| is_ours(it) && self.has_time(4))
+            else {
+                continue;
+            };
+            let b = child_run::execute(&self.run_request(&file, Side::B, true)).await?;
+            let a = match b.verdict() == Some(Verdict::Violation) && b.interrupted.is_none() {
+                true => child_run::execute(&self.run_request(&file, Side::A, true)).await?,
+                false => RunResult::default(),
+            };
+            if let Some(exit) = b.interrupted.or(a.interrupted) {
+                self.record.ended_early = Some("it was interrupted".into());
+                return Ok(Some(exit));
+            }
+            let result = match (b.verdict(), a.verdict()) {
+                (Some(Verdict::Pass), _) => "passes on B",
+                (Some(Verdict::Violation), Some(Verdict::Violation)) => {
+                    "fails on both builds, which does not count against B"
+                }
+                (Some(Verdict::Violation), _) => "fails on B, but not on A",
+                _ => "gave no verdict on B",
+            };
+            let sentence = format!(
+                "The stored failure {signature} ({}) {result}.",
+                relative_to_cwd(&file).display()
+            );
+            self.report_line(&sentence);
+            self.change.iter_mut().for_each(|it| it.add_run(&b));
+            self.change.iter_mut().for_each(|it| it.lines.stored_failures.push(sentence.clone()));
+            if a.verdict().is_some_and(|it| it != Verdict::Violation) {
+                write_plan(&comparison::plan(&self.runs_dir, &self.record.name, 1), &plan)?;
+                self.take(ComparedRun { pair: 1, ..compared_run(a, Side::A) })?;
+                self.take(ComparedRun { pair: 1, ..compared_run(b, Side::B) })?;
+                break;
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The newest stored failure of each signature, with its smallest plan. Those of mutants are left out.
+fn stored_failures(runs_dir: &Path) -> Vec<(String, PathBuf)> {
+    let (lines, mut seen) =
+        (whitewater_reports::run_lines(runs_dir).unwrap_or_default(), BTreeSet::new());
+    let failed = lines
+        .into_iter()
+        .rev()
+        .filter(|it| it.verdict() == Verdict::Violation && it.mutant.is_none());
+    let mut stored: Vec<_> = failed
+        .filter_map(|it| {
+            Some((it.shrunk.is_none(), it.figures.signature?, stored_plan(runs_dir, &it.id)?))
+        })
+        .collect();
+    stored.sort_by_key(|it| it.0);
+    stored
+        .into_iter()
+        .filter(|it| seen.insert(it.1.clone()))
+        .map(|it| (it.1, it.2))
+        .take(STORED_MAX)
+        .collect()
+}

@@ -1,0 +1,96 @@
+//! Spends a comparison's seeds on the change: repeats the sequences and the settings that have reached changed lines.
+
+use whitewater_checker::internal::StoredFault;
+use whitewater_target::choices::Chosen;
+
+use crate::engine::nemesis::PlannedFault;
+use crate::engine::plan::Plan;
+use crate::engine::program::{Sequence, Timeline};
+use crate::engine::rng::SeededRng;
+use crate::engine::timing::Timing;
+
+/// The part of a run that has reached changed lines.
+#[derive(Clone, Debug)]
+pub(super) struct Focus {
+    pub(super) nodes: u32,
+    pub(super) choices: Chosen,
+    /// Sequences, and the faults outside them as sequences of one statement.
+    sequences: Vec<Sequence>,
+    /// The sum of its lines, each divided by the number of runs that had reached it.
+    pub(super) worth: f64,
+}
+
+impl Focus {
+    /// `reached` has the time of each changed line, and the number of its runs. `None` if no fault led to one.
+    pub(super) fn new(plan: &Plan, faults: &[StoredFault], reached: &[(u64, u32)]) -> Option<Self> {
+        let last_before = |at_ns: u64| {
+            let begun = faults.iter().filter(|it| it.started_at_ns.is_some_and(|it| it <= at_ns));
+            let id = begun.max_by_key(|it| it.started_at_ns)?.planned_id();
+            plan.faults.iter().find(|it| it.id == id)
+        };
+        let mut sequences: Vec<Sequence> = Vec::new();
+        for fault in reached.iter().filter_map(|it| last_before(it.0)) {
+            let number = |it: &PlannedFault| it.stage.as_ref().map(|stage| stage.sequence);
+            let own = plan.faults.iter().filter(|it| {
+                it.id == fault.id || number(it).is_some() && number(it) == number(fault)
+            });
+            let mut faults: Vec<_> = own.cloned().collect();
+            faults.sort_by_key(PlannedFault::stage_number);
+            let sequence = Sequence::from(faults);
+            if !sequences.contains(&sequence) {
+                sequences.push(sequence);
+            }
+        }
+        let worth = reached.iter().map(|it| 1.0 / f64::from(it.1)).sum();
+        (!sequences.is_empty()).then(|| Self {
+            nodes: plan.nodes,
+            choices: plan.choices.clone(),
+            sequences,
+            worth,
+        })
+    }
+
+    /// Puts one of its sequences before each of the plan's own, with new random choices, as far as the time allows.
+    pub(super) fn weave_into(&self, mut plan: Plan) -> Plan {
+        let (staged, timed): (Vec<_>, Vec<_>) =
+            plan.faults.iter().cloned().partition(|it| it.stage.is_some());
+        let mut timeline =
+            Timeline::starting_at(staged.first().map_or(plan.time_ms / 2, |it| it.at_ms));
+        let mut own: Vec<Sequence> = Vec::new();
+        for fault in staged {
+            let number = fault.stage.as_ref().map_or(0, |it| it.sequence) as usize;
+            own.resize_with(own.len().max(number + 1), Sequence::default);
+            own[number].faults.push(fault);
+        }
+        own.retain(|it| !it.faults.is_empty());
+        own.iter_mut().for_each(|it| it.faults.sort_by_key(PlannedFault::stage_number));
+        let (rng, mut chains) = (&mut SeededRng::new(plan.seed, 0), Sequence::chains(&own));
+        while timeline.at_ms < plan.time_ms {
+            let mut focus = self.sequences[rng.index(self.sequences.len())].clone();
+            for fault in &mut focus.faults {
+                (fault.pick, fault.optional) = (rng.below(crate::engine::nemesis::PICK_END), true);
+            }
+            timeline.push(focus, Timing::default());
+            chains
+                .next()
+                .into_iter()
+                .flatten()
+                .for_each(|it| timeline.push(it.clone(), Timing::default()));
+        }
+        let before = std::mem::replace(&mut plan.faults, timeline.merged(timed));
+        plan.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+        let families = plan
+            .faults
+            .iter()
+            .filter_map(|it| Some(crate::engine::nemesis::find(&it.fault)?.0.name.to_owned()));
+        for family in families.collect::<Vec<_>>() {
+            if !plan.families.contains(&family) && !plan.extras.contains(&family) {
+                plan.extras.push(family);
+            }
+        }
+        if plan.validate().is_err() {
+            plan.faults = before;
+        }
+        plan
+    }
+}
