@@ -47,6 +47,7 @@ const CONDITIONAL: &[(i64, u32, Test)] = &[
     (SYS_fcntl, 1, Test::Is(15)),
     (SYS_mmap, 2, Test::Is(PROT_READ | PROT_EXEC)),
     (SYS_rt_sigaction, 0, Test::Is(SIGSEGV)),
+    (SYS_rt_sigaction, 0, Test::Is(libc::SIGTRAP)),
     (SYS_prctl, 0, Test::Is(CONTROL)),
 ];
 #[rustfmt::skip]

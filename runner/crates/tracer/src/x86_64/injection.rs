@@ -76,19 +76,17 @@ impl Tracer<'_> {
         Ok(result)
     }
 
-    /// If an emulated instruction raises SIGSEGV while that is blocked, the kernel unblocks it and removes its handler.
-    pub(super) fn restore_segv_handler(&mut self, thread: &Thread) -> Result<(), Error> {
-        let (Some(action), segv) =
-            (thread.process.segv_action.get(), SignalSets::bit(libc::SIGSEGV))
-        else {
+    /// If an emulated instruction or a breakpoint raises a signal that is blocked, the kernel unblocks it and removes its handler.
+    pub(super) fn restore_handler(&mut self, thread: &Thread, signal: i32) -> Result<(), Error> {
+        let Some(action) = thread.process.actions.borrow().get(&signal).copied() else {
             return Ok(());
         };
-        if SignalSets::of(thread.id).caught & segv != 0 {
+        if SignalSets::of(thread.id).caught & SignalSets::bit(signal) != 0 {
             return Ok(());
         }
         let mask = kernel::change_signal_mask(thread.id, |_| !0)?;
         thread.write_words(thread.scratch(), action)?;
-        let call = registers_for(thread, -1, &[libc::SIGSEGV as u64, thread.scratch(), 0, 8]);
+        let call = registers_for(thread, -1, &[signal as u64, thread.scratch(), 0, 8]);
         ptrace::setregs(
             thread.id,
             user_regs_struct {
@@ -99,7 +97,7 @@ impl Tracer<'_> {
         )?;
         self.run_until(thread, SECCOMP_STOP)?;
         self.execute(thread)?;
-        kernel::change_signal_mask(thread.id, |_| mask | segv)?;
+        kernel::change_signal_mask(thread.id, |_| mask | SignalSets::bit(signal))?;
         Ok(thread.store_registers()?)
     }
 }

@@ -42,7 +42,7 @@ impl Tracer<'_> {
         self.threads.retain(|other| other.process.id != process.id);
         self.wake_all(Awaited::Vfork(process.id));
         self.timers.retain(|id, _| !matches!(id, TimerId::Posix(owner, _) if *owner == process.id));
-        process.segv_action.take();
+        process.actions.take();
         if process.parent == Some(self.root) {
             let log = process.describe(2);
             let file = if log.starts_with(FOLDER) {

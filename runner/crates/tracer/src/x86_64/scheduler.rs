@@ -250,7 +250,7 @@ impl Tracer<'_> {
                 if event.status != libc::SIGSEGV || !instructions::emulate(thread, self.now)? {
                     thread.signal = event.status;
                 } else {
-                    self.restore_segv_handler(thread)?;
+                    self.restore_handler(thread, libc::SIGSEGV)?;
                 }
             }
         }

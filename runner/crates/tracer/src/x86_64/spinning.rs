@@ -75,6 +75,7 @@ impl Tracer<'_> {
             let event = self.watch(thread.id, &thread.process, &mut watchdog)?;
             let is_trap = !event.has_exited && event.status == libc::SIGTRAP;
             if is_trap && self.coverage.on_trap(thread, self.vdso.now())? {
+                self.restore_handler(thread, libc::SIGTRAP)?;
                 may_spin = false;
                 continue;
             }

@@ -41,8 +41,8 @@ pub(super) struct Process {
     pub(super) has_signalfd: Cell<bool>,
     /// Whether it may get SIGIO, which no intercepted call announces.
     pub(super) has_async_io: Cell<bool>,
-    /// Its `sigaction` for SIGSEGV, if that has a handler.
-    pub(super) segv_action: Cell<Option<[i64; 4]>>,
+    /// Its `sigaction` for SIGSEGV and for SIGTRAP, if they have a handler.
+    pub(super) actions: RefCell<std::collections::BTreeMap<i32, [i64; 4]>>,
     /// The virtual time in which its threads have run.
     pub(super) cpu_time: Cell<i64>,
     pub(super) stalled_until: Cell<i64>,
@@ -72,7 +72,7 @@ impl Process {
             has_async_io: Cell::default(),
             has_file_filter: parent.map(|it| it.has_file_filter.clone()).unwrap_or_default(),
             wall_offset,
-            segv_action: parent.map(|it| it.segv_action.clone()).unwrap_or_default(),
+            actions: parent.map(|it| it.actions.clone()).unwrap_or_default(),
             cpu_time: Cell::default(),
             stalled_until: Cell::default(),
             next_stall: Cell::default(),

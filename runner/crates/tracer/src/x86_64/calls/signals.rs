@@ -33,9 +33,11 @@ pub(super) fn note_setup(thread: &mut Thread) -> Handled {
         // The root only uses this to have its children killed with it.
         SYS_fcntl => process.has_async_io.set(!process.is_root()),
         SYS_rt_sigaction if action == 0 => {}
-        SYS_rt_sigaction => process
-            .segv_action
-            .set(Some(thread.words(action)?).filter(|it| it[0] as usize > SIG_IGN)),
+        SYS_rt_sigaction => {
+            let mut actions = process.actions.borrow_mut();
+            actions.insert(thread.arguments()[0] as i32, thread.words(action)?);
+            actions.retain(|_, it| it[0] as usize > SIG_IGN);
+        }
         _ => {
             process.has_signalfd.set(true);
             process.epolls.take();
