@@ -17,6 +17,7 @@ use crate::console::flags::{
 };
 use crate::console::invocation::program;
 use crate::console::plan_file::{read_plan, read_program};
+use crate::console::progress::print_error;
 use crate::engine::error::reason;
 use crate::engine::nemesis::{Requirement, family};
 use crate::engine::plan::for_target::{check_fits, complete_plan, generate_plan, random_seed};
@@ -129,6 +130,14 @@ pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<d
         Some(path) => read_plan(path)?,
         None => generate_plan(&options, &*target, arguments.seed.unwrap_or_else(random_seed))?,
     };
+    if let Some(own) = plan.target.as_ref().filter(|_| arguments.plan.is_some())
+        && arguments.given.get("target").is_none()
+    {
+        print_error(&format!(
+            "warning: the plan was made for the target `{}`, but without --target it tests the bundled server",
+            own.name.escape_debug()
+        ));
+    }
     let plan = complete_plan(plan, &options, &*target)?;
     Ok((target, plan))
 }
