@@ -385,7 +385,8 @@ mod tests {
         --a --a-server-arg --absent --b --b-server-arg --client-address --cluster-id --config --covered \
         --data-dir --endpoints --enter --expect --export --initial --journal --junit --known --merge \
         --night --other-server --peer --plan --profile --program --report --runs-dir --server \
-        --server-arg --target --tls-ca --tls-cert --tls-key --token --trace";
+        --server-arg --target --tls-ca --tls-cert --tls-key --token --trace \
+        --diff --line-coverage-path --signature";
 
     #[test]
     fn every_flag_with_a_bad_value_is_named_with_the_value_and_what_was_expected() {

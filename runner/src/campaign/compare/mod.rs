@@ -492,7 +492,11 @@ impl Comparison {
         RunRequest { arguments, time: self.time, part: Some(part), runs_dir }
     }
 
-    fn take(&mut self, run: ComparedRun) -> anyhow::Result<()> {
+    fn take(&mut self, mut run: ComparedRun) -> anyhow::Result<()> {
+        if self.change.is_some() {
+            // Virtual time says nothing about speed.
+            run.measured = Measured::default();
+        }
         self.record.runs.push(run);
         self.record.judgement = evaluate(&self.record);
         self.write()?;
@@ -529,7 +533,7 @@ impl Comparison {
             "B has a violation; searching for a smaller plan for up to {budget}"
         ));
         // The result is still reported if shrinking is interrupted.
-        let looked = shrink::after_run(&folder, None, left, false, Verbosity::SILENT).await;
+        let looked = shrink::after_run(&folder, left, Verbosity::SILENT).await;
         FollowUp::from_result(looked, "shrink")
             .missing
             .iter()

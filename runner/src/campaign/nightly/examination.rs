@@ -11,7 +11,6 @@ use super::plan::Examination;
 use crate::campaign::child_run::FollowUp;
 use crate::campaign::{replay, shrink};
 use crate::console::exit::Exit;
-use crate::console::progress::Verbosity;
 
 /// Returns an exit status if a signal arrived.
 pub(super) async fn examine(
@@ -21,9 +20,7 @@ pub(super) async fn examine(
 ) -> Result<Investigation, Exit> {
     let began = Instant::now();
     let shrink = async |time, deterministic| {
-        let result =
-            shrink::after_run(folder, Some(signature), time, deterministic, Verbosity::SILENT)
-                .await;
+        let result = shrink::in_campaign(folder, signature, time, deterministic).await;
         let result = FollowUp::from_result(result, "shrink");
         result.interrupted().map_or(Ok(result), Err)
     };

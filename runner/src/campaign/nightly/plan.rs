@@ -189,8 +189,8 @@ impl CampaignPlan {
         runs.extend(more);
     }
 
-    /// The budget for one of `open` failures, which `run` has found. It is shrunk for a quarter of the remaining
-    /// time, so that no failure uses it all. If no more runs will start, the failures share all that is left.
+    /// The budget for one of `open` failures, which `run` has found. New seeds count as one more, so that no failure
+    /// uses all the remaining time. If no more runs will start, the failures share all that is left.
     pub(crate) fn examination(
         &self,
         run: &CampaignRun,
@@ -199,9 +199,9 @@ impl CampaignPlan {
         is_last: bool,
     ) -> Option<Examination> {
         let left = self.time_budget.saturating_sub(spent);
-        let share = left / if is_last { open } else { 4 };
+        let share = left / (open + u32::from(!is_last));
         let shrink = share.min(SHRINK_MAX);
-        let spare = if is_last { share - shrink } else { share };
+        let spare = if is_last { share - shrink } else { share / 2 };
         let takes = self.estimated_time(run).as_secs().max(1);
         let replays = (spare.as_secs() / takes).min(REPLAYS_MAX.into()) as u32;
         (shrink >= SHRINK_MIN).then_some(Examination { replays, shrink })
@@ -521,9 +521,9 @@ mod tests {
             let budget = agenda.examination(run, 2, Duration::from_secs(spent), is_last)?;
             Some((budget.replays, budget.shrink.as_secs()))
         };
-        // A quarter of the 600 s is for replays of 28 s each, and another quarter for shrinking.
-        assert_eq!(of(0, false), Some((5, 150)));
-        assert_eq!(of(570, false), None, "no time for a run or two");
+        // Each of two failures gets a third of the 600 s for shrinking, and half of that for replays of 28 s each.
+        assert_eq!(of(0, false), Some((3, 200)));
+        assert_eq!(of(575, false), None, "no time for a run or two");
         assert_eq!(of(570, true), Some((0, 15)), "the time that no run fits into is used too");
     }
 

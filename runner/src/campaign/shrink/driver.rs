@@ -28,6 +28,10 @@ use crate::engine::plan::Plan;
 use crate::engine::store::RunFolder;
 use crate::sim;
 
+/// A person can read a plan with this many faults at a glance.
+const SMALL_FAULTS: usize = 3;
+/// The time for the likeliest edits of such a plan, if other work is waiting.
+const AFTER_SMALL: Duration = Duration::from_secs(20);
 /// The search stops after this many consecutive runs that could not be executed, which indicates a
 /// problem with the machine.
 const FAILED_MAX: u32 = 3;
@@ -133,12 +137,24 @@ pub(super) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    pub(super) async fn drive(&mut self, budget: Duration) -> anyhow::Result<End> {
+    /// With `ends_when_small`, a small plan reduces the budget.
+    pub(super) async fn drive(
+        &mut self,
+        budget: &mut Duration,
+        ends_when_small: bool,
+    ) -> anyhow::Result<End> {
         let mode = self.state.mode;
         let jobs = if mode == Mode::RealTime { cores() / CORES_IN_REAL_TIME } else { cores() };
         let (mut running, mut end) = (Vec::<Running<'a>>::new(), None);
         loop {
-            if end.is_none() && self.begun.elapsed() >= budget {
+            let search = &self.state.search;
+            if ends_when_small
+                && search.rate.is_some()
+                && search.smallest.size().faults <= SMALL_FAULTS
+            {
+                *budget = (*budget).min(self.begun.elapsed() + AFTER_SMALL);
+            }
+            if end.is_none() && self.begun.elapsed() >= *budget {
                 end = Some(End::Budget);
             }
             while end.is_none() && running.len() < jobs.max(1) as usize {

@@ -68,6 +68,8 @@ pub(crate) struct ShrinkArguments {
     /// Print one JSON object per tested plan on stdout, then a summary object
     #[arg(long)]
     json: bool,
+    #[arg(skip)]
+    ends_when_small: bool,
 }
 
 const EXAMPLES: &str = "\
@@ -85,25 +87,44 @@ pub(crate) fn run(arguments: &ShrinkArguments) -> anyhow::Result<Exit> {
     Ok(child_run::block_on(shrink(arguments, Verbosity::new(arguments.json)))?.exit)
 }
 
-/// Shrinks the plan of a run that has just failed. `signature` and `deterministic` are the flags of those names.
+impl ShrinkArguments {
+    fn new(folder: &Path, budget: Duration) -> Self {
+        ShrinkArguments {
+            run: folder.display().to_string(),
+            budget,
+            signature: None,
+            deterministic: false,
+            min_hits: None,
+            anew: false,
+            store: StoreArguments::containing(folder),
+            json: false,
+            ends_when_small: false,
+        }
+    }
+}
+
+/// Shrinks the plan of a run that has just failed.
 pub(crate) async fn after_run(
     folder: &Path,
-    signature: Option<&str>,
     budget: Duration,
-    deterministic: bool,
     verbosity: Verbosity,
 ) -> anyhow::Result<FollowUp> {
-    let arguments = ShrinkArguments {
-        run: folder.display().to_string(),
-        budget,
-        signature: signature.map(Into::into),
-        deterministic,
-        min_hits: None,
-        anew: false,
-        store: StoreArguments::containing(folder),
-        json: false,
-    };
-    shrink(&arguments, verbosity).await
+    shrink(&ShrinkArguments::new(folder, budget), verbosity).await
+}
+
+/// Shrinks one of a campaign's failures. The others need time too, so a small plan ends the search soon.
+pub(crate) async fn in_campaign(
+    folder: &Path,
+    signature: &str,
+    budget: Duration,
+    deterministic: bool,
+) -> anyhow::Result<FollowUp> {
+    let (signature, usual) = (Some(signature.into()), ShrinkArguments::new(folder, budget));
+    shrink(
+        &ShrinkArguments { signature, deterministic, ends_when_small: true, ..usual },
+        Verbosity::SILENT,
+    )
+    .await
 }
 
 async fn shrink(arguments: &ShrinkArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
@@ -129,9 +150,10 @@ async fn shrink(arguments: &ShrinkArguments, verbosity: Verbosity) -> anyhow::Re
         failed: 0,
         has_restarted: false,
     };
-    let end = driver.drive(arguments.budget).await?;
+    let mut budget = arguments.budget;
+    let end = driver.drive(&mut budget, arguments.ends_when_small).await?;
     let Driver { state, runs, .. } = driver;
-    Conclusion { original, folder, state, end, runs, budget: arguments.budget, verbosity }.report()
+    Conclusion { original, folder, state, end, runs, budget, verbosity }.report()
 }
 
 /// The signature of a crash includes its message, because the smaller plan of another crash would explain nothing.

@@ -58,8 +58,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
     line.iter().for_each(|line| print_error(line));
     let Some(budget) = arguments.shrink.filter(|_| has_failed) else { return Ok(exit) };
     // Shrinking does not change the run's exit status.
-    let shrinking =
-        shrink::after_run(&folder.path, None, budget, false, Verbosity::new(arguments.json));
+    let shrinking = shrink::after_run(&folder.path, budget, Verbosity::new(arguments.json));
     Ok(child_run::block_on(shrinking)?.interrupted().unwrap_or(exit))
 }
 
