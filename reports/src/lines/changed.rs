@@ -2,14 +2,15 @@
 
 use whitewater_checker::internal::{ChangedLine, ChangedLines};
 
-use super::section::source_line;
+use super::section::{EXTENSIONS, source_line};
 use crate::format::html::{self, Html, code, each, prose, tag, text};
-use crate::format::words::{beyond, counted, thousands};
+use crate::format::words::{beyond, counted, shortened, thousands};
 
 /// The most source lines on the page.
 const LINES_MAX: usize = 3_000;
 /// The most ranges in a summary. GitHub also shows only ten warnings for each step.
 const RANGES_MAX: usize = 10;
+const NAMES_CHARS_MAX: usize = 400;
 
 /// Changed lines with code that no run reached. Lines without code do not interrupt them.
 #[derive(Debug, PartialEq, Eq)]
@@ -56,6 +57,7 @@ pub(crate) fn sentence(changed: &ChangedLines) -> String {
     match &changed.missing {
         Some(why) => format!("It is not known whether the change has run: {why}."),
         None if changed.runs == 0 => "No run of B has recorded its lines yet.".to_owned(),
+        None if reached + unreached + without == 0 => "The change adds no line.".to_owned(),
         None if reached + unreached == 0 => format!(
             "None of the {} has code in the covered part of the server.",
             counted(without, "changed line")
@@ -68,6 +70,23 @@ pub(crate) fn sentence(changed: &ChangedLines) -> String {
     }
 }
 
+/// Names the source files about whose changes the counts say nothing.
+fn left_out(changed: &ChangedLines) -> Option<String> {
+    let is_source = |path: &str| path.rsplit_once('.').is_some_and(|it| EXTENSIONS.contains(&it.1));
+    let files = changed
+        .files
+        .iter()
+        .filter(|(path, lines)| is_source(path) && lines.iter().all(|it| it.runs.is_none()));
+    let files: Vec<&str> = files.map(|it| it.0.as_str()).collect();
+    (changed.runs > 0 && !files.is_empty()).then(|| {
+        format!(
+            "Nothing is known about the changes in {}: {}. They have no code, are not part of the server, or are outside the covered paths (see `--line-coverage-path`).",
+            counted(files.len() as u64, "source file"),
+            shortened(&files.join(", "), NAMES_CHARS_MAX),
+        )
+    })
+}
+
 /// The lines of a summary.
 pub(crate) fn summary(changed: &ChangedLines) -> Vec<String> {
     let range = |Unreached { file, lines: (first, last), .. }| match first == last {
@@ -78,6 +97,7 @@ pub(crate) fn summary(changed: &ChangedLines) -> Vec<String> {
     [sentence(changed)]
         .into_iter()
         .chain(ranges)
+        .chain(left_out(changed))
         .chain(changed.stored_failures.iter().cloned())
         .collect()
 }
@@ -113,7 +133,11 @@ pub(crate) fn section(changed: &ChangedLines) -> Html {
             }
         };
     let files: Html = files.into_iter().filter(|_| changed.runs > 0).map(&mut file).collect();
-    let stored = changed.stored_failures.iter().map(|it| tag("p", it)).collect();
+    let stored = left_out(changed)
+        .iter()
+        .chain(&changed.stored_failures)
+        .map(|it| tag("p", prose(it)))
+        .collect();
     let note = "unmarked lines have no code in the executable: comments, declarations, or code that was optimized away";
     html::section(
         "lines",
@@ -150,6 +174,11 @@ mod tests {
             "not reached: a.rs:9",
         ];
         assert_eq!(summary(&changed), expected);
+        let mut more = changed.clone();
+        for path in ["vendor/v.c", "README.md"] {
+            more.files.insert(path.into(), vec![ChangedLine::default()]);
+        }
+        assert!(summary(&more)[3].contains("changes in 1 source file: vendor/v.c."));
         let page = section(&changed).into_string();
         assert!(page.contains("1 reached, 3 not reached, 3 without code") && !page.contains("<x>"));
     }

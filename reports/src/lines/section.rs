@@ -16,7 +16,8 @@ const SOURCE_LINES_MAX: usize = 40;
 const LINE_CHARS_MAX: usize = 200;
 const SOURCE_BYTES_MAX: u64 = 10 << 20;
 /// An executable may name any path, and only source code belongs into a report.
-const EXTENSIONS: [&str; 10] = ["rs", "go", "c", "cc", "cpp", "cxx", "h", "hh", "hpp", "hxx"];
+pub(super) const EXTENSIONS: [&str; 10] =
+    ["rs", "go", "c", "cc", "cpp", "cxx", "h", "hh", "hpp", "hxx"];
 
 pub(crate) fn section(lines: &Lines) -> Html {
     let list = |title: &str, reach, open_max| {
@@ -55,8 +56,9 @@ fn block(lines: &Lines, block: &Block<'_>, reach: Reach, is_open: bool) -> Html 
         block.function.map(str::to_owned),
         Some(counted(block.lines.len() as u64, "line")),
     ]);
+    let end = if first == last { String::new() } else { format!("–{last}") };
     let summary =
-        [code(&format!("{}:{first}–{last}", block.file)), text(" "), tag("span.muted", about)];
+        [code(&format!("{}:{first}{end}", block.file)), text(" "), tag("span.muted", about)];
     let Some(source) = source(Path::new(block.file), lines.first.built_at) else {
         return tag("div.block", summary);
     };
@@ -112,7 +114,7 @@ mod tests {
             section(&Lines::merge([run]).unwrap()).into_string()
         };
         assert!(page("a.go", u64::MAX).contains("<span class=\"unreached\">✕    2  &lt;b&gt;two"));
-        assert!(page("a.go", 1).contains("a.go:2–2") && !page("a.go", 1).contains("two"));
+        assert!(page("a.go", 1).contains("a.go:2<") && !page("a.go", 1).contains("two"));
         assert!(!page("id_rsa", u64::MAX).contains("two"));
     }
 }

@@ -65,7 +65,8 @@ impl<'a> GoProgram<'a> {
 
     pub(crate) fn is_own(&self, path: &str) -> bool {
         let is_standard = !self.standard.is_empty() && path.starts_with(self.standard);
-        let is_generated = path.ends_with(".pb.go") || path.ends_with(".pb.gw.go");
+        let is_generated =
+            path.ends_with(".pb.go") || path.ends_with(".pb.gw.go") || path.contains("_cgo_");
         let own = repository(path);
         !is_standard && !is_generated && (own == self.repository || own.is_some_and(is_consensus))
     }

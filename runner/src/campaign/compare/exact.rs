@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::{ChangedLines, LineCoverage, MILLISECOND, text_of};
+use whitewater_checker::internal::{
+    ChangedLines, LineCoverage, MILLISECOND, text_of, violation_signatures,
+};
 use whitewater_checker::store::run_folder::comparison::{self, ComparedBuild, ComparedRun, Side};
 use whitewater_checker::store::run_folder::{PLAN, STORED_FAULTS};
 
+use super::change::KnownFiles;
 use super::focus::Focus;
 use super::{Comparison, Plans, change, compared_run, write_plan};
 use crate::campaign::child_run::{self, RunResult};
@@ -23,8 +26,7 @@ const STORED_MAX: usize = 5;
 
 pub(super) struct Change {
     pub(super) lines: ChangedLines,
-    /// The files of the repository, as far as they are known.
-    files: BTreeSet<String>,
+    files: KnownFiles,
     /// What has reached changed lines under faults, and has not been repeated yet.
     focuses: Vec<Focus>,
 }
@@ -36,7 +38,7 @@ impl Change {
         repository: &Path,
         [a, b]: [&ComparedBuild; 2],
     ) -> anyhow::Result<Self> {
-        let (mut lines, mut files) = (ChangedLines::default(), BTreeSet::new());
+        let (mut lines, mut files) = (ChangedLines::default(), KnownFiles::default());
         match (diff, a.revision.as_deref().zip(b.revision.as_deref())) {
             (Some(path), _) => {
                 let wrong = |why: &dyn std::fmt::Display| {
@@ -63,7 +65,10 @@ impl Change {
                 lines.files = change::parse(&diff).unwrap_or_default();
                 let tree =
                     git(repository, &["ls-tree", "-r", "-z", "--name-only", "--full-tree", b])?;
-                files.extend(tree.split('\0').map(str::to_owned));
+                files = KnownFiles {
+                    paths: tree.split('\0').map(str::to_owned).collect(),
+                    is_complete: true,
+                };
             }
             (None, None) => {
                 lines.missing = Some(
@@ -71,7 +76,7 @@ impl Change {
                 )
             }
         }
-        files.extend(lines.files.keys().cloned());
+        files.paths.extend(lines.files.keys().cloned());
         Ok(Self { lines, files, focuses: Vec::new() })
     }
 
@@ -79,7 +84,23 @@ impl Change {
         let Some((folder, record)) = ended.folder.as_deref().zip(ended.record.as_ref()) else {
             return;
         };
-        let Some(run) = LineCoverage::read(folder) else { return };
+        let Some(mut run) = LineCoverage::read(folder) else { return };
+        // A file that was compiled through a link has another path in the repository.
+        let resolved = |path: String| {
+            let real = Some(Path::new(&path))
+                .filter(|it| it.is_absolute())
+                .and_then(|it| it.canonicalize().ok());
+            real.map_or(path, |it| it.display().to_string())
+        };
+        run.files = std::mem::take(&mut run.files)
+            .into_iter()
+            .map(|(path, it)| (resolved(path), it))
+            .collect();
+        // A diff names only the changed files. The current folder is likely to have the others.
+        for path in run.files.keys().filter(|_| !self.files.is_complete) {
+            let ends = path.match_indices('/').map(|it| &path[it.0 + 1..]);
+            self.files.paths.extend(ends.filter(|it| Path::new(it).is_file()).map(str::to_owned));
+        }
         let reached = change::add_run(&mut self.lines, &self.files, &run).into_iter();
         // A time is rounded down to a millisecond.
         let reached: Vec<_> = reached
@@ -107,7 +128,7 @@ impl Change {
 }
 
 impl Comparison {
-    /// Runs B with the plans of earlier failures. One that breaks B and not A becomes the first pair. The others do not
+    /// Runs B with the plans of earlier failures. One with a violation that only B has becomes the first pair. The others do not
     /// count, because a known failure of both would hide a new one. Returns an exit status if a signal arrived.
     pub(super) async fn retry_stored_failures(&mut self) -> anyhow::Result<Option<Exit>> {
         if self.change.is_none() || matches!(self.plans, Plans::One(_)) {
@@ -129,8 +150,11 @@ impl Comparison {
                 self.record.ended_early = Some("it was interrupted".into());
                 return Ok(Some(exit));
             }
+            // A fix may turn a crash into a loss of data.
+            let is_new = a.verdict().is_some() && !signatures(&b).is_subset(&signatures(&a));
             let result = match (b.verdict(), a.verdict()) {
                 (Some(Verdict::Pass), _) => "passes on B",
+                (_, Some(Verdict::Violation)) if is_new => "fails on B in another way than on A",
                 (Some(Verdict::Violation), Some(Verdict::Violation)) => {
                     "fails on both builds, which does not count against B"
                 }
@@ -144,7 +168,7 @@ impl Comparison {
             self.report_line(&sentence);
             self.change.iter_mut().for_each(|it| it.add_run(&b));
             self.change.iter_mut().for_each(|it| it.lines.stored_failures.push(sentence.clone()));
-            if a.verdict().is_some_and(|it| it != Verdict::Violation) {
+            if is_new {
                 write_plan(&comparison::plan(&self.runs_dir, &self.record.name, 1), &plan)?;
                 self.take(ComparedRun { pair: 1, ..compared_run(a, Side::A) })?;
                 self.take(ComparedRun { pair: 1, ..compared_run(b, Side::B) })?;
@@ -153,6 +177,10 @@ impl Comparison {
         }
         Ok(None)
     }
+}
+
+fn signatures(run: &RunResult) -> BTreeSet<String> {
+    run.record.iter().flat_map(|it| violation_signatures(&it.analysis)).collect()
 }
 
 /// The newest stored failure of each signature, with its smallest plan. Those of mutants are left out.
