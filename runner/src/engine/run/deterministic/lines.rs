@@ -17,6 +17,15 @@ use crate::engine::store::RunFolder;
 /// The folder of the bundled server. The rest of this executable never runs in a node.
 const OWN_SERVER: &str = "/server/";
 
+const INTERPRETER: &str = "is an interpreter; use the coverage tool of the server's language";
+
+/// Some builds of these have line tables, but those say nothing about the server.
+fn is_interpreter(program: &Path) -> bool {
+    let name = program.file_name().unwrap_or_default().to_string_lossy();
+    let name = name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
+    ["python", "pypy", "java", "ruby", "beam.smp"].contains(&name)
+}
+
 /// A program's lines and its digest, or why it has none.
 type Table = Result<(LineTable, String), String>;
 
@@ -37,6 +46,9 @@ impl Programs {
         let paths = if is_own { &[OWN_SERVER.to_owned()][..] } else { &self.paths };
         let table = fs::read(&program)
             .map_err(|error| format!("cannot be read: {error}"))
+            .and_then(|bytes| {
+                if is_interpreter(&program) { Err(INTERPRETER.to_owned()) } else { Ok(bytes) }
+            })
             .and_then(|bytes| {
                 let table = whitewater_lines::read(&bytes, paths).map_err(|error| match error {
                     // Rust's standard library always has line tables.
