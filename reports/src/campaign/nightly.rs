@@ -146,6 +146,11 @@ impl<'a> Night<'a> {
         examined
             .missing
             .retain(|it| failure.search.as_ref().is_none_or(|ending| !it.ends_with(ending)));
+        let listed = self.problems();
+        examined.others.retain(|other| {
+            let signature = other.split(": ").next().unwrap_or(other);
+            !listed.iter().any(|it| is_covered(signature, &it.failure.signature))
+        });
         let commits = runs.iter().map(|it| &it.ended.commits).find(|it| !it.is_empty());
         let commits = commits.map(|it| format!("commits since the last pass: {}", it.join("; ")));
         let exact = leading()
@@ -158,9 +163,9 @@ impl<'a> Night<'a> {
             .relations()
             .chain(beside)
             .chain(commits)
-            .chain(plan)
             .chain(found(&examined))
             .chain(exact)
+            .chain(plan)
             .collect()
     }
 

@@ -217,7 +217,8 @@ fn top(
         Html::from([prose(&item.explanation), report.into(), since.into()])
     };
     let first = Some(&news.first).filter(|_| headline.is_none());
-    let also = headline.iter().map(|_| &news.first).chain(&news.also).map(|item| {
+    let also = headline.iter().map(|_| &news.first).chain(&news.also);
+    let also = also.filter(|it| headline.is_none() || it.adds_to_failures()).map(|item| {
         let shown = item.mark.shown(false);
         let sign = tag(&format!("span.mark.{}", shown.tone), shown.sign);
         let headline = tag("b", format!("{}.", item.headline));

@@ -194,6 +194,11 @@ fn of_mark(row: &Row<'_>, mark: Mark, known: &KnownFailures<'_>) -> Option<Item>
 }
 
 impl Item {
+    /// Whether it says something that the entries of the campaign's failures do not.
+    pub(super) fn adds_to_failures(&self) -> bool {
+        !matches!(self.kind, Kind::NewFailure | Kind::Failure) || !self.commits.is_empty()
+    }
+
     /// An item that links to a run.
     fn of(run: Option<&CalendarRun<'_>>, kind: Kind, mark: Mark, headline: String) -> Item {
         let entry = run.and_then(|run| run.entry);

@@ -163,7 +163,7 @@ pub(super) fn coverage(entries: &[Entry], newest: &BTreeSet<&str>) -> Html {
     let title = "distinct cluster states so far";
     let chart = draw((title, in_thousands), "situations", "run", values);
     let chart = chart.map(|chart| tag("div.trend-of", [tag("h3", "all runs"), chart]));
-    let lines = lines.into_iter().map(|line| tag("p", line));
+    let lines = lines.into_iter().map(|line| tag("p", crate::format::html::prose(&line)));
     let inside = each("div.card", lines.chain(chart));
     section(
         "thoroughness",

@@ -80,7 +80,10 @@ impl Problem<'_> {
         let is_examined = self.runs.iter().any(|it| it.ended.examined.is_some());
         match (&self.failure.small, &self.failure.search) {
             (Some(small), _) => format!("Smallest failing plan: {}.", small.size),
-            (None, Some(ending)) => format!("Not shrunk: {ending}."),
+            // The advice after the semicolon is the entry's command.
+            (None, Some(ending)) => {
+                format!("Not shrunk: {}.", ending.split("; continue").next().unwrap_or(ending))
+            }
             (None, None) if self.known.is_some() => "Not shrunk, because it is known.".to_owned(),
             (None, None) if is_examined || self.runs.iter().any(|it| it.run.again.is_some()) => {
                 "Not shrunk in this campaign.".to_owned()
@@ -274,7 +277,7 @@ mod tests {
             describe_progress(&Vec::from_iter(added.iter().map(|it| (*it, 30_000))))
         };
         assert!(of(&[60, 30, 20, 10, 7]).unwrap().contains(
-            "127 situations (a fault in a state of the cluster). The last 2 runs (1 min"
+            "127 situations (a fault in a state of the cluster). The last 2 runs (60.0 s) added 17"
         ));
         assert!(
             of(&[60, 30, 20, 10])
