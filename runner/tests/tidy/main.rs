@@ -228,7 +228,7 @@ fn the_checker_takes_only_event_types_from_the_protocol() {
 }
 
 /// The sources of each crate.
-const CRATES: [&str; 15] = [
+const CRATES: [&str; 16] = [
     "server/raft/src",
     "server/src",
     "checker/src",
@@ -238,6 +238,7 @@ const CRATES: [&str; 15] = [
     "runner/src",
     "runner/crates/redirect/src",
     "runner/crates/tracer/src",
+    "runner/crates/lines/src",
     "runner/crates/disk/src",
     "runner/crates/features/src",
     "runner/crates/processes/src",

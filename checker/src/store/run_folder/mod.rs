@@ -122,8 +122,7 @@ pub const SHRUNK_PLAN: &str = "shrunk/plan.json";
 pub const SHRUNK: &str = "shrunk/shrunk.json";
 /// The progress of the shrinker, so that it can resume.
 pub const SHRINK_STEPS: &str = "shrunk/steps.json";
-/// The plan that the shrinker of earlier releases was trying.
-#[deprecated(note = "the shrinker tries several plans at once, in temporary files")]
+/// The plan that the shrinker of earlier releases was trying. Their run folders may have it.
 pub const SHRINK_CANDIDATE: &str = "shrunk/candidate.json";
 /// The runs directory of the shrinker. The newest run with the violation is kept.
 pub const SHRINK_RUNS: &str = "shrunk/runs";

@@ -1,0 +1,42 @@
+//! What a campaign says about a failure on the next morning.
+
+use std::fs;
+
+use crate::line_coverage::{NODE, bench, call};
+
+const CAMPAIGN: &str = r#"
+[scenarios.default]
+target = "t.toml"
+deterministic = true
+nodes = 1
+faults = ["kill", "pause"]
+clients = 2
+rate = 100
+time = "8s"
+
+[profiles.once]
+time_budget = "4m"
+seeds = 1
+"#;
+
+#[test]
+fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
+    let Some(bench) = bench() else { return };
+    let crash = r#"fputs("fatal error: the lock file <exists>\n", stderr); return 3"#;
+    fs::write(bench.path("node.c"), NODE.replace("puts(\"restarted\")", crash)).unwrap();
+    fs::write(bench.path("whitewater.toml"), CAMPAIGN).unwrap();
+    let outcome = call(&bench, "nightly --night n1 --profile once").expect(1);
+    for file in ["runs/index.html", "runs/nights/n1/shard-1-of-1.md"] {
+        let text = fs::read_to_string(bench.path(file)).unwrap();
+        for part in [
+            "1. n1 crashed",
+            "lock file &lt;exists&gt;",
+            "Trigger",
+            "Smallest failing plan: 1 fault",
+        ] {
+            assert!(text.contains(part), "{file} lacks `{part}`: {outcome:?}");
+        }
+    }
+    let next = outcome.stdout.lines().find_map(|it| it.trim().strip_prefix("next")).unwrap();
+    call(&bench, next.trim().split_once(' ').unwrap().1).expect(1);
+}
