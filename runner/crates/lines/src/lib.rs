@@ -1,8 +1,8 @@
 //! Finds the instructions at which the source lines of an x86-64 executable are entered.
 //!
 //! The tracer puts a breakpoint on each, which gives line coverage of a program that was not built for it. A line
-//! table ([`dwarf`] or [`go`]) divides the code into segments, [`selection`] decides which source files matter, and
-//! [`entries`] finds the ways into each segment.
+//! table (`dwarf` or `go`) divides the code into segments, `selection` decides which source files matter, and
+//! `entries` finds the ways into each segment.
 //!
 //! This crate is for Whitewater's runner, and may change in any release.
 #![doc(hidden)]
