@@ -38,5 +38,6 @@ fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
         }
     }
     let next = outcome.stdout.lines().find_map(|it| it.trim().strip_prefix("next")).unwrap();
-    call(&bench, next.trim().split_once(' ').unwrap().1).expect(1);
+    // The command begins with `cargo run --` if Cargo has started this test.
+    call(&bench, &next[next.find("run --plan").unwrap()..]).expect(1);
 }
