@@ -4,11 +4,12 @@ use std::path::Path;
 use std::process::Command;
 
 /// The binary's sources. A commit that changes none of them does not cause a rebuild.
-const SOURCES: [&str; 19] = [
+const SOURCES: [&str; 20] = [
     "src",
     "crates/bench/src",
     "crates/client/src",
     "crates/disk/src",
+    "crates/lines/src",
     "crates/processes/src",
     "crates/redirect/src",
     "crates/targets/kinds",
