@@ -162,15 +162,8 @@ pub(super) fn columns_of_campaigns<'a>(
             Column { name, began, ..Column::default() }
         });
         let mark = allowed(Mark::of_run(entry, is_control), entry.signature(), &known);
-        let scenario = &entry.line.scenario;
-        column.runs.push(CalendarRun {
-            scenario,
-            is_control,
-            has_expectation: is_control,
-            mark,
-            entry: Some(entry),
-            end: None,
-        });
+        let run = CalendarRun::by_hand(entry);
+        column.runs.push(CalendarRun { is_control, has_expectation: is_control, mark, ..run });
     }
     let mut columns: Vec<Column<'a>> = columns.into_values().collect();
     columns.sort_by(|one, other| (&one.began, &one.name).cmp(&(&other.began, &other.name)));
