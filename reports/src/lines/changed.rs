@@ -1,8 +1,8 @@
 //! The changed lines of a comparison, for its page, its summary and GitHub's annotations.
 
-use whitewater_checker::internal::{ChangedLine, ChangedLines};
+use whitewater_checker::internal::{ChangedLine, ChangedLines, LineCoverage};
 
-use super::section::{EXTENSIONS, source_line};
+use super::section::source_line;
 use crate::format::html::{self, Html, code, each, prose, tag, text};
 use crate::format::words::{beyond, counted, shortened, thousands};
 
@@ -57,7 +57,7 @@ pub(crate) fn sentence(changed: &ChangedLines) -> String {
     match &changed.missing {
         Some(why) => format!("It is not known whether the change has run: {why}."),
         None if changed.runs == 0 => "No run of B has recorded its lines yet.".to_owned(),
-        None if reached + unreached + without == 0 => "The change adds no line.".to_owned(),
+        None if reached + unreached + without == 0 => "The diff adds no line.".to_owned(),
         None if reached + unreached == 0 => format!(
             "None of the {} has code in the covered part of the server.",
             counted(without, "changed line")
@@ -72,15 +72,13 @@ pub(crate) fn sentence(changed: &ChangedLines) -> String {
 
 /// Names the source files about whose changes the counts say nothing.
 fn left_out(changed: &ChangedLines) -> Option<String> {
-    let is_source = |path: &str| path.rsplit_once('.').is_some_and(|it| EXTENSIONS.contains(&it.1));
-    let files = changed
-        .files
-        .iter()
-        .filter(|(path, lines)| is_source(path) && lines.iter().all(|it| it.runs.is_none()));
+    let files = changed.files.iter().filter(|(path, lines)| {
+        LineCoverage::is_source(path) && lines.iter().all(|it| it.runs.is_none())
+    });
     let files: Vec<&str> = files.map(|it| it.0.as_str()).collect();
     (changed.runs > 0 && !files.is_empty()).then(|| {
         format!(
-            "Nothing is known about the changes in {}: {}. They have no code, are not part of the server, or are outside the covered paths (see `--line-coverage-path`).",
+            "Nothing is known about the changes in {}: {}. They have no code, are not part of the server, are outside the covered paths (see `--line-coverage-path`), or are binary in the diff.",
             counted(files.len() as u64, "source file"),
             shortened(&files.join(", "), NAMES_CHARS_MAX),
         )
@@ -111,8 +109,10 @@ pub(crate) fn section(changed: &ChangedLines) -> Html {
         |([reached, unreached, without], path, lines): ([u64; 3], &String, &Vec<ChangedLine>)| {
             let shown = if reached + unreached == 0 { 0 } else { lines.len().min(room) };
             room -= shown;
-            let about =
-                format!(" {reached} reached, {unreached} not reached, {without} without code");
+            let about = match reached + unreached {
+                0 => " no code in the covered part of the server".to_owned(),
+                _ => format!(" {reached} reached, {unreached} not reached, {without} without code"),
+            };
             let summary = [code(path), tag("span.muted", about)];
             let hunks = lines[..shown].chunk_by(|one, next| one.number + 1 == next.number);
             let line = |it: &ChangedLine| {
@@ -132,7 +132,8 @@ pub(crate) fn section(changed: &ChangedLines) -> Html {
                 .with("open", "open"),
             }
         };
-    let files: Html = files.into_iter().filter(|_| changed.runs > 0).map(&mut file).collect();
+    let files = files.into_iter().filter(|it| changed.runs > 0 && !it.2.is_empty());
+    let files: Html = files.map(&mut file).collect();
     let stored = left_out(changed)
         .iter()
         .chain(&changed.stored_failures)

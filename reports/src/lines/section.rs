@@ -1,8 +1,5 @@
 //! The "Source lines" section of a report and of the index.
 
-use std::path::Path;
-use std::time::UNIX_EPOCH;
-
 use whitewater_checker::internal::LineCoverage;
 
 use super::{Block, Lines, Reach};
@@ -14,10 +11,6 @@ const BLOCKS_MAX: usize = 15;
 const OPEN_MAX: usize = 3;
 const SOURCE_LINES_MAX: usize = 40;
 const LINE_CHARS_MAX: usize = 200;
-const SOURCE_BYTES_MAX: u64 = 10 << 20;
-/// An executable may name any path, and only source code belongs into a report.
-pub(super) const EXTENSIONS: [&str; 10] =
-    ["rs", "go", "c", "cc", "cpp", "cxx", "h", "hh", "hpp", "hxx"];
 
 pub(crate) fn section(lines: &Lines) -> Html {
     let list = |title: &str, reach, open_max| {
@@ -59,7 +52,7 @@ fn block(lines: &Lines, block: &Block<'_>, reach: Reach, is_open: bool) -> Html 
     let end = if first == last { String::new() } else { format!("–{last}") };
     let summary =
         [code(&format!("{}:{first}{end}", block.file)), text(" "), tag("span.muted", about)];
-    let Some(source) = source(Path::new(block.file), lines.first.built_at) else {
+    let Some(source) = lines.first.source(block.file) else {
         return tag("div.block", summary);
     };
     let class = if reach == Reach::Never { "unreached" } else { "reached" };
@@ -85,15 +78,6 @@ pub(super) fn source_line(number: u32, line: &str, class: &str) -> Html {
         &format!("span.{class}"),
         format!("{sign}{number:5}  {}\n", shortened(&line.replace('\t', "    "), LINE_CHARS_MAX)),
     )
-}
-
-/// `None` if the file is not on this machine, or may have changed since the executable was built.
-fn source(path: &Path, built_at: u64) -> Option<String> {
-    path.extension().filter(|own| path.is_absolute() && EXTENSIONS.iter().any(|it| own == it))?;
-    let metadata =
-        path.metadata().ok().filter(|it| it.is_file() && it.len() <= SOURCE_BYTES_MAX)?;
-    let modified = metadata.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
-    (modified.as_secs() <= built_at).then(|| std::fs::read_to_string(path).ok())?
 }
 
 #[cfg(test)]

@@ -111,6 +111,7 @@ fn a_comparison_names_the_changed_lines_that_no_run_reached() {
     let Some(bench) = bench() else { return };
     let commit =
         "git -c user.name=t -c user.email=t@localhost -c commit.gpgsign=false commit -qam change";
+    fs::write(bench.path(".gitattributes"), "node.c -diff").unwrap();
     shell(&bench, &format!("git init -q; git add *.py t.toml node.c; {commit}"));
     let changed = NODE
         .replace("restarted", "again")
@@ -125,6 +126,24 @@ fn a_comparison_names_the_changed_lines_that_no_run_reached() {
     let runs: Vec<_> = lines.iter().map(|it| (it["number"].clone(), it["runs"].clone())).collect();
     assert_eq!(runs, [(5.into(), 2.into()), (7.into(), Value::Null), (9.into(), 0.into())]);
     assert!(outcome.stderr.contains("pair 2 repeats faults and settings"), "{outcome:?}");
+}
+
+#[test]
+fn a_diff_is_matched_through_links_and_refused_if_it_is_of_another_version() {
+    let Some(bench) = bench() else { return };
+    shell(&bench, "mkdir real; mv node.c real; ln -s real link; cc -g -o linked link/node.c");
+    let line = NODE.lines().nth(8).unwrap();
+    let compare = |file: &str, number: u32| {
+        let diff = format!("+++ b/{file}\n@@ -1,0 +{number} @@\n+{line}\n");
+        fs::write(bench.path("diff"), diff).unwrap();
+        let sides = "--a ./linked --b ./linked --diff diff --runs 1 --json";
+        call(&bench, &format!("compare {sides} {FLAGS}")).expect(0).json()["changed_lines"].take()
+    };
+    assert_eq!(compare("real/node.c", 9)["files"]["real/node.c"][0]["runs"], 0);
+    assert!(compare("real/node.c", 8)["missing"].as_str().unwrap().contains("real/node.c:8"));
+    // A file of the same name that is not part of the server.
+    fs::write(bench.path("node.c"), NODE).unwrap();
+    assert_eq!(compare("node.c", 9)["files"]["node.c"][0]["runs"], Value::Null);
 }
 
 #[test]

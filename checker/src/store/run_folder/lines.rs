@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
+
+const SOURCE_BYTES_MAX: u64 = 10 << 20;
+const EXTENSIONS: [&str; 10] = ["rs", "go", "c", "cc", "cpp", "cxx", "h", "hh", "hpp", "hxx"];
 
 /// The content of `lines.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +46,21 @@ impl LineCoverage {
     /// Returns `None` if the run was not asked to record its lines.
     pub fn read(folder: &Path) -> Option<Self> {
         super::record::read_json(folder, Self::FILE)
+    }
+
+    /// Whether the file is in a language that can be covered.
+    pub fn is_source(path: &str) -> bool {
+        path.rsplit_once('.').is_some_and(|it| EXTENSIONS.contains(&it.1))
+    }
+
+    /// The text at a recorded path. `None` if it is not on this machine, or may have changed since the executable was built.
+    pub fn source(&self, path: &str) -> Option<String> {
+        // An executable may name any path, and only source code belongs into a report.
+        let path = Some(Path::new(path)).filter(|it| it.is_absolute() && Self::is_source(path))?;
+        let metadata =
+            path.metadata().ok().filter(|it| it.is_file() && it.len() <= SOURCE_BYTES_MAX)?;
+        let modified = metadata.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
+        (modified.as_secs() <= self.built_at).then(|| std::fs::read_to_string(path).ok())?
     }
 
     /// Whether a line that was first reached at this time had not run without faults before.

@@ -4,68 +4,47 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::internal::{ChangedLine, ChangedLines, LineCoverage};
 
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum DiffError {
-    #[error("line {0} is not a valid hunk header; expected a unified diff, as from `git diff`")]
-    Header(usize),
-    #[error("it has no changed file; expected a unified diff, as from `git diff`")]
-    NoFile,
-}
-
-/// The added lines of a unified diff.
-pub(super) fn parse(diff: &str) -> Result<BTreeMap<String, Vec<ChangedLine>>, DiffError> {
-    let mut files: BTreeMap<String, Vec<ChangedLine>> = BTreeMap::new();
-    // The next line of the new file, and how many more the hunk has. Inside it, `+++` is an added line.
-    let (mut file, mut number, mut left) = (None, 0_u32, 0);
-    for (at, line) in (1..).zip(diff.lines()) {
-        if left > 0 && !line.starts_with(['-', '\\']) {
-            if let Some((file, text)) = file.clone().zip(line.strip_prefix('+')) {
-                files.entry(file).or_default().push(ChangedLine {
-                    number,
-                    text: text.into(),
-                    runs: None,
-                });
-            }
-            (number, left) = (number.saturating_add(1), left - 1);
-        } else if let Some(path) = line.strip_prefix("+++ ") {
-            let path = unquoted(path.split('\t').next().unwrap_or_default());
-            file = Some(path.strip_prefix("b/").unwrap_or(&path).to_owned());
-        } else if line.starts_with("@@ ") {
-            let range =
-                line.split(' ').nth(2).and_then(|it| it.strip_prefix('+')).unwrap_or_default();
-            let (first, count) = range.split_once(',').unwrap_or((range, "1"));
-            (number, left) =
-                first.parse().ok().zip(count.parse::<u32>().ok()).ok_or(DiffError::Header(at))?;
-        }
-    }
-    file.map(|_| files).ok_or(DiffError::NoFile)
-}
-
-/// Git and GNU diff write an unusual path as a string of C.
-fn unquoted(path: &str) -> String {
-    let Some(inside) = path.strip_prefix('"').and_then(|it| it.strip_suffix('"')) else {
-        return path.to_owned();
-    };
-    let (mut rest, mut bytes) = (inside.bytes(), Vec::new());
-    while let Some(byte) = rest.next() {
-        bytes.push(match (byte == b'\\').then(|| rest.next()).flatten() {
-            None => byte,
-            Some(first @ b'0'..=b'3') => {
-                rest.by_ref().take(2).fold(first & 7, |sum, it| sum << 3 | it & 7)
-            }
-            Some(b't') => b'\t',
-            Some(b'n') => b'\n',
-            Some(other) => other,
-        });
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
 /// The files of the repository.
 #[derive(Default)]
 pub(super) struct KnownFiles {
     pub(super) paths: BTreeSet<String>,
     pub(super) is_complete: bool,
+    /// The import path of the Go module in each folder. A folder is empty or ends with a slash.
+    go_modules: BTreeMap<String, String>,
+    /// The Go modules that a `replace` directive takes from a folder.
+    replaced: BTreeSet<String>,
+}
+
+impl KnownFiles {
+    /// The files that `add_go_file` understands.
+    pub(super) const GO_FILES: [&str; 2] = ["go.mod", "go.work"];
+
+    pub(super) fn add_go_file(&mut self, path: &str, text: &str) {
+        let folder = &path[..path.rfind('/').map_or(0, |it| it + 1)];
+        for line in text.lines() {
+            let line = line.split("//").next().unwrap_or_default();
+            let words = line.split_whitespace().filter(|it| *it != "replace");
+            match words.map(|it| it.trim_matches('"')).collect::<Vec<_>>()[..] {
+                ["module", name] => drop(self.go_modules.insert(folder.into(), name.into())),
+                // Only a folder has no version after it.
+                [name, .., "=>", _] => drop(self.replaced.insert(name.into())),
+                _ => {}
+            }
+        }
+    }
+
+    /// With `-trimpath`, Go records the import path, and adds a version for any module but the main ones.
+    fn find_by_module<'a>(&self, path: &str, run: &'a LineCoverage) -> Option<&'a String> {
+        let (folder, module) = self.go_modules.iter().rfind(|it| path.starts_with(it.0))?;
+        run.files.keys().find(|recorded| {
+            recorded.strip_prefix(module).and_then(|it| it.split_once('/')).is_some_and(
+                |(version, rest)| {
+                    let is_local = version.starts_with('@') && self.replaced.contains(module);
+                    rest == &path[folder.len()..] && (version.is_empty() || is_local)
+                },
+            )
+        })
+    }
 }
 
 /// How recorded paths become those of the repository: the first prefix is replaced by the second.
@@ -94,12 +73,22 @@ fn prefixes<'a>(run: &'a LineCoverage, files: &'a KnownFiles) -> Vec<Prefixes<'a
     votes.into_iter().filter(|it| Some(it.1) == best).map(|it| it.0).collect()
 }
 
-/// Adds a run of B. Returns, for each changed line that only ran under
-/// faults, when it first did and how many runs have reached it by now.
+/// The first changed line that the source does not have at its place.
+fn first_misfit(lines: &[ChangedLine], source: &str) -> Option<u32> {
+    let source: Vec<&str> = source.lines().map(str::trim_end).collect();
+    let fits = |line: &ChangedLine| {
+        source.get((line.number as usize).wrapping_sub(1)) == Some(&line.text.trim_end())
+    };
+    lines.iter().find(|it| !fits(it)).map(|it| it.number)
+}
+
+/// Adds a run of B. `source` gives the text from which a recorded path was compiled, if that is known. Returns, for each
+/// changed line that only ran under faults, when it first did and how many runs have reached it by now.
 pub(super) fn add_run(
     changed: &mut ChangedLines,
     files: &KnownFiles,
     run: &LineCoverage,
+    source: impl Fn(&str) -> Option<String>,
 ) -> Vec<(u32, u32)> {
     if run.missing.is_some() {
         changed.missing = changed.missing.take().or(run.missing.clone());
@@ -114,14 +103,28 @@ pub(super) fn add_run(
         changed.missing.get_or_insert(why);
         return Vec::new();
     }
-    changed.runs += 1;
     let find = |path: &str| {
-        let (recorded, own) = prefixes.first()?;
-        run.files.get(&format!("{recorded}{}", path.strip_prefix(own)?))
+        files.find_by_module(path, run).cloned().or_else(|| {
+            let (recorded, own) = prefixes.first()?;
+            Some(format!("{recorded}{}", path.strip_prefix(own)?))
+                .filter(|it| run.files.contains_key(it))
+        })
     };
+    // Lines of another version would get the results of their neighbours.
+    let misfit = changed
+        .files
+        .iter()
+        .find_map(|(path, lines)| Some((path, first_misfit(lines, &source(&find(path)?)?)?)));
+    if let Some((path, number)) = misfit {
+        changed.missing.get_or_insert(format!(
+            "{path}:{number} differs between the diff and B's source; pass the diff from which B was built"
+        ));
+        return Vec::new();
+    }
+    changed.runs += 1;
     let mut under_faults = Vec::new();
     for (path, lines) in &mut changed.files {
-        let Some(covered) = find(path) else {
+        let Some(covered) = find(path).map(|it| &run.files[&it]) else {
             continue;
         };
         for line in lines {
@@ -143,36 +146,15 @@ mod tests {
 
     use super::*;
 
-    const DIFF: &str = "\
-diff --git a/src/lib.rs b/src/lib.rs
---- a/src/lib.rs
-+++ b/src/lib.rs
-@@ -4,3 +4,4 @@ fn apply() {
- kept
--gone
-+++ counter;
-+// a comment
- kept
-@@ -20 +21 @@
--old
-+new
-\\ No newline at end of file
---- a/removed.rs
-+++ /dev/null
-@@ -1 +0,0 @@
--all
-";
+    fn changed(path: &str, lines: &[u32]) -> ChangedLines {
+        let line = |number: &u32| ChangedLine { number: *number, text: "new".into(), runs: None };
+        let files = [(path.to_owned(), lines.iter().map(line).collect())].into();
+        ChangedLines { files, ..ChangedLines::default() }
+    }
 
-    #[test]
-    fn a_diff_gives_the_added_lines_with_their_numbers() {
-        let files = parse(DIFF).unwrap();
-        let lines = Vec::from_iter(files["src/lib.rs"].iter().map(|it| (it.number, &*it.text)));
-        assert_eq!(
-            (files.len(), lines),
-            (1, vec![(5, "++ counter;"), (6, "// a comment"), (21, "new")])
-        );
-        assert_eq!(parse("+++ b/a\n@@ -1 +x @@"), Err(DiffError::Header(2)));
-        assert_eq!(parse("fn main() {}"), Err(DiffError::NoFile));
+    fn reaching(path: &str) -> LineCoverage {
+        let file = FileLines { lines: vec![(2, Some(0))], ..FileLines::default() };
+        LineCoverage { files: [(path.to_owned(), file)].into(), ..LineCoverage::default() }
     }
 
     #[test]
@@ -191,12 +173,12 @@ diff --git a/src/lib.rs b/src/lib.rs
             faults_ms: (100, 900),
             ..LineCoverage::default()
         };
-        let mut changed = ChangedLines { files: parse(DIFF).unwrap(), ..ChangedLines::default() };
+        let mut changed = changed("src/lib.rs", &[5, 6, 21]);
         let known = KnownFiles {
             paths: ["src/lib.rs", "src/log.rs"].map(String::from).into(),
-            is_complete: false,
+            ..KnownFiles::default()
         };
-        assert_eq!(add_run(&mut changed, &known, &run), [(500, 1)]);
+        assert_eq!(add_run(&mut changed, &known, &run, |_| None), [(500, 1)]);
         assert_eq!(
             Vec::from_iter(changed.files["src/lib.rs"].iter().map(|it| it.runs)),
             [Some(1), None, Some(0)]
@@ -204,8 +186,35 @@ diff --git a/src/lib.rs b/src/lib.rs
     }
 
     #[test]
-    fn a_quoted_path_is_decoded() {
-        assert_eq!(unquoted(r#""b/\303\274/q\"t\\.c""#), "b/ü/q\"t\\.c");
+    fn a_go_module_counts_only_if_the_build_took_it_from_the_repository() {
+        let runs = |recorded: &str, main: &str| {
+            let mut known = KnownFiles::default();
+            known.add_go_file("lib/wal/go.mod", "module example.org/wal // logs\n");
+            known.add_go_file("go.mod", &format!("module kv\n{main}"));
+            let mut changed = changed("lib/wal/sync/a.go", &[2]);
+            add_run(&mut changed, &known, &reaching(recorded), |_| None);
+            changed.files["lib/wal/sync/a.go"][0].runs
+        };
+        let versioned = "example.org/wal@v0.0.0/sync/a.go";
+        assert_eq!(runs(versioned, "replace example.org/wal => ./lib/wal"), Some(1));
+        assert_eq!(runs(versioned, "replace (\n example.org/wal v1.0.0 => ../wal\n)"), Some(1));
+        assert_eq!(runs(versioned, "replace example.org/wal => example.org/fork v1.0.0"), None);
+        assert_eq!(runs(versioned, ""), None);
+        // A member of a workspace has no version.
+        assert_eq!(runs("example.org/wal/sync/a.go", ""), Some(1));
+    }
+
+    #[test]
+    fn a_diff_that_does_not_fit_the_source_gives_no_counts() {
+        let result = |source: &str| {
+            let known = KnownFiles { paths: ["a.c".into()].into(), ..KnownFiles::default() };
+            let mut changed = changed("a.c", &[2]);
+            add_run(&mut changed, &known, &reaching("/w/a.c"), |_| Some(source.into()));
+            (changed.runs, changed.missing.is_some_and(|it| it.contains("a.c:2")))
+        };
+        assert_eq!(result("old\r\nnew\r\n"), (1, false));
+        assert_eq!(result("new\nold\n"), (0, true));
+        assert_eq!(result("old\n"), (0, true));
     }
 
     #[test]
@@ -215,8 +224,11 @@ diff --git a/src/lib.rs b/src/lib.rs
                 files: [(recorded.to_owned(), FileLines::default())].into(),
                 ..LineCoverage::default()
             };
-            let files =
-                KnownFiles { paths: paths.iter().map(|it| it.to_string()).collect(), is_complete };
+            let files = KnownFiles {
+                paths: paths.iter().map(|it| it.to_string()).collect(),
+                is_complete,
+                ..KnownFiles::default()
+            };
             Vec::from_iter(prefixes(&run, &files).iter().map(|it| format!("{}>{}", it.0, it.1)))
         };
         assert_eq!(

@@ -1,18 +1,18 @@
 //! What `compare --deterministic` adds: it tries stored failures first, follows the changed lines, and aims at them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::{
-    ChangedLines, LineCoverage, MILLISECOND, text_of, violation_signatures,
+    ChangedLine, ChangedLines, LineCoverage, MILLISECOND, text_of, violation_signatures,
 };
 use whitewater_checker::store::run_folder::comparison::{self, ComparedBuild, ComparedRun, Side};
 use whitewater_checker::store::run_folder::{PLAN, STORED_FAULTS};
 
 use super::change::KnownFiles;
 use super::focus::Focus;
-use super::{Comparison, Plans, change, compared_run, write_plan};
+use super::{Comparison, Plans, change, compared_run, diff, write_plan};
 use crate::campaign::child_run::{self, RunResult};
 use crate::campaign::nightly::stored_plan;
 use crate::console::exit::{Exit, usage};
@@ -38,38 +38,11 @@ impl Change {
         repository: &Path,
         [a, b]: [&ComparedBuild; 2],
     ) -> anyhow::Result<Self> {
-        let (mut lines, mut files) = (ChangedLines::default(), KnownFiles::default());
+        let mut lines = ChangedLines::default();
+        let mut files = KnownFiles::default();
         match (diff, a.revision.as_deref().zip(b.revision.as_deref())) {
-            (Some(path), _) => {
-                let wrong = |why: &dyn std::fmt::Display| {
-                    usage(format!("--diff {}: {why}", path.display()))
-                };
-                lines.files = change::parse(&text_of(path).map_err(|it| wrong(&it))?)
-                    .map_err(|it| wrong(&it))?;
-            }
-            (None, Some((a, b))) => {
-                // The user's settings must not change the format.
-                let format = [
-                    "--unified=0",
-                    "--no-color",
-                    "--no-ext-diff",
-                    "--no-textconv",
-                    "--no-relative",
-                    "--find-renames",
-                    "--dst-prefix=b/",
-                ];
-                let diff = git(
-                    repository,
-                    &[&["-c", "core.quotePath=false", "diff"], &format[..], &[a, b]].concat(),
-                )?;
-                lines.files = change::parse(&diff).unwrap_or_default();
-                let tree =
-                    git(repository, &["ls-tree", "-r", "-z", "--name-only", "--full-tree", b])?;
-                files = KnownFiles {
-                    paths: tree.split('\0').map(str::to_owned).collect(),
-                    is_complete: true,
-                };
-            }
+            (Some(path), _) => (lines.files, files) = from_file(path)?,
+            (None, Some((a, b))) => (lines.files, files) = from_revisions(repository, a, b)?,
             (None, None) => {
                 lines.missing = Some(
                     "the builds are not both git revisions; pass their difference as --diff".into(),
@@ -101,7 +74,9 @@ impl Change {
             let ends = path.match_indices('/').map(|it| &path[it.0 + 1..]);
             self.files.paths.extend(ends.filter(|it| Path::new(it).is_file()).map(str::to_owned));
         }
-        let reached = change::add_run(&mut self.lines, &self.files, &run).into_iter();
+        // Git's own diff needs no check.
+        let source = |path: &str| run.source(path).filter(|_| !self.files.is_complete);
+        let reached = change::add_run(&mut self.lines, &self.files, &run, source).into_iter();
         // A time is rounded down to a millisecond.
         let reached: Vec<_> = reached
             .map(|(ms, runs)| (record.origin_ns + u64::from(ms + 1) * MILLISECOND, runs))
@@ -125,6 +100,39 @@ impl Change {
             .max_by(|one, other| self.focuses[*one].worth.total_cmp(&self.focuses[*other].worth))?;
         Some(self.focuses.swap_remove(best))
     }
+}
+
+type AddedLines = BTreeMap<String, Vec<ChangedLine>>;
+
+fn from_file(path: &Path) -> anyhow::Result<(AddedLines, KnownFiles)> {
+    let wrong = |why: &dyn std::fmt::Display| usage(format!("--diff {}: {why}", path.display()));
+    let added = diff::parse(&text_of(path).map_err(|it| wrong(&it))?).map_err(|it| wrong(&it))?;
+    let mut files = KnownFiles::default();
+    let folders: BTreeSet<_> = added.keys().flat_map(|it| Path::new(it).ancestors()).collect();
+    for file in folders.iter().flat_map(|it| KnownFiles::GO_FILES.map(|name| it.join(name))) {
+        if let Ok(text) = std::fs::read_to_string(&file) {
+            files.add_go_file(&file.to_string_lossy(), &text);
+        }
+    }
+    Ok((added, files))
+}
+
+fn from_revisions(repository: &Path, a: &str, b: &str) -> anyhow::Result<(AddedLines, KnownFiles)> {
+    // The user's settings and attributes must not change the format, or hide a file.
+    let format = "-c core.quotePath=false diff --unified=0 --text --no-color --no-ext-diff --no-textconv \
+                  --no-relative --find-renames --dst-prefix=b/";
+    let words: Vec<&str> = format.split(' ').chain([a, b]).collect();
+    let added = diff::parse(&git(repository, &words)?).unwrap_or_default();
+    let tree = git(repository, &["ls-tree", "-r", "-z", "--name-only", "--full-tree", b])?;
+    let mut files = KnownFiles::default();
+    files.is_complete = true;
+    for path in tree.split('\0') {
+        files.paths.insert(path.to_owned());
+        if path.rsplit('/').next().is_some_and(|it| KnownFiles::GO_FILES.contains(&it)) {
+            files.add_go_file(path, &git(repository, &["show", &format!("{b}:{path}")])?);
+        }
+    }
+    Ok((added, files))
 }
 
 impl Comparison {

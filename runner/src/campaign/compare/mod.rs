@@ -4,6 +4,7 @@
 //! record is rewritten after every run, so an interrupted comparison still has a result.
 
 mod change;
+mod diff;
 mod exact;
 mod focus;
 mod side;
