@@ -195,7 +195,7 @@ No other client read the key between the write of 6 and client 1’s “write 7�
 “cas 5 → 6 rejected, saw 6” (A) on n2 was rejected | But it saw 6
 
 1+w5 1. 3+r 3=9 => never-written 1
-no client ever wrote 9
+saw a value that no client ever wrote
 
 1+w5 1! 3+r 3=5 => failed-write-read 1
 Client 1’s “write 5 (failed)” (A) on n1 was reported as failed

@@ -167,7 +167,7 @@ fn explain(case: &Case<'_>) -> Explanation {
     const NOUNS: Wording = Wording {
         unmade: [
             "A client saw a value that was never written.",
-            "saw #, and no client ever wrote #",
+            "saw a value that no client ever wrote",
         ],
         failed: [
             "A client saw the value of a write that had been reported as failed.",
