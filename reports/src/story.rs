@@ -8,7 +8,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::internal::KeyTimes;
 use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::internal::evidence_check;
-use whitewater_checker::internal::{EXECUTION, ExactRun, OUTAGE};
+use whitewater_checker::internal::{ELECTIONS, EXECUTION, ExactRun, OUTAGE};
 use whitewater_checker::internal::{RunAdvice, StartedBy};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::run::{custom, ranking};
@@ -357,7 +357,7 @@ pub(crate) fn headline(record: &RunRecord, statistics: &Statistics) -> String {
                 (None, Some(_)) => "The mutant was not detected",
                 (None, None) => "No violation found",
             };
-            pass_headline(subject, ok, faults)
+            pass_headline(subject, Some(ok).filter(|_| has_clients(record)), faults)
         }
         None => match &record.interrupted {
             Some(_) => {
@@ -368,14 +368,28 @@ pub(crate) fn headline(record: &RunRecord, statistics: &Statistics) -> String {
     }
 }
 
-pub(crate) fn pass_headline(subject: &str, ok: u64, faults: u64) -> String {
-    let (ok, faults) = (thousands(ok), counted(faults, "effective fault"));
-    format!("{subject} in {ok} ok operations with {faults}")
+pub(crate) fn has_clients(record: &RunRecord) -> bool {
+    record.settings.workload != ELECTIONS
+}
+
+/// `ok` is `None` for a run without clients.
+pub(crate) fn pass_headline(subject: &str, ok: Option<u64>, faults: u64) -> String {
+    let faults = counted(faults, "effective fault");
+    match ok {
+        Some(ok) => format!("{subject} in {} ok operations with {faults}", thousands(ok)),
+        None => format!("{subject} in the elections under {faults}; no data was tested"),
+    }
 }
 
 pub(crate) fn explanation(record: &RunRecord, statistics: &Statistics) -> String {
     if let Some((_, finding)) = ranking::leading(&record.analysis) {
         return finding.explanation.clone();
+    }
+    if record.verdict == Verdict::Pass && !has_clients(record) {
+        return format!(
+            "Checked {}. The run had no clients, so it says nothing about reads, writes or replication.",
+            counted(statistics.elections.won, "leader election"),
+        );
     }
     if record.verdict == Verdict::Pass {
         return format!(

@@ -28,6 +28,7 @@ use crate::run::custom::StoredResults;
 use crate::run::observed::strength::Requirements;
 use crate::run::observed::{
     CUT_OFF, Ending, Observed, RunRequirements, began_ns, has_found, link_consequences,
+    review_quorum,
 };
 use crate::run::raft::{
     ClientResponse, CommandId, EventContext, Evidence, EvidenceTexts, LineLocation, Nodes,
@@ -36,6 +37,7 @@ use crate::run::raft::{
 use crate::run::ranking::{KnownFinding, Operations, apply_known, look_past};
 use crate::store::objectives::Outcomes;
 use crate::store::run_folder::advice::RunAdvice;
+use crate::store::run_folder::plan::ELECTIONS;
 use crate::store::run_folder::{
     ATTEMPTS, CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline,
     STATUS, STORED_FAULTS, STORED_PROCESSES, Settings, TRACES, event_sources, recorded, trace,
@@ -245,6 +247,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
     }
     let planned = plan.requirements.map_or(RunRequirements::Nothing, RunRequirements::For);
     Ok(Observed {
+        is_without_clients: plan.workload.name == ELECTIONS,
         history,
         name: path.display().to_string(),
         status: STATUS.read(folder)?,
@@ -480,6 +483,7 @@ fn check_all(
         observed.nodes.forget_elections();
     }
     checks.extend(raft.results(&EvidenceTexts { lines, operations }));
+    review_quorum(&observed, &mut checks);
     checks.extend(observed.checks());
     observed.history().into_iter().for_each(|it| attempts.review_final_reads(&mut checks, it));
     let ending = Ending::from_history(observed.history(), observed.record.as_deref());
@@ -508,6 +512,10 @@ fn client_checks(
 ) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
     let Some(source) = &observed.history else { return Ok((observed.stored.checks(false), None)) };
     let history = &source.history;
+    if observed.is_without_clients && history.operations.is_empty() {
+        let empty = whitewater_history::internal::HEADING.holds(String::new());
+        return Ok((vec![observed.of_clients(empty)], None));
+    }
     let (single_key, mut report) = check_single_keys(observed, source, nodes, options)?;
     let again = |source: &Source| Ok(check_single_keys(observed, source, nodes, options)?.0);
     let mut checks = Vec::from_iter(single_key.map(|it| attempts.review(it, source, again)));

@@ -186,7 +186,12 @@ fn gone(line: &RunLine) -> Entry {
 }
 
 fn of_pass(line: &RunLine) -> String {
-    story::pass_headline("No violation found", line.figures.ok, line.figures.faults_effective)
+    // Only a run without clients can pass without an operation.
+    story::pass_headline(
+        "No violation found",
+        Some(line.figures.ok).filter(|it| *it > 0),
+        line.figures.faults_effective,
+    )
 }
 
 fn incomplete(folder: &Path, name: &str, error: Option<CheckError>) -> Entry {

@@ -109,6 +109,9 @@ fn amounts(run: &Run) -> Vec<(&'static str, Html)> {
     if run.is_history() {
         return facts;
     }
+    if !crate::story::has_clients(&run.record) {
+        facts = vec![("operations", "none, because the run had no clients".to_owned().into())];
+    }
     let (faults, effective) = (statistics.faults.len() as u64, statistics.effective_faults());
     let faults = format!("{} recorded, {effective} with an observed effect", thousands(faults));
     let elections = statistics.elections;

@@ -77,6 +77,7 @@ fn checks(run: &Run, started_by: StartedBy) -> Html {
 
 fn title(remedy: Remedy, started_by: StartedBy) -> &'static str {
     match (remedy, started_by) {
+        (Remedy::Client, _) => "Run with a client",
         (Remedy::Status, StartedBy::Test) => "Report more in `ChaosTest::status`",
         (Remedy::Status, _) => "Report more in `[status.*]`",
         (Remedy::Trace, StartedBy::Test) => "Add or extend a trace (`Server::trace`)",

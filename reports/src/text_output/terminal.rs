@@ -99,7 +99,7 @@ fn head(
     let scenario = plain(&as_executed(record, statistics), style.unicode);
     let took = plain(&lasted(record), style.unicode);
     let result = match record.verdict {
-        Verdict::Pass => passed(statistics),
+        Verdict::Pass => passed(record, statistics),
         _ => tagline.to_owned(),
     };
     let result = plain(&result, style.unicode);
@@ -119,15 +119,15 @@ fn head(
     lines
 }
 
-fn passed(statistics: &Statistics) -> String {
+fn passed(record: &RunRecord, statistics: &Statistics) -> String {
     let (effective, faults) = (statistics.effective_faults(), statistics.faults.len());
     let failover = statistics.median_failover_ns();
     let failover = failover.map(|median| format!(", failover p50 {}", duration(median)));
-    format!(
-        "{} ok operations, {effective}/{faults} faults had an effect{}",
-        thousands(statistics.operations.ok),
-        failover.unwrap_or_default()
-    )
+    let tested = match crate::story::has_clients(record) {
+        true => format!("{} ok operations", thousands(statistics.operations.ok)),
+        false => format!("no data was tested; {}", counted(statistics.elections.won, "election")),
+    };
+    format!("{tested}, {effective}/{faults} faults had an effect{}", failover.unwrap_or_default())
 }
 
 /// The details of a run that did not pass, as blocks separated by empty lines.

@@ -57,6 +57,8 @@ pub struct Advice {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Remedy {
+    /// A client for a target that has none.
+    Client,
     /// More fields in the nodes' status.
     Status,
     /// More Raft events.

@@ -12,6 +12,7 @@ mod final_reads;
 mod final_state;
 mod interception;
 mod liveness;
+mod minority;
 mod outside;
 mod processes;
 mod recovery;
@@ -27,7 +28,7 @@ use std::collections::BTreeSet;
 
 use whitewater_history::event::Event;
 use whitewater_history::history::{History, OperationKind, Source};
-use whitewater_history::internal::{Assessment, Reads};
+use whitewater_history::internal::{Assessment, HEADING, Reads, Remedy};
 use whitewater_history::txn::Level;
 
 use crate::recording::bounds::LivenessBounds;
@@ -44,6 +45,8 @@ use crate::run::ranking::KnownFinding;
 use crate::store::run_folder::Numbered;
 pub(crate) use ending::{CUT_OFF, Ending, has_found};
 use final_reads::FinalReads;
+pub use liveness::UNSTABLE_LEADER_CHANGES;
+pub(crate) use minority::review_quorum;
 pub(crate) use processes::link_consequences;
 pub(crate) use strength::RunRequirements;
 use strength::required_faults::RequiredFaults;
@@ -61,6 +64,8 @@ pub(crate) struct Observed {
     pub(crate) stored_faults: Vec<StoredFault>,
     /// The calls of the watch and lease workloads.
     pub(crate) coordination: Vec<crate::recording::coordination::Record>,
+    /// Whether the plan tests only elections.
+    pub(crate) is_without_clients: bool,
     pub(crate) requirements: RunRequirements,
     pub(crate) required_faults: RequiredFaults,
     /// The target's liveness guarantees.
@@ -126,16 +131,19 @@ impl Observed {
         };
         let catching_up = self.catching_up();
         let mut checks = vec![
-            final_reads::durability(per_key, reads),
+            self.of_clients(final_reads::durability(per_key, reads)),
             outside::excuse(exits, &outside),
-            outside::excuse(recovery::recovery(history, &self.faults), &outside),
+            self.of_clients(outside::excuse(recovery::recovery(history, &self.faults), &outside)),
             liveness::liveness(self),
             differing_keys::with_differing_keys(
                 final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
                 history,
             ),
-            final_reads::agreement(per_key, &nodes, reads),
-            terms::terms(self.reliable_polls().as_deref(), &self.faults, self.target.as_ref()),
+            self.of_clients(final_reads::agreement(per_key, &nodes, reads)),
+            terms::with_restarts(
+                terms::terms(self.reliable_polls().as_deref(), &self.faults, self.target.as_ref()),
+                processes.as_deref().unwrap_or_default(),
+            ),
             outside,
             strength::strength(self),
             strength::failover(self),
@@ -143,6 +151,16 @@ impl Observed {
         ];
         checks.extend(scenario::scenario(history));
         checks
+    }
+
+    /// The result of a check that needs clients.
+    pub(crate) fn of_clients(&self, check: Assessment) -> Assessment {
+        if !self.is_without_clients {
+            return check;
+        }
+        let idle =
+            HEADING.not_exercised("the run has no clients", "a workload other than `elections`");
+        Assessment { name: check.name, title: check.title, ..idle.needing(Remedy::Client) }
     }
 
     /// What the final reads of this run can show.

@@ -8,10 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::internal::{Assessment, Heading, Remedy, Setting, grouped};
+use whitewater_history::internal::{
+    Assessment, Heading, Problem, Remedy, Setting, grouped, seconds,
+};
 
 use crate::recording::fault::{FaultRecord, Scope};
-use crate::recording::observation::{GroupPoll, StatusPoll};
+use crate::recording::observation::{GroupPoll, ProcessChange, ProcessEvent, StatusPoll};
 use crate::recording::target::TargetOutline;
 use crate::store::run_folder::STATUS;
 
@@ -64,6 +66,29 @@ pub(crate) fn terms(
             .needing(Remedy::Status);
     }
     HEADING.result(CheckState::Holds, summary, Vec::new())
+}
+
+/// Names the restart before each decrease. The nearest fault is misleading if the node has crashed by itself.
+pub(crate) fn with_restarts(mut check: Assessment, events: &[(u32, ProcessEvent)]) -> Assessment {
+    for Problem { finding, .. } in &mut check.findings {
+        let (Some(at_ns), [node]) = (finding.at_ns, &finding.nodes[..]) else { continue };
+        let earlier =
+            events.iter().map(|it| &it.1).filter(|it| it.node == *node && it.time_ns < at_ns);
+        let exit = earlier.rev().find_map(|it| match &it.change {
+            ProcessChange::Exited { how, expected, .. } => Some((it.time_ns, how, *expected)),
+            _ => None,
+        });
+        if let Some((exited_ns, how, is_planned)) = exit {
+            let verb = if is_planned { "been stopped" } else { "crashed" };
+            let sentence = format!(
+                " It had {verb} ({how}) {} earlier, and was restarted.",
+                seconds(at_ns - exited_ns)
+            );
+            let end = finding.explanation.find(". ").map_or(finding.explanation.len(), |it| it + 1);
+            finding.explanation.insert_str(end, &sentence);
+        }
+    }
+    check
 }
 
 /// A reported term: the group, the term, the poll and its line number.
@@ -209,6 +234,26 @@ mod tests {
         assert_eq!(found.state, CheckState::Broken);
         assert_eq!(found.findings[0].headline, "n1 went back from term 3 to term 2.");
         assert!(found.findings[0].evidence[1].contains(":3: n1 is follower in term 2"));
+    }
+
+    #[test]
+    fn a_decrease_names_the_nodes_last_exit() {
+        let exit = |node: &str| {
+            let change = ProcessChange::Exited {
+                how: "exit code 1".into(),
+                expected: false,
+                last_words: Vec::new(),
+            };
+            (1, ProcessEvent { node: node.into(), time_ns: 1, pid: 1, change })
+        };
+        let back = polls(&[("n1", 3), ("n2", 3), ("n1", 2)]);
+        for (node, is_named) in [("n1", true), ("n2", false)] {
+            let found = with_restarts(terms(Some(&back), &[], None), &[exit(node)]);
+            assert_eq!(
+                found.findings[0].explanation.contains("term 2. It had crashed (exit code 1)"),
+                is_named
+            );
+        }
     }
 
     #[test]

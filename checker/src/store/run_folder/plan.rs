@@ -44,6 +44,10 @@ pub struct PlanOutline {
     pub objectives: Vec<Objective>,
 }
 
+/// The name of the workload without clients.
+#[doc(hidden)]
+pub const ELECTIONS: &str = "elections";
+
 /// The client workload of a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -16,10 +16,12 @@
 //! [`crate::recording::bounds`] derives the bounds.
 
 mod conduct;
+mod elections;
 mod idle;
 mod outage;
 mod stretches;
 
+pub use elections::UNSTABLE_LEADER_CHANGES;
 use outage::Outage;
 pub(crate) use stretches::Stretches;
 
@@ -73,14 +75,26 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
         );
     };
     let stretches = Stretches::new(processes, &observed.faults, &observed.nodes);
+    match observed.is_without_clients {
+        true => elections::liveness(observed, history, &stretches, leader_ms),
+        false => of_clients(observed, history, &stretches, (leader_ms, service_ms)),
+    }
+}
+
+fn of_clients(
+    observed: &Observed,
+    history: &History,
+    stretches: &Stretches,
+    (leader_ms, service_ms): (u64, u64),
+) -> Assessment {
     let all = Outages::of(
         observed,
         history,
         (&history.operations, "operation"),
-        &stretches,
+        stretches,
         &load_spans(history, &[STOPPED]),
     );
-    let writes = Outages::of_writes(observed, history, &stretches, &all, leader_ms * MILLISECOND);
+    let writes = Outages::of_writes(observed, history, stretches, &all, leader_ms * MILLISECOND);
     let mut summary = format!("longest outage with a healthy majority {}", seconds(all.longest_ns));
     if writes.longest_ns > all.longest_ns {
         summary += &format!(", and {} for writes", seconds(writes.longest_ns));
@@ -93,11 +107,15 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
     idle.extend(wait_before_final_operations(history));
     let [stuck, maybe_stuck] = idle::laggards(observed, history, &idle, service_ms * MILLISECOND);
     let broken = [all.broken, writes.broken, stuck].concat();
-    let late = [all.late, writes.late, maybe_stuck].concat();
+    // A run that never got to its faults has no other explanation.
+    let is_stuck_at_start = began_ns(history, "faults").is_none();
+    let unstable = is_stuck_at_start.then(|| elections::unstable(observed, history, (0, u64::MAX)));
+    let late = [Vec::from_iter(unstable.flatten()), all.late, writes.late, maybe_stuck].concat();
     match (broken.len() as u64, late.len() as u64) {
         (0, 0) => {
-            return healed_too_soon(observed, history, service_ms)
-                .unwrap_or_else(|| as_far_as_examined(summary, history, &stretches));
+            return healed_too_soon(observed, history, service_ms).unwrap_or_else(|| {
+                as_far_as_examined(summary, history, stretches, client_span(history))
+            });
         }
         (0, count) => summary += &format!("; longer than expected {}", times(count)),
         (count, _) => summary += &format!("; exceeded {}", times(count)),
@@ -127,10 +145,14 @@ fn healed_too_soon(observed: &Observed, history: &History, bound_ms: u64) -> Opt
 }
 
 /// The result if no outage was too long. The check holds only if it could examine at least half of
-/// the time in which clients ran and a majority was healthy.
-fn as_far_as_examined(summary: String, history: &History, stretches: &Stretches) -> Assessment {
-    let healthy: Vec<Span> =
-        without(stretches.healthy(client_span(history)), &load_spans(history, &[STOPPED]));
+/// the time in `span` in which a majority was healthy.
+fn as_far_as_examined(
+    summary: String,
+    history: &History,
+    stretches: &Stretches,
+    span: Span,
+) -> Assessment {
+    let healthy: Vec<Span> = without(stretches.healthy(span), &load_spans(history, &[STOPPED]));
     let healthy_ns = length_ns(&healthy);
     if healthy_ns == 0 {
         let why = "no majority was healthy while the clients ran";

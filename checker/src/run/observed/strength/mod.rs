@@ -120,14 +120,14 @@ pub(crate) fn strength(observed: &Observed) -> Assessment {
     let mut reasons = Vec::from_iter(too_little_contention(required, &counts));
     reasons.extend(without_effect(required, observed));
     reasons.extend(leader_spared_or_hit(required, &observed.faults).into_iter().map(weakness));
-    let lacking =
-        shortfalls(&observed.required_faults, &observed.stored_faults, observed.history());
+    let lacking = shortfalls(&observed.required_faults, &observed.stored_faults, observed);
     reasons.extend(lacking.iter().map(|(text, _)| weakness(text.clone())));
     let served = Availability::measure(observed);
     let (too_few, unavailable) = (too_few(required, &counts), served.and_then(|it| it.shortfall()));
     let is_short = unavailable.is_some() || too_few.iter().any(|it| !it.has_other_cause);
     let mut times = lacking.iter().filter_map(|it| it.1).map(Some).chain(is_short.then_some(None));
-    let outage = times.find_map(|during| outage::outage(observed.history()?, during));
+    let clients = observed.history().filter(|_| !observed.is_without_clients);
+    let outage = times.find_map(|during| outage::outage(clients?, during));
     HEADING
         .holds(summary(required, &counts, &observed.faults, served))
         .with(outage.map(|it| Problem::new(CheckState::Undecided, it)))
@@ -184,7 +184,7 @@ pub(crate) fn failover(observed: &Observed) -> Assessment {
 /// The number of leader changes since `since_ns`. A change is a leader in a higher term. If the
 /// target reports no terms, it is a different leader, and if it reports no leaders, it is a higher
 /// term. `None` if it reports neither.
-fn replaced(polls: &[(u32, StatusPoll)], since_ns: u64) -> Option<u64> {
+pub(super) fn replaced(polls: &[(u32, StatusPoll)], since_ns: u64) -> Option<u64> {
     let reported =
         || polls.iter().flat_map(|(_, poll)| poll.of_groups().map(move |own| (poll, own)));
     let has_leaders = reported().any(|(_, (_, own))| own.leads);

@@ -8,6 +8,7 @@ use whitewater_history::internal::seconds;
 use crate::recording::fault::FaultRecord;
 use crate::recording::spans::Span;
 use crate::recording::stored_fault::StoredFault;
+use crate::run::observed::Observed;
 
 /// A fault that must have had an effect at least once. Plans list these in `requirements.faults`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,7 +53,7 @@ struct Planned {
 pub(crate) fn shortfalls(
     plan: &RequiredFaults,
     faults: &[StoredFault],
-    history: Option<&History>,
+    observed: &Observed,
 ) -> Vec<(String, Option<Span>)> {
     let shortfall = |required: &RequiredFault| {
         let is_it = |record: &&StoredFault| {
@@ -71,13 +72,18 @@ pub(crate) fn shortfalls(
                 None,
             ));
         };
-        let is_met =
-            |it: &&FaultRecord| history.is_some_and(|history| has_failed_over(it, history));
+        let is_met = |it: &&FaultRecord| match observed.is_without_clients {
+            true => has_other_leader(it, observed),
+            false => observed.history().is_some_and(|history| has_failed_over(it, history)),
+        };
+        let (lack, place) = match observed.is_without_clients {
+            true => ("No other node reported being leader", "nodes' logs"),
+            false => ("No other leader acknowledged a write", "client errors in the report"),
+        };
         let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.effective_at_ns?);
         (required.failover && !own.iter().any(is_met)).then(|| {
             let text = format!(
-                "No other leader acknowledged a write during the fault `{}`, which lasted up to \
-                 {}. Look at the client errors in the report.",
+                "{lack} during the fault `{}`, which lasted up to {}. Look at the {place}.",
                 first.name,
                 seconds(own.iter().filter_map(lasted).max().unwrap_or(0)),
             );
@@ -85,6 +91,13 @@ pub(crate) fn shortfalls(
         })
     };
     plan.requirements.iter().flat_map(|it| &it.faults).filter_map(shortfall).collect()
+}
+
+fn has_other_leader(fault: &FaultRecord, observed: &Observed) -> bool {
+    let during = fault.effective_at_ns.unwrap_or(u64::MAX)..=fault.healed_at_ns.unwrap_or(u64::MAX);
+    observed.status.iter().flatten().any(|(_, poll)| {
+        poll.role == "leader" && during.contains(&poll.time_ns) && !fault.nodes.contains(&poll.node)
+    })
 }
 
 /// Whether a node that the fault did not affect acknowledged a write that began and ended during it.
@@ -117,7 +130,7 @@ mod tests {
         shortfalls(
             &serde_json::from_str(plan).unwrap(),
             &[pause.into()],
-            Some(&events.source().history),
+            &Observed { history: Some(events.source()), ..Observed::default() },
         )
         .into_iter()
         .map(|it| it.0)
