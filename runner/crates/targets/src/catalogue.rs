@@ -111,8 +111,9 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
 }
 
 /// The commented template for each kind of client.
-const TEMPLATES: [(&str, &str); 7] = [
+const TEMPLATES: [(&str, &str); 8] = [
     ("http", include_str!("../kinds/http.toml")),
+    ("grpc", include_str!("../kinds/grpc.toml")),
     ("resp", include_str!("../kinds/resp.toml")),
     ("shim", include_str!("../kinds/shim.toml")),
     ("command", include_str!("../kinds/command.toml")),
@@ -120,6 +121,9 @@ const TEMPLATES: [(&str, &str); 7] = [
     ("postgres", include_str!("../kinds/postgres.toml")),
     ("maelstrom", include_str!("../kinds/maelstrom.toml")),
 ];
+
+/// The program that belongs to the template `shim`.
+pub const SHIM_TEMPLATE: &str = include_str!("../kinds/shim.py");
 
 /// The kinds of target file for which there is a template.
 pub fn kinds() -> impl Iterator<Item = &'static str> {
@@ -153,6 +157,8 @@ pub(super) fn find(
     let path = std::path::absolute(path)
         .map_err(|error| LoadError::Resolve { file: name.to_owned(), error })?;
     let folder = path.parent().unwrap_or(Path::new("/")).to_owned();
+    #[cfg(feature = "grpc")]
+    description.api.load(&folder)?;
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
     let mut build = build.clone();
     if let (Some(section), None) = (&description.build, &build.program) {
@@ -182,6 +188,8 @@ pub(super) fn from_text(
         description.warnings.push(warning.to_owned());
     }
     let here = std::env::current_dir().map_err(LoadError::CurrentFolder)?;
+    #[cfg(feature = "grpc")]
+    description.api.load(&here)?;
     Ok(ThirdPartyTarget::new(name, description, Programs::beside(&here), build.clone()))
 }
 

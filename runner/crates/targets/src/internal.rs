@@ -1,6 +1,8 @@
 //! Items that only Whitewater's own crates use. They may change in any release.
 
 pub use crate::capabilities::Capabilities;
-pub use crate::catalogue::{is_secret, variables_read};
+pub use crate::catalogue::{SHIM_TEMPLATE, is_secret, variables_read};
 pub use crate::cluster_setup::{ClusterSetup, Service, SetupAttempt, SetupRequestError};
 pub use crate::description::known::known_entries;
+#[cfg(feature = "grpc")]
+pub use crate::protobuf::draft_target_file;

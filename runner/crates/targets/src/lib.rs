@@ -24,6 +24,8 @@ mod grpc;
 pub mod internal;
 mod node;
 mod profile;
+#[cfg(feature = "grpc")]
+mod protobuf;
 mod readiness;
 mod template;
 mod third_party;
@@ -254,6 +256,12 @@ pub trait Target: Send + Sync {
     /// Makes the target's client, shim, status and state programs enter these namespaces, so that
     /// they see the same data folders as the nodes.
     fn use_namespaces(&self, _namespaces: Vec<PathBuf>) {}
+
+    /// A successful HTTP status, such as 202, with which a write was answered but not acknowledged.
+    #[doc(hidden)]
+    fn unconfirmed_status(&self) -> Option<i64> {
+        None
+    }
 
     /// A mistake in the target file that only the running server can show, such as invalid SQL,
     /// with its location. Waiting for the cluster to serve requests is then pointless.

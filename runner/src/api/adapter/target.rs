@@ -178,6 +178,7 @@ impl Target for TestTarget {
     fn capabilities(&self) -> Capabilities {
         let mut capabilities = self.inner.capabilities();
         if let Some(workload) = &self.parts.workload {
+            capabilities.has_client = true;
             capabilities.coordination = workload.coordination;
             (capabilities.writes_text, capabilities.deletes) = (true, false);
         }
@@ -200,6 +201,10 @@ impl Target for TestTarget {
 
     fn place_of(&self, key: &str) -> Option<String> {
         self.inner.place_of(key)
+    }
+
+    fn unconfirmed_status(&self) -> Option<i64> {
+        self.inner.unconfirmed_status()
     }
 
     fn file_error(&self) -> Option<String> {

@@ -14,8 +14,9 @@ use crate::faults::{CustomFault, CustomFaultNodes, Rejoin};
 use crate::profile::StatusFields;
 use crate::template::{AllowedNames, NODE_WORDS};
 
-const REQUEST_KEYS: &str = "get put post delete patch body headers port run resp shim ok before";
-const MEMBERS_KEYS: &str = "get post body headers port run resp shim voters learners outgoing node \
+const REQUEST_KEYS: &str =
+    "get put post delete patch body headers port run resp shim call ok before";
+const MEMBERS_KEYS: &str = "get post body headers port run resp shim call voters learners outgoing node \
                             id learner index committed";
 const AUTOMATIC: &str = "automatic";
 /// The name under which the `snapshot` request is listed as a custom fault.
@@ -142,7 +143,9 @@ impl Reader<'_> {
                 let message =
                     "[admin.members] has no request, and there is no status response to read";
                 let error = self.error(value.span(), message);
-                return Err(error.with_help("add get = \"/members\", or post, run, resp or shim"));
+                return Err(
+                    error.with_help("add get = \"/members\", or post, call, run, resp or shim")
+                );
             };
             Exchange { extractors, ..status.clone() }
         } else {

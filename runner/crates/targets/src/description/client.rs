@@ -100,8 +100,11 @@ const WORKLOADS_HELP: &str = "a client needs the operations of one workload: `re
                               `enqueue` and `dequeue`; `acquire` and `release`; or `txn`";
 /// What a shim can list in `operations` for watches and leases.
 const COORDINATION: [&str; 4] = [WATCH, "watch_prefix", "compact", LEASE];
-const KINDS: [&str; 6] = ["http", "resp", "shim", "command", "etcd", "postgres"];
+const KINDS: [&str; 7] = ["http", "grpc", "resp", "shim", "command", "etcd", "postgres"];
 const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped before";
+const GRPC_KEYS: &str = "call body headers value absent ok swapped before";
+/// The placeholders for a server that detects duplicates. In other clients, a released file may use these names itself.
+pub(crate) const SESSION_WORDS: [&str; 2] = ["client_id", "sequence"];
 const COMMAND_KEYS: &str = "run value absent ok swapped before";
 
 /// The placeholders that are available in a request.
@@ -141,10 +144,12 @@ impl Reader<'_> {
         };
         let to = [("any", false), ("leader", true)];
         let to_leader = optional(own.get_ref().as_table(), "to", |value| self.choice(value, &to))?;
+        let run = |run| self.requests(own, Some(run), COMMAND_KEYS, has_mismatch_rule);
         let (client, span) = match name {
-            "http" => self.requests(own, None, has_mismatch_rule)?,
-            "resp" => self.requests(own, Some(RequestTemplate::Redis), has_mismatch_rule)?,
-            "command" => self.requests(own, Some(RequestTemplate::Program), has_mismatch_rule)?,
+            "http" => self.requests(own, None, HTTP_KEYS, has_mismatch_rule)?,
+            "grpc" => self.requests(own, None, GRPC_KEYS, has_mismatch_rule)?,
+            "resp" => run(RequestTemplate::Redis)?,
+            "command" => run(RequestTemplate::Program)?,
             "shim" => self.shim_client(own)?,
             #[cfg(not(feature = "etcd"))]
             "etcd" => {
@@ -225,18 +230,20 @@ impl Reader<'_> {
         &self,
         value: &Value<'_>,
         run: Option<fn(Arguments) -> RequestTemplate>,
+        keys: &'static str,
         has_mismatch_rule: bool,
     ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
         let names = operations().map(|(name, _)| name).collect::<Vec<_>>().join(" ");
-        let (others, keys) =
-            if run.is_none() { ("to headers", HTTP_KEYS) } else { ("to", COMMAND_KEYS) };
+        let others = if run.is_none() { "to headers" } else { "to" };
+        let session = if keys == GRPC_KEYS { &SESSION_WORDS[..] } else { &[] };
         let table = self.table(value, &format!("{others} {names}"))?;
-        let headers = self.headers(table, &self.request_names(&["here"]))?;
+        let headers = self.headers(table, &self.request_names(&[&["here"], session].concat()))?;
         let reader = Reader { headers, ..self.clone() };
         let mut requests = BTreeMap::new();
         for (name, kind) in operations() {
             let Some((key, request)) = table.get_key_value(name) else { continue };
-            let known = self.request_names(placeholders_for(name, kind));
+            let words = [placeholders_for(name, kind), session].concat();
+            let known = self.request_names(&words);
             let exchange = reader.exchange((name, key.span()), request, run, keys, &known)?;
             self.check_complete(kind, &exchange, has_mismatch_rule)?;
             if let Some(before) = exchange.before.as_ref().filter(|_| name == TXN) {
@@ -277,9 +284,17 @@ impl Reader<'_> {
                 _ => "add it to the path, the body or the command",
             }));
         }
-        let is_http = matches!(exchange.request, RequestTemplate::Http { .. });
+        if exchange.request.is_grpc()
+            && kind.has_value()
+            && !exchange.extractors.contains_key("value")
+        {
+            let message = format!("`{}` does not say which field has the value", exchange.name);
+            return Err(self
+                .error(exchange.span.clone(), message)
+                .with_help("add value = \"/field\""));
+        }
         let detects_mismatch = exchange.extractors.contains_key("swapped") || has_mismatch_rule;
-        if is_http && kind == OperationKind::Cas && !detects_mismatch {
+        if exchange.request.has_headers() && kind == OperationKind::Cas && !detects_mismatch {
             let message = "`cas` has no way to distinguish a successful swap from a mismatch";
             return Err(self.error(exchange.span.clone(), message).with_help(
                 "add swapped = \"/pointer/to/a/boolean\", or an [[errors]] rule with means = \

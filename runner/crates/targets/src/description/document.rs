@@ -57,7 +57,7 @@ const PANICS: [&str; 4] =
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
                     lists env stop stop_within ready panics client errors status state promises times build \
-                    events admin faults skip known sync_first_boot headers tls services watch lease choices";
+                    events admin faults skip known sync_first_boot headers tls services watch lease choices grpc";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
@@ -80,6 +80,8 @@ pub struct TargetFile {
     pub(crate) services: Vec<ServiceSection>,
     pub(crate) variables: Variables,
     pub(crate) tls: Option<Arc<Tls>>,
+    #[cfg(feature = "grpc")]
+    pub(crate) api: Arc<crate::protobuf::Api>,
     /// The request of an HTTP readiness check, if it needs TLS or headers.
     pub(crate) ready_request: Option<Exchange>,
     /// The path and contents of each file to write.
@@ -186,11 +188,15 @@ pub fn read(
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<TargetFile, FileError> {
     let description = read_without_client(file, text, environment)?;
-    if description.client.is_some() || description.profile.manner.is_wired {
+    if description.client.is_some()
+        || description.profile.manner.is_wired
+        || description.profile.tells.leads
+    {
         return Ok(description);
     }
-    let help = "add one of [client.http], [client.resp], [client.shim], [client.command], \
-                     [client.etcd] or [client.postgres]";
+    let help = "add one of [client.http], [client.grpc], [client.resp], [client.shim], [client.command], \
+                     [client.etcd] or [client.postgres]; to test only elections, add a [status.*] section \
+                     with `leads` instead";
     Err(FileError::whole(file, "a `[client.*]` section is missing", Some(help.into())))
 }
 
@@ -321,6 +327,7 @@ impl Reader<'_> {
             ("headers", "remove it: Maelstrom nodes get no HTTP requests"),
             (WATCH, "remove it: Maelstrom has no watches"),
             (LEASE, "remove it: Maelstrom has no leases"),
+            ("grpc", "remove it: Maelstrom nodes get no gRPC calls"),
             ("tls", "remove it: Maelstrom nodes have no connections"),
             ("services", "remove it: Maelstrom nodes can only talk to each other"),
             ("ready", "remove it: a node is ready when it has replied to `init`"),
@@ -383,6 +390,8 @@ impl Reader<'_> {
             ready_request: requests.ready_request(&profile.manner.ready),
             variables: requests.variables,
             tls: requests.tls,
+            #[cfg(feature = "grpc")]
+            api: requests.api,
             setup_requests,
             services,
             events: optional(table, "events", |events| self.events(events))?.unwrap_or_default(),

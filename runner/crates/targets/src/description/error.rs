@@ -149,6 +149,7 @@ fn missing(name: &str) -> Option<&'static str> {
             "add the request that sets a key: write = { put = \"/kv/{key}\", body = \"{value}\" }"
         }
         "means" => "set `means` to not-leader, refused, unknown, absent or mismatch",
+        "call" => "add the method to call: call = \"Service/Method\"",
         "run" => "add the command to run: run = [\"program\", \"{host}\"]",
         "signature" => {
             "add the signature of the failure: signature = \"linearizability/stale-read\""

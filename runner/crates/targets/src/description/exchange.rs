@@ -10,25 +10,26 @@ use super::error::FileError;
 use super::notation::Arguments;
 use super::reader::{Reader, Value, optional};
 use super::request::{
-    Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule,
+    Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, GRPC_CODES, RequestTemplate, Rule,
 };
 use crate::template::{AllowedNames, Scope, Template, is_identifier};
 
 const METHODS: [(&str, &str); 5] =
     [("get", "GET"), ("put", "PUT"), ("post", "POST"), ("delete", "DELETE"), ("patch", "PATCH")];
 /// The keys that choose the protocol of a request that may use any.
-pub(super) const PROTOCOL_KEYS: [&str; 8] =
-    ["get", "put", "post", "delete", "patch", "run", "resp", "shim"];
+pub(super) const PROTOCOL_KEYS: [&str; 9] =
+    ["get", "put", "post", "delete", "patch", "run", "resp", "shim", "call"];
 /// The other keys that are not extractors.
 const OTHER_KEYS: [&str; 7] = ["body", "headers", "port", "before", "capture", "committed", "hex"];
 /// The fields of a status or state response that hold numbers.
 pub(crate) const NUMBER_FIELDS: [&str; 7] =
     ["term", "commit", "last_index", "last_term", "applied", "snapshot_index", "at"];
-/// The keys of `before`: for an HTTP client, for a command or Redis client, and for admin requests.
-const BEFORE_KEYS: [&str; 3] = [
+/// The keys of `before`: for an HTTP client, for a command or Redis client, for admin requests, and for a gRPC client.
+const BEFORE_KEYS: [&str; 4] = [
     "get put post delete patch body headers value absent ok capture",
     "run value absent ok capture",
-    "get put post delete patch body headers port run resp shim ok capture",
+    "get put post delete patch body headers port run resp shim call ok capture",
+    "call body headers value absent ok capture",
 ];
 
 const MEANINGS: [(&str, ErrorClass); 5] = [
@@ -50,9 +51,14 @@ fn is_pattern(key: &str, text: &str) -> bool {
     }
 }
 
+/// Whether a request with these keys can only be a gRPC call.
+fn is_grpc_only(keys: &str) -> bool {
+    keys.contains("call") && !keys.contains("get")
+}
+
 impl Reader<'_> {
     /// Parses the request `name`, which may have the given `keys`. `run` builds it from a command;
-    /// `None` means an HTTP request or a request to the shim.
+    /// `None` means an HTTP request, a gRPC call or a request to the shim.
     pub(super) fn exchange(
         &self,
         (name, table_span): (&str, Range<usize>),
@@ -87,11 +93,23 @@ impl Reader<'_> {
             (None, Some(operation)) => {
                 (self.shim_request(operation, table, known)?, operation.span())
             }
+            (None, None) if table.contains_key("call") || is_grpc_only(keys) => {
+                self.grpc_request(value, known)?
+            }
             (None, None) => self.request(name, table_span, table, known)?,
         };
         let before = before.map(Box::new);
         let tls = self.tls_for(port.as_ref());
         Ok(Exchange { tls, port, extractors, hex, before, ..Exchange::new(name, request, span) })
+    }
+
+    #[cfg(not(feature = "grpc"))]
+    fn grpc_request(
+        &self,
+        request: &Value<'_>,
+        _: &AllowedNames<'_>,
+    ) -> Result<(RequestTemplate, Range<usize>), FileError> {
+        Err(self.error(request.span(), crate::missing_feature("a gRPC call", "grpc")))
     }
 
     /// Parses a request whose own keys choose the protocol. A string or an array is a command.
@@ -155,9 +173,14 @@ impl Reader<'_> {
         keys: &str,
         known: &AllowedNames<'_>,
     ) -> Result<Before, FileError> {
-        let [http_keys, run_keys, any_keys] = BEFORE_KEYS;
+        let [http_keys, run_keys, any_keys, grpc_keys] = BEFORE_KEYS;
         let is_any = keys.contains("shim");
-        let keys = if is_any { any_keys } else { run.map_or(http_keys, |_| run_keys) };
+        let keys = match run {
+            _ if is_any => any_keys,
+            _ if is_grpc_only(keys) => grpc_keys,
+            Some(_) => run_keys,
+            None => http_keys,
+        };
         let table = self.table(value, keys)?;
         let is_json = match is_any {
             true => !table.contains_key("run") && !table.contains_key("resp"),
@@ -346,12 +369,22 @@ impl Reader<'_> {
         value: &Value<'_>,
         known: &AllowedNames<'_>,
     ) -> Result<Rule, FileError> {
-        let table = self.table(value, "status body path equals equal missing")?;
+        let table = self.table(value, "status body path equals present equal missing")?;
         if !["status", "body", "path", "equal"].iter().any(|key| table.contains_key(*key)) {
             let error = self.error(value.span(), "this rule has no condition");
             return Err(error.with_help("add status, body, path or equal"));
         }
-        for key in ["equals", "missing"].into_iter().filter(|_| !table.contains_key("path")) {
+        self.conditions(table, known)
+    }
+
+    fn conditions(&self, table: &DeTable<'_>, known: &AllowedNames<'_>) -> Result<Rule, FileError> {
+        let other = ["equals", "missing"].iter().find_map(|key| table.get(*key));
+        if let Some(other) = other.filter(|_| table.contains_key("present")) {
+            return Err(self.error(other.span(), "this cannot be combined with `present`"));
+        }
+        for key in
+            ["equals", "present", "missing"].into_iter().filter(|_| !table.contains_key("path"))
+        {
             if let Some(value) = table.get(key) {
                 return Err(self.error(
                     value.span(),
@@ -370,14 +403,18 @@ impl Reader<'_> {
             body: optional(table, "body", |body| self.pattern(body, known))?,
             path: optional(table, "path", |path| self.pointer(path, known, message))?,
             equals: optional(table, "equals", |text| self.text(text, known))?,
+            present: optional(table, "present", |truth| self.boolean(truth))?,
             equal: optional(table, "equal", pair)?,
             missing: optional(table, "missing", |truth| self.boolean(truth))?,
         })
     }
 
-    /// Parses `status`, which is a number or an array of numbers.
+    /// Parses `status`, which is a number, the name of a gRPC code, or an array of them.
     fn codes(&self, table: &DeTable<'_>) -> Result<Vec<i64>, FileError> {
         let code = |value: &Value<'_>| {
+            if value.get_ref().as_str().is_some_and(|it| it.starts_with(char::is_alphabetic)) {
+                return self.choice(value, &Vec::from_iter(GRPC_CODES.into_iter().zip(0..)));
+            }
             let number = value.get_ref().as_integer();
             let number = number.and_then(|it| i64::from_str_radix(it.as_str(), it.radix()).ok());
             number.ok_or_else(|| self.type_error(value, "a number, or an array of numbers"))
@@ -394,18 +431,24 @@ impl Reader<'_> {
     }
 
     pub(super) fn error_rule(&self, value: &Value<'_>) -> Result<ErrorRule, FileError> {
-        let table = self.table(value, "status body means")?;
+        let table = self.table(value, "status body path equals present leader means")?;
         let means = self.required(table, "means", value.span())?;
         let span = means.span();
         let means = self.choice(means, &MEANINGS)?;
         let body = optional(table, "body", |body| self.pattern(body, &AllowedNames::NONE))?;
         let body = body.and_then(|body| body.compile(&Scope::EMPTY).ok());
         let status = self.codes(table)?;
-        if status.is_empty() && body.is_none() {
+        let rule = self.conditions(table, &AllowedNames::NONE)?;
+        // The rules apply to all requests, so a response may lack the field.
+        let field = rule.path.is_some().then_some(Rule { missing: Some(false), ..rule });
+        let leader = optional(table, "leader", |it| {
+            self.extractor("leader", it, true, &AllowedNames::NONE)
+        })?;
+        if status.is_empty() && body.is_none() && field.is_none() {
             let error =
                 self.error(span, "this rule has no condition, so it would match every response");
             return Err(error.with_help("add status = 500, or body = \"a regular expression\""));
         }
-        Ok(ErrorRule { status, body, means })
+        Ok(ErrorRule { status, body, field, leader, means })
     }
 }

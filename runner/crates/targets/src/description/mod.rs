@@ -14,6 +14,8 @@ mod document;
 mod error;
 mod events;
 mod exchange;
+#[cfg(feature = "grpc")]
+mod grpc;
 pub(crate) mod known;
 mod merge;
 mod notation;
@@ -28,7 +30,7 @@ mod unused;
 
 pub(crate) use admin::{FaultRequests, SNAPSHOT};
 pub use client::EtcdReads;
-pub(crate) use client::{ClientSection, DELETE, READ_LOCAL, TXN};
+pub(crate) use client::{ClientSection, DELETE, READ_LOCAL, SESSION_WORDS, TXN};
 pub(crate) use document::{BuildSection, read_without_client};
 pub use document::{SCHEMA, TargetFile, from_toml, read};
 pub use error::{FileError, suggest_names};
@@ -38,6 +40,8 @@ pub(crate) use merge::read_merged;
 pub(crate) use notation::{Arguments, Pattern, PatternError};
 #[cfg(feature = "postgres")]
 pub(crate) use postgres::{PostgresSection, Statement};
+#[cfg(feature = "grpc")]
+pub(crate) use request::GRPC_CODES;
 pub(crate) use request::{
     Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, RequestTemplate, Rule,
 };

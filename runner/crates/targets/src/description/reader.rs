@@ -32,6 +32,8 @@ pub(super) struct Reader<'t> {
     /// The headers of every HTTP request.
     pub(super) headers: BTreeMap<String, Template>,
     pub(super) tls: Option<Arc<Tls>>,
+    #[cfg(feature = "grpc")]
+    pub(super) api: Arc<crate::protobuf::Api>,
 }
 
 impl<'t> Reader<'t> {
@@ -41,7 +43,19 @@ impl<'t> Reader<'t> {
         environment: &'t dyn Fn(&str) -> Option<String>,
     ) -> Self {
         let (ports, lists, variables, headers) = Default::default();
-        Self { file, text, environment, ports, lists, shim: None, variables, headers, tls: None }
+        Self {
+            file,
+            text,
+            environment,
+            ports,
+            lists,
+            shim: None,
+            variables,
+            headers,
+            tls: None,
+            #[cfg(feature = "grpc")]
+            api: Arc::default(),
+        }
     }
 
     /// The TLS settings of a port, which is the first one if it has no name.

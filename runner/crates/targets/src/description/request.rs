@@ -10,6 +10,27 @@ use super::notation::{Arguments, Pattern};
 use crate::template::{Prefix, Template};
 use crate::tls::Tls;
 
+/// The names of gRPC's status codes, from 0.
+pub(crate) const GRPC_CODES: [&str; 17] = [
+    "OK",
+    "CANCELLED",
+    "UNKNOWN",
+    "INVALID_ARGUMENT",
+    "DEADLINE_EXCEEDED",
+    "NOT_FOUND",
+    "ALREADY_EXISTS",
+    "PERMISSION_DENIED",
+    "RESOURCE_EXHAUSTED",
+    "FAILED_PRECONDITION",
+    "ABORTED",
+    "OUT_OF_RANGE",
+    "UNIMPLEMENTED",
+    "INTERNAL",
+    "UNAVAILABLE",
+    "DATA_LOSS",
+    "UNAUTHENTICATED",
+];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Exchange {
     /// The name for messages, such as `write` or `[status.http]`.
@@ -50,6 +71,8 @@ pub(crate) enum RequestTemplate {
         body: Option<Template>,
         headers: BTreeMap<String, Template>,
     },
+    #[cfg(feature = "grpc")]
+    Grpc(Arc<crate::protobuf::Api>, Arc<crate::protobuf::Call>),
     /// A Redis protocol command.
     Redis(Arguments),
     Program(Arguments),
@@ -79,12 +102,14 @@ pub(crate) enum Extractor {
 /// A condition on a response. All fields that are set must match.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
-    /// HTTP statuses or exit codes. Empty matches any.
+    /// HTTP statuses, gRPC codes or exit codes. Empty matches any.
     pub(crate) status: Vec<i64>,
     pub(crate) body: Option<Pattern>,
     pub(crate) path: Option<Template>,
     /// The expected value at `path`. If unset, that value must be true.
     pub(crate) equals: Option<Template>,
+    /// Whether the value at `path` must be there and differ from its default, or must not.
+    pub(crate) present: Option<bool>,
     /// Two pointers whose values must be equal.
     pub(crate) equal: Option<[Template; 2]>,
     /// The result if `path` matches nothing. If unset, the response cannot be interpreted.
@@ -97,6 +122,10 @@ pub(crate) struct ErrorRule {
     /// HTTP statuses, exit codes or shim error codes. Empty matches any.
     pub(crate) status: Vec<i64>,
     pub(crate) body: Option<Regex>,
+    /// A condition on a field of the response.
+    pub(crate) field: Option<Rule>,
+    /// The field that names the leader.
+    pub(crate) leader: Option<Extractor>,
     pub(crate) means: ErrorClass,
 }
 
@@ -123,7 +152,22 @@ impl RequestTemplate {
                 run.words.iter().any(is_in)
             }
             RequestTemplate::Shim { body, .. } => body.iter().any(is_in),
+            #[cfg(feature = "grpc")]
+            RequestTemplate::Grpc(_, call) => call.templates().any(is_in),
         }
+    }
+
+    pub(crate) fn is_grpc(&self) -> bool {
+        match self {
+            #[cfg(feature = "grpc")]
+            RequestTemplate::Grpc(..) => true,
+            _ => false,
+        }
+    }
+
+    /// Whether it is HTTP or gRPC, whose responses have a status and headers.
+    pub(crate) fn has_headers(&self) -> bool {
+        matches!(self, RequestTemplate::Http { .. }) || self.is_grpc()
     }
 
     /// Whether the request uses the placeholder `{word}`.
@@ -137,13 +181,18 @@ impl RequestTemplate {
             RequestTemplate::Http { path, body, .. } => (Some(path), body.as_slice()),
             RequestTemplate::Redis(run) | RequestTemplate::Program(run) => (None, &run.words[..]),
             RequestTemplate::Shim { body, .. } => (None, body.as_slice()),
+            #[cfg(feature = "grpc")]
+            RequestTemplate::Grpc(_, call) => {
+                let texts = call.body.get_ref().templates();
+                return texts.into_iter().flat_map(Template::unset_variables).next();
+            }
         };
         first.into_iter().chain(rest).flat_map(Template::unset_variables).next()
     }
 
     /// Whether its response is read with JSON pointers, and not with regular expressions.
     pub(super) fn answers_json(&self) -> bool {
-        matches!(self, RequestTemplate::Http { .. } | RequestTemplate::Shim { .. })
+        self.has_headers() || matches!(self, RequestTemplate::Shim { .. })
     }
 }
 

@@ -13,7 +13,8 @@ use crate::node::SetupStep;
 use crate::template::{AllowedNames, CAPTURED, CLUSTER_DIR, is_identifier};
 use crate::tls::Tls;
 
-const REQUEST_KEYS: &str = "get put post delete patch body headers port run resp shim ok capture";
+const REQUEST_KEYS: &str =
+    "get put post delete patch body headers port run resp shim call ok capture";
 /// The words that already have a meaning before the dot of a placeholder.
 const PREFIXES: [&str; 8] =
     ["first", "all", "others", "members", "member", "voters", "env", CAPTURED];
@@ -72,6 +73,10 @@ impl Reader<'_> {
             reader.headers = reader.headers(top, &self.request_names(&["here"]))?;
         }
         reader.tls = optional(top, "tls", |tls| self.tls(tls))?.map(Arc::new);
+        #[cfg(feature = "grpc")]
+        {
+            reader.api = Arc::new(self.grpc_api(top)?);
+        }
         Ok(reader)
     }
 

@@ -52,15 +52,19 @@ const COMMAND_KEYS: &str =
     "run port term leads leader commit vote last_index last_term applied snapshot_index hash hex";
 const HTTP_KEYS: &str = "port get post body headers groups term leads leader commit vote last_index \
                          last_term applied snapshot_index hash hex";
+const GRPC_KEYS: &str = "port call body headers groups term leads leader commit vote last_index \
+                         last_term applied snapshot_index hash hex";
 /// The kinds of status and state source, each with its allowed keys.
-const STATUSES: [Source; 5] = [
+const STATUSES: [Source; 6] = [
     ("http", None, HTTP_KEYS),
+    ("grpc", None, GRPC_KEYS),
     ("command", Some(RequestTemplate::Program), COMMAND_KEYS),
     ("log", None, "leads follows term hex"),
     ("resp", Some(RequestTemplate::Redis), COMMAND_KEYS),
     ("wire", None, "term leads"),
 ];
-const STATES: [Source; 2] = [
+const STATES: [Source; 3] = [
+    ("grpc", None, "port call body headers hash at hex"),
     ("http", None, "port get post body hash at hex"),
     ("command", Some(RequestTemplate::Program), "run hash at hex"),
 ];
@@ -92,7 +96,7 @@ impl Reader<'_> {
         value: &Value<'_>,
         is_wired: bool,
     ) -> Result<Option<(StatusSource, StatusFields)>, FileError> {
-        let table = self.table(value, "every http command log resp wire")?;
+        let table = self.table(value, "every http grpc command log resp wire")?;
         let Some(((source, run, keys), name, own)) =
             self.source(("status", ""), table, &STATUSES)?
         else {
@@ -100,7 +104,8 @@ impl Reader<'_> {
                 return Ok(None);
             }
             let error = self.error(value.span(), "`[status]` sets `every` but has no source");
-            let help = "add [status.http], [status.command], [status.log] or [status.resp]";
+            let help =
+                "add [status.http], [status.grpc], [status.command], [status.log] or [status.resp]";
             return Err(error.with_help(help));
         };
         let known = self.node_names();
@@ -148,7 +153,9 @@ impl Reader<'_> {
         let has_commit = status.request().is_some_and(|it| it.extractors.contains_key("commit"));
         if !(fields.leads || fields.term || fields.groups || has_commit) {
             let help = match source {
-                "http" => "add leads = \"/pointer/to/a/boolean\", or term, leader or commit",
+                "http" | "grpc" => {
+                    "add leads = \"/pointer/to/a/boolean\", or term, leader or commit"
+                }
                 _ => "add leads = 'a regular expression', or term",
             };
             return Err(self
@@ -188,7 +195,7 @@ impl Reader<'_> {
         has_status: bool,
         is_stale: bool,
     ) -> Result<Option<Exchange>, FileError> {
-        let table = self.table(value, "http command")?;
+        let table = self.table(value, "http grpc command")?;
         let Some(((_, run, keys), name, own)) =
             self.source(("state", "for the state "), table, &STATES)?
         else {

@@ -63,8 +63,17 @@ impl Reader<'_> {
             let requests = step.value.and_then(super::setup::requests_in).into_iter().flatten();
             requests.for_each(|it| unused.transport(&Key { value: Some(it), ..step.clone() }));
         }
-        if !file.exchanges().any(|it| matches!(it.request, RequestTemplate::Http { .. })) {
+        if !file.exchanges().any(|it| it.request.has_headers()) {
             unused.add(&top("headers"), "the file has no HTTP request");
+        }
+        if !file.exchanges().any(|it| it.request.is_grpc()) {
+            unused.add(&top("grpc"), "the file has no gRPC call");
+        }
+        if !top("grpc").has("proto") {
+            unused.add(
+                &top("grpc").get("include"),
+                "without `proto`, the server is asked by reflection",
+            );
         }
         unused.admin(&top("admin"));
         unused.faults(&top("faults"), file.profile.tells.leads);
@@ -177,7 +186,7 @@ impl Unused {
                 self.add(&request.get("headers"), "a request to the shim has no headers");
             }
             if request.has("shim") || request.has("run") {
-                self.add(&request.get("port"), "only HTTP and Redis requests go to a port");
+                self.add(&request.get("port"), "only HTTP, gRPC and Redis requests go to a port");
             }
         }
     }

@@ -345,6 +345,13 @@ impl Template {
         })
     }
 
+    /// Its text, if it has no placeholder.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn constant(&self) -> Option<String> {
+        let is_text = |part: &Part| !matches!(part, Part::Placeholder(_));
+        self.parts.iter().all(is_text).then(|| self.expand(&Scope::EMPTY, Escape::Plain))
+    }
+
     /// Whether it contains the placeholder `{word}`.
     pub(crate) fn uses(&self, word: &str) -> bool {
         let is_it = |part: &Part| matches!(part, Part::Placeholder(it) if it.prefix == Prefix::Own && it.name == word);
