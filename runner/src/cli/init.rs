@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use whitewater_target::internal::{SHIM_TEMPLATE, draft_target_file};
 
 use crate::campaign::configuration::{FILE, TEMPLATE};
 use crate::console::exit::{Exit, SetupError};
@@ -24,19 +25,23 @@ pub(crate) struct InitArguments {
     /// `whitewater nightly`
     #[arg(long, value_parser = PossibleValuesParser::new(whitewater_target::kinds()), value_name = "KIND")]
     target: Option<String>,
+    /// Draft a target file for the gRPC API in this file. Can be given several times
+    #[arg(long, value_name = "FILE.proto", conflicts_with_all = ["target", "schema"])]
+    proto: Vec<PathBuf>,
     /// Write the JSON schema of target files, for completion and validation in an editor
     #[arg(long, conflicts_with = "target")]
     schema: bool,
-    /// File to create [default: KIND.toml, target.schema.json or whitewater.toml]
+    /// File to create [default: KIND.toml, grpc.toml, target.schema.json or whitewater.toml]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }
 
 const EXAMPLES: &str = "\
 Examples:
-  whitewater init                  create whitewater.toml, for nightly campaigns
-  whitewater init --target http    create http.toml, a target file for an HTTP server
-  whitewater init --schema         create target.schema.json, for your editor";
+  whitewater init                   create whitewater.toml, for nightly campaigns
+  whitewater init --target http     create http.toml, a target file for an HTTP server
+  whitewater init --proto kv.proto  create grpc.toml, drafted from the API
+  whitewater init --schema          create target.schema.json, for your editor";
 
 pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
     let named = |usual: &str| arguments.file.clone().unwrap_or_else(|| usual.into());
@@ -47,6 +52,15 @@ pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
             let file = named(&format!("{kind}.toml"));
             let again = command(["try", &file.to_string_lossy()]);
             (file, text, format!("edit the lines marked CHANGE, then run `{again}`"))
+        }
+        None if !arguments.proto.is_empty() => {
+            let file = named("grpc.toml");
+            let again = command(["try", &file.to_string_lossy()]);
+            let next = format!(
+                "edit the lines marked CHANGE, check those marked GUESS, then run `{again}`"
+            );
+            let text = draft(&arguments.proto, &file)?;
+            (file, text, next)
         }
         None if arguments.schema => {
             let file = named(SCHEMA);
@@ -67,8 +81,26 @@ pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
         }
     };
     write_new(&file, &text)?;
+    let shim = file.with_file_name("shim.py");
+    // An existing shim is probably the user's own.
+    if arguments.target.as_deref() == Some("shim") && !shim.exists() {
+        write_new(&shim, SHIM_TEMPLATE)?;
+        print(&format!("wrote {}\n", shim.display()));
+    }
     print(&format!("wrote {}: {next}\n", file.display()));
     Ok(Exit::Pass)
+}
+
+fn draft(protos: &[PathBuf], file: &Path) -> anyhow::Result<String> {
+    // A path in a target file starts at its folder.
+    let file = std::path::absolute(file)?;
+    let folder = file.parent().unwrap_or(&file);
+    let mut paths = Vec::new();
+    for proto in protos {
+        let path = std::path::absolute(proto)?;
+        paths.push(path.strip_prefix(folder).unwrap_or(&path).to_owned());
+    }
+    Ok(draft_target_file(&paths, folder).map_err(|it| SetupError::Usage(it.to_string()))?)
 }
 
 fn write_new(file: &Path, text: &str) -> Result<(), SetupError> {
@@ -95,6 +127,7 @@ mod tests {
         let arguments = |target: Option<&str>, schema| InitArguments {
             target: target.map(str::to_owned),
             schema,
+            proto: Vec::new(),
             file: Some(file.clone()),
         };
         for arguments in
@@ -113,7 +146,12 @@ mod tests {
     fn the_schema_covers_the_keys_of_the_template() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("s.json");
-        let arguments = InitArguments { target: None, schema: true, file: Some(file.clone()) };
+        let arguments = InitArguments {
+            target: None,
+            schema: true,
+            proto: Vec::new(),
+            file: Some(file.clone()),
+        };
         assert_eq!(run(&arguments).unwrap(), Exit::Pass);
         let schema: serde_json::Value =
             serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();

@@ -384,7 +384,7 @@ mod tests {
     const FREE_TEXT: &str = "\
         --a --a-server-arg --absent --b --b-server-arg --client-address --cluster-id --config --covered \
         --data-dir --endpoints --enter --expect --export --initial --journal --junit --known --merge \
-        --night --other-server --peer --plan --profile --program --report --runs-dir --server \
+        --night --other-server --peer --plan --profile --program --proto --report --runs-dir --server \
         --server-arg --target --tls-ca --tls-cert --tls-key --token --trace \
         --diff --line-coverage-path --signature";
 
