@@ -58,7 +58,7 @@ pub(crate) struct SimArguments {
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=15), help_heading = "Simulation")]
     pub(crate) nodes: Option<u32>,
     /// Client workload. Several workloads, separated by commas, divide the keys among them
-    #[arg(long, value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = clap::builder::PossibleValuesParser::new(workload::catalogue::names()), help_heading = "Workload")]
+    #[arg(long, value_delimiter = ',', default_value = workload::catalogue::DEFAULT, value_parser = clap::builder::PossibleValuesParser::new(workload::catalogue::names().into_iter().filter(|it| *it != workload::catalogue::ELECTIONS)), help_heading = "Workload")]
     pub(crate) workload: Vec<String>,
     /// Fault families to inject, separated by commas
     #[arg(long, value_delimiter = ',', default_value = default_argument(), value_parser = clap::builder::PossibleValuesParser::new(family_names()), value_name = "FAMILIES", help_heading = "Faults")]

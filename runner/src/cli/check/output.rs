@@ -97,7 +97,13 @@ impl Outcome {
         }
         let verdict = analysis.verdict.word().to_uppercase();
         let operations = counted(report.operations, "operation");
-        text + &format!("{verdict}  {operations}, {}\n", counted(report.keys, "key"))
+        let untested =
+            if report.operations == 0 && analysis.verdict == whitewater_checker::Verdict::Pass {
+                "; no data was tested"
+            } else {
+                ""
+            };
+        text + &format!("{verdict}  {operations}, {}{untested}\n", counted(report.keys, "key"))
     }
 }
 

@@ -54,7 +54,8 @@ pub(crate) struct RunArguments {
     #[arg(long, conflicts_with = "plan", value_name = "FILE", help_heading = "Faults")]
     pub(crate) covered: Option<PathBuf>,
     /// Client workload. Several workloads, separated by commas, divide the keys among them
-    /// [default: register, with append or counter if the target has such a request]
+    /// [default: register, with append or counter if the target has such a request;
+    /// elections if it has no client]
     #[arg(long, env = "WHITEWATER_WORKLOAD", value_delimiter = ',', value_parser = PossibleValuesParser::new(workload::catalogue::names()), help_heading = "Workload")]
     pub(crate) workload: Vec<String>,
     /// Isolation level to check for with --workload txn, such as serializable or snapshot-isolation

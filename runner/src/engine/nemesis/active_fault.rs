@@ -15,6 +15,7 @@ use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
 use super::trigger::{PlannedFault, UntilFailover};
 use crate::engine::cluster::{DiskFault, ProcessState};
+use crate::engine::proxy::Endpoint;
 use crate::engine::record::Recorder;
 use crate::engine::timing::Samples;
 use crate::engine::workload::{Burst, Load};
@@ -66,6 +67,8 @@ pub(super) struct ActiveFault {
     pub(super) kept_until: Option<u32>,
     /// Set while the schedule waits for the end of an outage.
     pub(super) is_prolonged: bool,
+    /// Whether it is known that none of its nodes can send to any other node.
+    pub(super) is_silencing: bool,
     is_noted: bool,
 }
 
@@ -111,6 +114,7 @@ impl ActiveFault {
             at_once: planned.at_once,
             kept_until: planned.kept_until(),
             is_prolonged: false,
+            is_silencing: false,
             is_noted: planned.is_wait(),
         }
     }
@@ -146,6 +150,17 @@ impl ActiveFault {
     /// The links to which the fault applies a rule.
     pub(super) fn links(&self) -> impl Iterator<Item = &DirectedLink> {
         self.acts.iter().flat_map(Act::links)
+    }
+
+    /// Whether it blocks all links from its nodes to the others.
+    pub(super) fn silences(&self, backend: &dyn FaultBackend) -> bool {
+        let others =
+            Vec::from_iter(backend.nodes().into_iter().filter(|it| !self.nodes.contains(it)));
+        let is_cut = |from: u32, to: u32| {
+            self.links().any(|it| *it == (Endpoint::Node(from), Endpoint::Node(to)))
+        };
+        self.record.scope() == Scope::LinksCut
+            && self.nodes.iter().all(|from| others.iter().all(|to| is_cut(*from, *to)))
     }
 
     /// Whether the fault has been in effect from this time until now.
@@ -348,19 +363,25 @@ impl ActiveFault {
             return self.awaited.is_some();
         };
         let waited_s = now_ns.saturating_sub(since_ns) as f64 / 1e9;
-        let (count, wanted) =
-            (backend.write_count() - self.writes_before, awaited.writes.unwrap_or(0));
+        let (count, wanted) = (
+            backend.write_count() - self.writes_before,
+            awaited.writes.filter(|_| backend.has_clients()).unwrap_or(0),
+        );
         let mut writes =
             backend.acknowledged_writes().into_iter().filter(|_| count >= wanted.into());
+        let (new, any) = match backend.has_clients() {
+            true => ("acknowledged a new write", "acknowledged a write"),
+            false => ("was leader", "was leader"),
+        };
         let effect = match writes.find(|(node, at)| *at >= since_ns && !self.nodes.contains(node)) {
             Some((node, _)) => {
                 self.failover_ns = Some(now_ns);
                 self.until_ns = self.until_ns.max(now_ns + awaited.after_ms * MILLISECOND);
-                format!("n{node} acknowledged a new write after {waited_s:.2} s")
+                format!("n{node} {new} after {waited_s:.2} s")
             }
             None if self.is_prolonged => return true,
             None if now_ns < since_ns + awaited.within_ms * MILLISECOND => return true,
-            None => format!("no other node acknowledged a write within {waited_s:.1} s"),
+            None => format!("no other node {any} within {waited_s:.1} s"),
         };
         self.record.effects.push(if wanted > 0 {
             format!("{count} writes were acknowledged in {waited_s:.1} s")
@@ -436,6 +457,7 @@ impl ActiveFault {
         let failed_over = is_test.then_some(self.failover_ns.is_some());
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,
+            silenced: self.is_silencing,
             timed_out: self.has_timed_out,
             step: self.step.clone(),
             optional: self.planned.optional,

@@ -60,7 +60,12 @@ pub(crate) trait FaultBackend {
 
     fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange>;
 
-    /// For each node, when the latest write that it acknowledged was invoked.
+    fn has_clients(&self) -> bool {
+        true
+    }
+
+    /// For each node, when the latest write that it acknowledged was invoked. Without clients, a poll that shows the
+    /// node as leader stands in for a write.
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64>;
 
     /// How many writes have been acknowledged.

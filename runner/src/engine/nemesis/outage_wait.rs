@@ -31,6 +31,8 @@ pub(crate) struct LivenessDemand {
     pub(crate) fails_over: bool,
     /// Whether some traffic between nodes bypasses the partitions.
     pub(crate) do_partitions_leak: bool,
+    /// Whether the run has no clients, so that a leader is all that it can expect.
+    pub(crate) is_for_leader: bool,
     /// Whether the clients stop while a member lags between two sequences.
     pub(crate) idles_for_laggards: bool,
 }
@@ -111,7 +113,14 @@ impl OutageWait {
     }
 
     fn note_writes(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
-        let writes = backend.acknowledged_writes();
+        let mut writes = backend.acknowledged_writes();
+        if self.demand.is_for_leader {
+            // A leader that is cut off goes on saying that it leads.
+            writes.retain(|node, _| self.healthy.is_empty() || self.healthy.contains_key(node));
+            if writes.is_empty() {
+                writes.clone_from(&self.writes);
+            }
+        }
         if writes != self.writes {
             // The times are those of the invocations, and a slow write was invoked long ago.
             self.served_ns = writes.values().copied().fold(self.stepped_ns, u64::max);
@@ -175,7 +184,7 @@ impl Situation<'_> {
                 && !nodes.iter().any(|to| is_cut(Endpoint::Client(client), to))
         };
         let can_serve = self.faults.iter().filter(|it| !it.planned.is_wait()).all(frees_them)
-            && (0..self.clients).any(can_write);
+            && (demand.is_for_leader || (0..self.clients).any(can_write));
         if can_serve { nodes } else { Vec::new() }
     }
 
@@ -198,6 +207,7 @@ mod tests {
         bound_ms: Some(10_000),
         fails_over: true,
         do_partitions_leak: false,
+        is_for_leader: false,
         idles_for_laggards: false,
     };
 

@@ -15,6 +15,7 @@ impl Phases<'_> {
     /// kind of operation has succeeded in it.
     pub(super) fn extends(&mut self, tally: &Tally, now_ns: u64) -> bool {
         if self.extended_ns.is_some()
+            || !self.plan.workload.has_clients()
             || !tally.has_served(&kinds(&self.plan.workload), &self.since, 1)
         {
             return false;

@@ -10,7 +10,7 @@ mod extension;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::{MILLISECOND, UNSTABLE_LEADER_CHANGES};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::run::strength::PhaseMinimum;
 use whitewater_checker::store::run_folder::FinalStatus;
@@ -31,6 +31,9 @@ const FINAL_OPERATION_DEADLINE_NS: u64 = 3 * SECOND;
 const EARLY_HEAL_DEADLINE_NS: u64 = 5 * SECOND;
 /// Clients must stop within one operation timeout plus this margin.
 const STOP_LOAD_GRACE_NS: u64 = 2 * SECOND;
+
+/// Without clients, the faults begin when one leader has lasted for this many election times.
+pub(crate) const ELECTIONS_TO_LAST: u64 = 3;
 
 /// How the execution of a run ended.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -122,6 +125,8 @@ pub(crate) struct PhaseInput {
     pub(crate) now_ns: u64,
     pub(crate) nodes: Vec<u32>,
     pub(crate) view: ClusterView,
+    /// When each leader so far was first seen. It is only needed before the faults.
+    pub(crate) elected_ns: Vec<u64>,
     /// Describes a node that exited on its own, if any.
     pub(crate) unexpected_exit: Option<String>,
     /// Whether so many nodes have exited that no majority is left.
@@ -316,7 +321,7 @@ impl<'a> Phases<'a> {
                 self.warm_up(&input, false, shared, history)
             }
             Awaited::Health => self.warm_up(&input, is_late, shared, history),
-            Awaited::Service => self.faults(now_ns, is_late, shared, history),
+            Awaited::Service => self.faults(&input, is_late, shared, history),
             Awaited::Plan(origin_ns) => self.heal_when_done(&input, origin_ns, is_late, shared),
             Awaited::Healing => self.recover(input, shared, history),
             Awaited::Recovery { was_healthy } => {
@@ -404,9 +409,10 @@ impl<'a> Phases<'a> {
             first.map(|(_, status)| status.version.clone()).unwrap_or_default();
         if !is_healthy {
             // No fault has been injected yet, so this is a setup problem and not a violation.
-            let trouble =
-                input.unexpected_exit.clone().unwrap_or_else(|| self.describe_unhealthy(input));
-            return Some(PhaseInstruction::Over(Ending::Environment(trouble)));
+            return Some(match input.unexpected_exit.clone() {
+                Some(exit) => PhaseInstruction::Over(Ending::Environment(exit)),
+                None => self.end_before_faults(input, self.describe_unhealthy(input)),
+            });
         }
         self.log.begin("warm-up", None, history);
         shared.work = Work::Load;
@@ -414,16 +420,35 @@ impl<'a> Phases<'a> {
         Some(self.order(PhaseCommand::Work(None), Awaited::Service, until_ns))
     }
 
+    /// A cluster whose leaders come and go has started, so that is a result about the server.
+    fn end_before_faults(&mut self, input: &PhaseInput, trouble: String) -> PhaseInstruction {
+        if input.elected_ns.len() as u64 <= UNSTABLE_LEADER_CHANGES {
+            return PhaseInstruction::Over(Ending::Environment(trouble));
+        }
+        self.log.incomplete.push("the leader kept changing, so no fault was injected".into());
+        PhaseInstruction::Over(Ending::Complete)
+    }
+
+    /// Whether the cluster works well enough for faults. Without clients, its leader must have lasted for a while.
+    fn is_warm(&self, input: &PhaseInput, shared: &SharedWorkload) -> bool {
+        let lasted_ns = input.elected_ns.last().map_or(0, |it| input.now_ns.saturating_sub(*it));
+        match self.plan.workload.has_clients() {
+            true => self.has_served(shared, |minimum| minimum.before),
+            false => lasted_ns >= ELECTIONS_TO_LAST * self.timing.election_ms * MILLISECOND,
+        }
+    }
+
     fn faults(
         &mut self,
-        now_ns: u64,
+        input: &PhaseInput,
         is_late: bool,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<PhaseInstruction> {
+        let now_ns = input.now_ns;
         // Faults start only once the workload is known to work. Otherwise later failures could not
         // be attributed to them.
-        if self.has_served(shared, |minimum| minimum.before) {
+        if self.is_warm(input, shared) {
             // A watch or a lock may need a moment longer than the first writes.
             let failing =
                 shared.coordination.failing_request().filter(|_| !self.plan.faults.is_empty());
@@ -451,9 +476,14 @@ impl<'a> Phases<'a> {
         }
         let within_s =
             now_ns.saturating_sub(self.log.phases.last()?.1).saturating_add(SECOND / 2) / SECOND;
-        (is_late && !self.extends(&shared.tally, now_ns)).then(|| {
-            PhaseInstruction::Over(Ending::Environment(warm_up_error(&shared.tally, within_s)))
-        })
+        let trouble = || match self.plan.workload.has_clients() {
+            true => warm_up_error(&shared.tally, within_s),
+            false => format!(
+                "no leader lasted in the {within_s} s before the first fault; check the node logs"
+            ),
+        };
+        let trouble = is_late.then(trouble)?;
+        (!self.extends(&shared.tally, now_ns)).then(|| self.end_before_faults(input, trouble))
     }
 
     fn heal_when_done(
@@ -544,8 +574,12 @@ impl<'a> Phases<'a> {
         self.note_extension(now_ns);
         // These are only notes. The checks decide from the history whether the cluster recovered.
         let notes = &mut self.log.notes;
-        if !is_healthy {
-            notes.push("the nodes did not agree on a leader after the last fault".into());
+        let disagreement = "the nodes did not agree on a leader after the last fault";
+        match is_healthy {
+            true => {}
+            false if self.plan.workload.has_clients() => notes.push(disagreement.into()),
+            // No final read would show a node that does not follow.
+            false => self.log.incomplete.push(disagreement.into()),
         }
         if !has_served {
             notes.push("too few operations succeeded after the last fault".into());
@@ -746,7 +780,8 @@ impl<'a> Phases<'a> {
             );
         }
         // A script decides by itself whether there is any load.
-        if self.plan.is_scripted && matches!(self.awaited, Awaited::Plan(_)) {
+        let is_scripted = self.plan.is_scripted && matches!(self.awaited, Awaited::Plan(_));
+        if is_scripted || !self.plan.workload.has_clients() {
             return None;
         }
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {

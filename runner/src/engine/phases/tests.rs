@@ -95,6 +95,7 @@ impl Cluster {
             answers.insert(2, (self.now_ns, follower));
         }
         PhaseInput {
+            elected_ns: Vec::new(),
             now_ns: self.now_ns,
             nodes: answers.keys().copied().collect(),
             view: ClusterView { answers, ..ClusterView::default() },

@@ -103,6 +103,7 @@ pub(crate) fn generate_plan(
     let with = |workload| generate_with_workload(options, target, seed, workload);
     let mut plan = match &options.workload {
         Some(workload) => with(workload)?,
+        None if !target.capabilities().has_client => with(workload::catalogue::ELECTIONS)?,
         // The keys or the rate may be too few for two workloads.
         None => {
             let names = workload::catalogue::default_for(&target.profile().offers);
@@ -267,25 +268,7 @@ fn generate_with_workload(
             "`{NO_FAULTS}` cannot be combined with other fault families"
         )));
     }
-    let mut workload = WorkloadPlan {
-        clients: options.clients,
-        keys: options.keys,
-        rate: options.rate,
-        operation_deadline_ms: options.operation_deadline.as_millis() as u64,
-        // Traces already show every entry on every node.
-        reads_at_every_node: !profile.traces,
-        probing: workload::Probing {
-            impatient: !capabilities.restarts_client_on_timeout,
-            ..workload::Probing::from_seed(seed, options.clients)
-        },
-        // The level is set when the plan is adapted to its target.
-        consistency: None,
-        ..WorkloadPlan::named(workload)
-    };
-    // Each client of a shim is a process. Other models than registers may be too slow to check with so many writers.
-    if capabilities.restarts_client_on_timeout || !workload.has_registers() {
-        workload.probing.flood_clients = 0;
-    }
+    let workload = workload_plan(options, target, seed, workload);
     // Randomize the server's settings only if the user specified neither faults nor server options.
     let is_open = options.faults.is_empty() && options.snapshot_entries.is_none();
     let has_defaults = !options.has_server_arguments;
@@ -313,6 +296,38 @@ fn generate_with_workload(
     let plan = Plan { server_settings, ..plan };
     let bounds = bounds(target, options).map(|usual| plan.adjust_bounds(usual));
     Ok(plan.with_bounds(bounds))
+}
+
+fn workload_plan(
+    options: &PlanOptions,
+    target: &dyn Target,
+    seed: u64,
+    workload: &str,
+) -> WorkloadPlan {
+    if workload == workload::catalogue::ELECTIONS {
+        return WorkloadPlan { clients: 0, keys: 1, rate: 0, ..WorkloadPlan::named(workload) };
+    }
+    let (profile, capabilities) = (target.profile(), target.capabilities());
+    let mut workload = WorkloadPlan {
+        clients: options.clients,
+        keys: options.keys,
+        rate: options.rate,
+        operation_deadline_ms: options.operation_deadline.as_millis() as u64,
+        // Traces already show every entry on every node.
+        reads_at_every_node: !profile.traces,
+        probing: workload::Probing {
+            impatient: !capabilities.restarts_client_on_timeout,
+            ..workload::Probing::from_seed(seed, options.clients)
+        },
+        // The level is set when the plan is adapted to its target.
+        consistency: None,
+        ..WorkloadPlan::named(workload)
+    };
+    // Each client of a shim is a process. Other models than registers may be too slow to check with so many writers.
+    if capabilities.restarts_client_on_timeout || !workload.has_registers() {
+        workload.probing.flood_clients = 0;
+    }
+    workload
 }
 
 fn usage_error(error: impl Display) -> SetupError {
@@ -389,11 +404,27 @@ pub(crate) fn adapt_to_target(
 
 /// Adapts a plan's workload to the operations and the isolation level of a target.
 pub(crate) fn restrict_workload(mut plan: Plan, target: &dyn Target) -> Result<Plan, SetupError> {
+    let name = target.name();
+    match plan.workload.has_clients() {
+        true if !target.capabilities().has_client => {
+            return Err(usage_error(format!(
+                "the workload `{}` needs a client, but `{name}` has none; add a [client.*] section to its target file",
+                plan.workload.name
+            )));
+        }
+        false if !target.profile().tells.leads => {
+            return Err(usage_error(format!(
+                "the workload `elections` needs a status that reports the leader, but `{name}` has none; add a \
+                 [status.*] section with `leads` to its target file"
+            )));
+        }
+        _ => {}
+    }
     plan.workload.consistency = target.consistency().filter(|_| plan.workload.is_transactional());
     if plan.workload.is_transactional() && plan.workload.consistency.is_none() {
         return Err(SetupError::Usage(format!(
             "the workload `txn` needs a target with transactions, but `{}` has none; define them in \
-             its target file (see \"Transactions\" in docs/targets.md), or use the workload `register`",
+             its target file (see \"Transactions\" in docs/clients.md), or use the workload `register`",
             target.name()
         )));
     }

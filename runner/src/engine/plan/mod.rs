@@ -219,6 +219,7 @@ impl Plan {
             bound_ms,
             fails_over: self.reports_leader(),
             do_partitions_leak: false,
+            is_for_leader: !self.workload.has_clients(),
             idles_for_laggards: self.idles_for_laggards,
         }
     }
@@ -640,9 +641,15 @@ impl Plan {
 
     /// Checks that the plan can be executed. The error names the invalid field.
     pub(crate) fn validate(&self) -> Result<(), PlanError> {
+        let has_clients = u64::from(self.workload.has_clients());
         let limits = [
             ("nodes", u64::from(self.nodes), 1, NODES_MAX),
-            ("workload.clients", u64::from(self.workload.clients), 1, CLIENTS_MAX),
+            (
+                "workload.clients",
+                u64::from(self.workload.clients),
+                has_clients,
+                has_clients * CLIENTS_MAX,
+            ),
             ("workload.keys", u64::from(self.workload.keys), 1, KEYS_MAX),
             (
                 "workload.scrutiny.burst_clients",

@@ -8,6 +8,7 @@ use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::run::strength::RequiredFault;
 
 use super::pools::{CatalogueEntry, ClusterTraits, named, with_role};
+use crate::engine::nemesis::find;
 use crate::engine::nemesis::{PlannedFault, UntilFailover};
 use crate::engine::rng::{SeededRng, Stream};
 
@@ -32,7 +33,7 @@ pub(super) fn faults(
 ) -> (Vec<PlannedFault>, u64) {
     let mut rng = Stream::Opening.of(seed);
     let mut entries = by_role(cluster, pools, &mut rng);
-    entries.extend(majority_kill(pools));
+    entries.extend(majority_kill(cluster, pools));
     let mut at_ms = rng.between(FIRST_MS.0, FIRST_MS.1);
     let duration_ms = cluster.observable_ms();
     let timing = cluster.timing;
@@ -52,6 +53,18 @@ pub(super) fn faults(
         at_ms += duration_ms + cluster.gap_ms();
         at_ms += if needs_election { timing.election_ms } else { 0 };
         at_ms += if family.scope == Scope::ProcessDown { timing.boot_ms } else { 0 };
+    }
+    if let Some((_, fault)) = lonely_minority(cluster, pools) {
+        // `within_ms` follows from the declared election time, which `timing` may be far below.
+        let (fault, duration_ms) = (fault.slug.to_owned(), within_ms / 3);
+        planned.push(PlannedFault {
+            fault,
+            at_ms,
+            duration_ms,
+            pick: rng.next_u64(),
+            ..PlannedFault::default()
+        });
+        at_ms += duration_ms + cluster.gap_ms() + timing.election_ms;
     }
     (planned, at_ms)
 }
@@ -91,8 +104,18 @@ fn leader_faults(cluster: ClusterTraits, pools: &[Vec<CatalogueEntry>]) -> Vec<C
     usable.filter(|entry| cluster.may_depose(*entry)).collect()
 }
 
-fn majority_kill(pools: &[Vec<CatalogueEntry>]) -> Option<CatalogueEntry> {
-    MAJORITY_KILLS.into_iter().find_map(|slug| named(pools, slug))
+fn majority_kill(cluster: ClusterTraits, pools: &[Vec<CatalogueEntry>]) -> Option<CatalogueEntry> {
+    // Without clients, only a reused term may show that a node forgets its state, and any survivor would prevent that.
+    let usual = MAJORITY_KILLS.into_iter().find_map(|slug| named(pools, slug))?;
+    if cluster.clients == 0 { find("kill-all") } else { Some(usual) }
+}
+
+/// Without clients, a wrong quorum shows only if a minority is alone for long enough to elect a leader.
+fn lonely_minority(
+    cluster: ClusterTraits,
+    pools: &[Vec<CatalogueEntry>],
+) -> Option<CatalogueEntry> {
+    named(pools, "partition-halves").filter(|_| cluster.clients == 0)
 }
 
 /// The specific faults that a pass requires, in addition to each family's roles.
@@ -101,7 +124,8 @@ pub(super) fn required(
     pools: &[Vec<CatalogueEntry>],
 ) -> Vec<RequiredFault> {
     let failovers = leader_faults(cluster, pools).into_iter().map(|entry| (entry, true));
-    let all = failovers.chain(majority_kill(pools).map(|entry| (entry, false)));
+    let others = majority_kill(cluster, pools).into_iter().chain(lonely_minority(cluster, pools));
+    let all = failovers.chain(others.map(|entry| (entry, false)));
     all.map(|((_, fault), failover)| RequiredFault::new(fault.slug, failover)).collect()
 }
 

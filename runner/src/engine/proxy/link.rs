@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,23 +48,26 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Starts a proxy on a free port of `ip`. It listens whenever the server at the end of `path`
+    /// Starts a proxy at `wanted`, where port 0 is any free one. It listens whenever the server at the end of `path`
     /// does.
     pub(super) fn listen(
-        ip: IpAddr,
+        wanted: SocketAddr,
         path: Path,
         servers: Arc<Listening>,
         rng: SeededRng,
     ) -> io::Result<Self> {
         let open = || {
-            let reserved = bound(SocketAddr::new(ip, 0))?;
+            let reserved = bound(wanted)?;
             let address = reserved.local_addr()?;
             let is_open = servers.is_open(path.target);
             let listener = is_open.then(|| bound(address)?.listen(BACKLOG.into())).transpose()?;
             Ok::<_, io::Error>((reserved, address, listener))
         };
         let (reserved, address, listener) = open().map_err(|error| {
-            io::Error::new(error.kind(), format!("listen on a free port of {ip}: {error}"))
+            io::Error::new(
+                error.kind(),
+                format!("listen on a free port of {}: {error}", wanted.ip()),
+            )
         })?;
         let gate = Gate { address, listener, path, servers };
         let task = tokio::spawn(serve(gate, rng)).abort_handle();

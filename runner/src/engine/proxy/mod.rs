@@ -62,6 +62,19 @@ impl fmt::Display for Endpoint {
     }
 }
 
+/// Proxies that no fault affects. Each listens whenever its server does.
+#[derive(Debug, Default)]
+pub(crate) struct Forwarders(Vec<Link>);
+
+impl Forwarders {
+    pub(crate) fn add(&mut self, address: SocketAddr, target: SocketAddr) -> io::Result<()> {
+        let path = Path { target, source: None, forward: Arc::default(), backward: Arc::default() };
+        let servers = Listening::watch(vec![target]);
+        self.0.push(Link::listen(address, path, servers, SeededRng::new(0, 0))?);
+        Ok(())
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Network {
     directions: BTreeMap<(Endpoint, Endpoint), Arc<Direction>>,
@@ -98,8 +111,12 @@ impl Network {
                     let forward = network.add_direction(from, Endpoint::Node(to));
                     let backward = network.add_direction(Endpoint::Node(to), from);
                     let path = Path { target: *target, source, forward, backward };
-                    let link =
-                        Link::listen(ip, path, servers.clone(), SeededRng::new(rng.next_u64(), 0))?;
+                    let link = Link::listen(
+                        (ip, 0).into(),
+                        path,
+                        servers.clone(),
+                        SeededRng::new(rng.next_u64(), 0),
+                    )?;
                     network.links.insert((from, *target), link);
                 }
             }
@@ -133,6 +150,11 @@ impl Network {
         let network = Self { nodes, has_packets: true, ..Self::for_messages(count, clients) };
         switch::start(&network.directions, wires, rng)?;
         Ok(network)
+    }
+
+    /// The real addresses of each node.
+    pub(crate) fn addresses(&self) -> &BTreeMap<u32, Vec<SocketAddr>> {
+        &self.nodes
     }
 
     /// The unit in which affected traffic is counted.

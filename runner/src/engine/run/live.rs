@@ -114,7 +114,7 @@ pub(super) async fn live(
             phases.timing = measured.limits;
             phases.outage_wait_ms = measured.plan.liveness_demand().wait_max_ms();
         }
-        let input = run.observe(phases.awaits_nodes());
+        let input = run.observe(phases.awaits_nodes(), phases.is_warming_up());
         let begun = phases.log.phases.len();
         let step = run.clients.with_shared(|shared| phases.step(input, shared, &mut recorder));
         if let Some((phase, _)) = phases.log.phases.get(begun) {
@@ -238,9 +238,11 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn observe(&mut self, awaits_nodes: bool) -> PhaseInput {
+    fn observe(&mut self, awaits_nodes: bool, is_warming_up: bool) -> PhaseInput {
         let (cluster, observer) = (&self.context.cluster, &self.context.observer);
+        let leaders = observer.leaders_since(if is_warming_up { 0 } else { u64::MAX });
         PhaseInput {
+            elected_ns: leaders.iter().map(|it| it.at_ns).collect(),
             now_ns: monotonic_ns(),
             nodes: cluster.numbers().collect(),
             view: if awaits_nodes { observer.view() } else { ClusterView::default() },

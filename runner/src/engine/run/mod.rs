@@ -10,6 +10,7 @@ pub(crate) mod deterministic;
 mod fail_fast;
 mod fault_phase;
 mod live;
+mod loopback;
 mod options;
 mod progress;
 pub(crate) mod record_builder;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
+use tokio::task::JoinSet;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::store::run_folder::{
     Environment, JOURNALS, PLAN, SCHEMA_VERSION, data, log, trace,
@@ -66,6 +67,7 @@ pub(super) struct RunContext {
     pub(super) dropped: BTreeMap<String, String>,
     /// Set once the opening faults have measured a server of unknown speed.
     pub(super) measured: Arc<OnceLock<Measured>>,
+    _loopback: JoinSet<()>,
     _reservation: Reservation,
     _held: Option<File>,
 }
@@ -362,8 +364,10 @@ impl RunContext {
         let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
         let timing = Timing::for_target(&*target);
         let backend =
-            RealBackend::new(cluster.clone(), network.clone(), operator, observer.clone(), timing);
+            RealBackend::new(cluster.clone(), network.clone(), operator, observer.clone(), timing)
+                .with_clients(plan.workload.has_clients());
         Ok(Self {
+            _loopback: forward_loopback(&cluster, &network),
             progress: Progress::new(sink),
             folder,
             started,
@@ -444,6 +448,15 @@ impl RunContext {
         shared.coordination.may_lose_packets = self.network.has_packets;
         ClientPool::new(workers.collect(), shared)
     }
+}
+
+fn forward_loopback(cluster: &Arc<Cluster>, network: &Network) -> JoinSet<()> {
+    let mut task = JoinSet::new();
+    // In its own network namespace, a node has a loopback address that no other can reach.
+    if cluster.target().profile().ports_apart && !network.has_packets {
+        task.spawn(super::loopback::forward(cluster.clone(), network.addresses().clone()));
+    }
+    task
 }
 
 /// The source of node status: the message listener if there is one, and otherwise the target's

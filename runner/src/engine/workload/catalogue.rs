@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use serde_json::Value;
+pub(crate) use whitewater_checker::internal::ELECTIONS;
 pub(crate) use whitewater_checker::internal::coordination::{LEASE, WATCH};
 use whitewater_target::{Change, OperationKind, SupportedOperations};
 
@@ -312,6 +313,19 @@ static TEST_DEFINED: WorkloadSpec = WorkloadSpec {
     tolerates_contention: false,
 };
 
+/// `elections`: no clients. Only the status shows what the cluster does.
+static NO_CLIENTS: WorkloadSpec = WorkloadSpec {
+    name: ELECTIONS,
+    kinds: &[],
+    next: |_, _, _, _| Action::Read,
+    final_write: None,
+    final_read: None,
+    to_history: number,
+    operations_per_key: 1,
+    unknown_per_key: 1,
+    tolerates_contention: false,
+};
+
 /// The workload of a key-value store.
 pub(crate) const DEFAULT: &str = "register";
 
@@ -339,13 +353,14 @@ pub(crate) static WORKLOADS: [&WorkloadSpec; 7] =
 pub(crate) const COORDINATION: [&str; 2] = [WATCH, LEASE];
 
 pub(crate) fn names() -> Vec<&'static str> {
-    WORKLOADS.iter().map(|spec| spec.name).chain(COORDINATION).collect()
+    WORKLOADS.iter().map(|spec| spec.name).chain(COORDINATION).chain([ELECTIONS]).collect()
 }
 
 /// Looks up a comma-separated list of workloads, skipping unknown names.
 pub(crate) fn specs(names: &str) -> Vec<&'static WorkloadSpec> {
-    let spec =
-        |name: &str| WORKLOADS.into_iter().chain([&TEST_DEFINED]).find(|spec| spec.name == name);
+    let spec = |name: &str| {
+        WORKLOADS.into_iter().chain([&TEST_DEFINED, &NO_CLIENTS]).find(|spec| spec.name == name)
+    };
     if names.split(',').all(|name| COORDINATION.contains(&name)) {
         return vec![&REGISTER];
     }

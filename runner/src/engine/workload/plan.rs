@@ -26,6 +26,10 @@ pub(crate) enum WorkloadError {
     )]
     CombinedWithTransactions { name: String },
     #[error(
+        "the workload `{name}`: `elections` has no clients, and every other workload checks elections too; remove it"
+    )]
+    CombinedWithElections { name: String },
+    #[error(
         "the workload `{name}`: `{without_reads}` cannot be combined with other workloads, because it \
          has no reads and half of the clients only read; run it separately"
     )]
@@ -113,6 +117,10 @@ impl WorkloadPlan {
         self.name == catalogue::TXN
     }
 
+    pub(crate) fn has_clients(&self) -> bool {
+        self.name != catalogue::ELECTIONS
+    }
+
     pub(crate) fn has_registers(&self) -> bool {
         catalogue::specs(&self.name).iter().any(|spec| spec.name == catalogue::DEFAULT)
     }
@@ -157,6 +165,8 @@ impl WorkloadPlan {
             Ok(())
         } else if distinct.len() < workloads {
             Err(WorkloadError::Repeated { name })
+        } else if distinct.contains(catalogue::ELECTIONS) {
+            Err(WorkloadError::CombinedWithElections { name })
         } else if distinct.contains(catalogue::TXN) {
             Err(WorkloadError::CombinedWithTransactions { name })
         } else if let Some(spec) = specs.iter().find(|spec| specs.len() > 1 && !spec.has_reads()) {

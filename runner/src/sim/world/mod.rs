@@ -177,6 +177,7 @@ impl<'a> World<'a> {
 
     fn observe(&mut self, awaits_nodes: bool) -> PhaseInput {
         PhaseInput {
+            elected_ns: Vec::new(),
             now_ns: self.now_ns,
             nodes: FaultBackend::nodes(self),
             view: if awaits_nodes { FaultBackend::view(self) } else { ClusterView::default() },

@@ -49,6 +49,7 @@ pub(crate) struct RealBackend {
     network: Arc<Network>,
     operator: Option<Arc<dyn AdminClient>>,
     observer: Arc<Observer>,
+    has_clients: bool,
     timing: Mutex<Timing>,
     active_acts: Mutex<ActiveActs>,
     exploration: Mutex<Exploration>,
@@ -57,6 +58,11 @@ pub(crate) struct RealBackend {
 }
 
 impl RealBackend {
+    pub(crate) fn with_clients(mut self, has_clients: bool) -> Self {
+        self.has_clients = has_clients;
+        self
+    }
+
     pub(crate) fn new(
         cluster: Arc<Cluster>,
         network: Arc<Network>,
@@ -72,6 +78,7 @@ impl RealBackend {
             network,
             operator,
             observer,
+            has_clients: true,
             timing,
             active_acts,
             exploration: Mutex::default(),
@@ -268,8 +275,16 @@ impl FaultBackend for &RealBackend {
         self.cluster.recorder().write_count()
     }
 
+    fn has_clients(&self) -> bool {
+        self.has_clients
+    }
+
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
-        self.cluster.recorder().acknowledged_writes()
+        if self.has_clients {
+            return self.cluster.recorder().acknowledged_writes();
+        }
+        let leaders = self.observer.view().answers.into_iter().filter(|(_, it)| it.1.is_leader());
+        leaders.map(|(node, (at_ns, _))| (node, at_ns)).collect()
     }
 
     fn stalled_ns(&self) -> u64 {

@@ -1,0 +1,47 @@
+//! Makes a node reachable at its own address if it listens only on 127.0.0.1, as many small servers do.
+//!
+//! No two nodes share a port number, so a proxy at the node's address can stand in for the listener. Clients, polls,
+//! commands and the other proxies then need to know nothing of it.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use whitewater_processes::{listeners, listening_in};
+
+use crate::engine::cluster::Cluster;
+use crate::engine::proxy::Forwarders;
+
+/// The first pause between two looks, and the longest. A declared port may never be opened.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+
+/// Runs until it is cancelled. `unseen` has each node's addresses.
+pub(super) async fn forward(cluster: Arc<Cluster>, mut unseen: BTreeMap<u32, Vec<SocketAddr>>) {
+    let local = |address: &SocketAddr| SocketAddr::from((Ipv4Addr::LOCALHOST, address.port()));
+    let (mut forwarders, mut pause) = (Forwarders::default(), PAUSE.0);
+    while unseen.values().any(|it| !it.is_empty()) {
+        sleep(pause).await;
+        pause = PAUSE.1.min(pause + pause / 16);
+        let all = Vec::from_iter(listeners().unwrap_or_default().into_iter().map(|it| it.address));
+        for (node, addresses) in &mut unseen {
+            addresses.retain(|address| {
+                let is_direct = |it: &SocketAddr| {
+                    it == address || it.port() == address.port() && it.ip().is_unspecified()
+                };
+                // Another program's listener must never get the run's requests.
+                let is_own = || {
+                    let own = cluster.child(*node).and_then(|it| listening_in(it.pid()).ok());
+                    own.is_some_and(|it| it.contains(&local(address)))
+                };
+                let is_reachable = all.iter().any(is_direct)
+                    || all.contains(&local(address))
+                        && is_own()
+                        && forwarders.add(*address, local(address)).is_ok();
+                !is_reachable
+            });
+        }
+    }
+    std::future::pending().await
+}
