@@ -1,6 +1,6 @@
 //! `whitewater try`: starts a cluster once and smoke-tests its target file.
 //!
-//! Exits with 0 if the target is ready for a run, 2 if the target file is wrong, and 4 if the
+//! Exits with 0 if the target is ready for a run, 2 if a test fails, and 4 if the
 //! cluster does not start.
 
 use std::collections::BTreeSet;
@@ -102,6 +102,7 @@ fn printed_results(target: Arc<dyn Target>, is_json: bool) -> TestResults {
                 tried.advice.as_deref().and_then(|advice| target.place_of(key_of(advice)));
             return print_json(&json!({
                 "tried": tried.what, "result": tried.status.word(), "text": tried.seen, "advice": tried.advice, "place": location,
+                "in_server": tried.is_in_server,
             }));
         }
         print(&format!("{}\n", tried.line()));
@@ -135,7 +136,12 @@ fn print_conclusion(
     if let Some(trouble) = trouble {
         print(&format!("WRONG    the cluster starts: {trouble}\n"));
     }
-    let fixes = facts.fixes();
+    let findings = facts.fixes(true);
+    if !findings.is_empty() {
+        print("\nThe cause is probably in the server:\n");
+        findings.iter().for_each(|it| print(&format!("  - {it}\n")));
+    }
+    let fixes = facts.fixes(false);
     if !fixes.is_empty() {
         print(&format!("\nTo fix in {}:\n", arguments.target));
         fixes.iter().for_each(|fix| print(&format!("  - {}\n", located(fix, target))));

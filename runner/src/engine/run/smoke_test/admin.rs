@@ -89,6 +89,9 @@ impl SmokeTest<'_> {
             }
         }
         // The next request needs a leader that serves.
-        let _ = self.served(tokio::time::Instant::now(), self.patience()).await;
+        match self.has_client() {
+            true => drop(self.served(tokio::time::Instant::now(), self.patience()).await),
+            false => drop(self.await_leader().await),
+        }
     }
 }

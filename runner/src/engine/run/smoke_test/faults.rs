@@ -115,7 +115,7 @@ impl SmokeTest<'_> {
     /// been the leader.
     async fn without(&mut self, node: u32, has_led: bool, start: Instant) {
         if has_led {
-            self.report_election(node, start).await;
+            self.report_election(node, &format!("kill -9 of n{node}"), start).await;
         }
         let what = format!("a write after kill -9 of n{node}");
         let within = self.elections();

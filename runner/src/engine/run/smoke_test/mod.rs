@@ -22,7 +22,9 @@ pub(crate) use results::TestResults;
 use waiting::Wait;
 
 mod admin;
+mod causes;
 mod coordination;
+mod elections;
 mod events;
 mod faults;
 mod network;
@@ -108,6 +110,10 @@ impl<'a> SmokeTest<'a> {
         }
     }
 
+    fn has_client(&self) -> bool {
+        self.context.target.capabilities().has_client
+    }
+
     fn report_commands(&mut self) {
         for (node, setup) in self.context.cluster.setups() {
             let command = cluster::command_line(&self.context.target.launch(&setup));
@@ -122,7 +128,7 @@ impl<'a> SmokeTest<'a> {
             started = self.start() => started?,
             exit = early_end(context) => return Err(exit.into()),
         }
-        if !self.has_written {
+        if !self.facts.passed() {
             return Ok(());
         }
         let (exit, advice) = tokio::select! {
@@ -144,7 +150,8 @@ impl<'a> SmokeTest<'a> {
             .during(bring_up(context))
             .await
         {
-            Ok(()) => self.first_write(start).await,
+            Ok(()) if self.has_client() => self.first_write(start).await,
+            Ok(()) => self.first_leader(start).await,
             // After a timeout, describe the node that is not ready.
             Err(reason) if start.elapsed() >= within => {
                 let explanation = context.cluster.explain_not_ready().await;
@@ -156,6 +163,9 @@ impl<'a> SmokeTest<'a> {
     }
 
     async fn tests(&mut self) -> Result<(), SmokeTestError> {
+        if !self.has_client() {
+            return self.elections_only().await;
+        }
         if self.has_registers() {
             self.through_each_node().await;
         }

@@ -1,11 +1,11 @@
 //! Smoke-tests the client's operations on a healthy cluster: writes, reads and cas.
 
 use tokio::time::Instant;
-use whitewater_target::{Change, ClientError, Next, OperationKind};
+use whitewater_target::{Answer, Answered, Change, ClientError, Next, OperationKind};
 
 use super::SmokeTest;
 use super::requests::{change, get, put};
-use super::responses::{AFTER_START, check_absent, check_cas, check_read, describe, is_redirect};
+use super::responses::{check_absent, check_cas, check_read, describe, is_redirect};
 use super::waiting::seconds_waited;
 
 impl SmokeTest<'_> {
@@ -24,21 +24,8 @@ impl SmokeTest<'_> {
         let summary = self.last_answers(&answers, self.nodes[0]);
         let seen =
             format!("none within {} s; last responses: {summary}", seconds_waited(start, within));
-        let rest = "add an [[errors]] rule if a response is misclassified, or set `ready` if the nodes \
-             need more time";
-        let is_rejected = |failure: &ClientError| failure.next == Next::GiveUp;
-        let advice = match self.context.target.capabilities().has_write_template {
-            _ if answers.values().any(is_rejected) => {
-                format!("write: check the request; if it is right, see {AFTER_START}")
-            }
-            true => format!("write: check the request and the port; {rest}"),
-            false => format!(
-                "[client.…]: check the program, and that it writes its responses to stdout; \
-                 if a shim has no `write`, list its operations in `only`; \
-                 {rest}"
-            ),
-        };
-        self.facts.wrong(what, seen, advice);
+        let symptoms = self.symptoms(answers);
+        self.report_no_service(what, seen, &symptoms).await;
     }
 
     pub(super) async fn through_each_node(&mut self) {
@@ -105,6 +92,16 @@ impl SmokeTest<'_> {
         };
         match &result {
             Err(failure) if is_redirect(failure) => self.facts.good(what, describe(&result)),
+            Ok(Answer { result: Answered::Value(None), .. })
+                if self.is_readable(key, value).await =>
+            {
+                self.facts.wrong_in_server(
+                    what,
+                    format!("absent after a write of `{value}` was acknowledged, but a later read returns it"),
+                    "a read was stale, so the requests are right, but the server is not linearizable. If that is by \
+                     design, set reads = \"stale\" under [promises], or to = \"leader\" under [client.…]",
+                );
+            }
             _ => check_read(&mut self.facts, &what, value, &result),
         }
     }

@@ -155,6 +155,12 @@ impl SmokeTest<'_> {
         self.send_until(None, get(key), self.settling(), |_, response| response.is_ok()).await
     }
 
+    /// Whether any node returns this value soon.
+    pub(super) async fn is_readable(&mut self, key: &str, value: &str) -> bool {
+        let is_it = |response: &RequestResult| matches!(response, Ok(Answer { result: Answered::Value(Some(it)), .. }) if it == value.as_bytes());
+        is_it(&self.send_until(None, get(key), self.settling(), |_, it| is_it(it)).await)
+    }
+
     /// Sends a request to one node, and retries for a few election times: the node may have started
     /// last and not know its peers yet.
     pub(super) async fn through(&mut self, node: u32, request: Request) -> RequestResult {

@@ -116,11 +116,11 @@ pub(super) fn check_durable(
         Ok(Answer { result: Answered::Value(Some(value)), .. }) if value == wanted.as_bytes() => {
             facts.good(what, "still there");
         }
-        _ => facts.wrong(
+        _ => facts.wrong_in_server(
             what,
             format!("{}, although a write of `{wanted}` was acknowledged", describe(response)),
-            "[promises]: set persistent = false if the server loses data on a crash by design; \
-             otherwise this is a bug in the server",
+            "an acknowledged write did not survive the restart; if the server loses data on a crash \
+             by design, set persistent = false under [promises]",
         ),
     }
 }

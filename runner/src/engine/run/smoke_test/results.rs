@@ -31,6 +31,8 @@ pub(crate) struct TestResult {
     pub(crate) seen: String,
     /// The suggested change. It starts with the target file key that it concerns, if any.
     pub(crate) advice: Option<String>,
+    /// Whether the evidence points to the server, and not to the target file.
+    pub(crate) is_in_server: bool,
 }
 
 type Listener = Box<dyn FnMut(&TestResult)>;
@@ -71,9 +73,24 @@ impl TestResults {
         self.add(what.into(), TestStatus::Wrong, seen.into(), Some(advice.into()));
     }
 
+    pub(crate) fn wrong_in_server(
+        &mut self,
+        what: impl Into<String>,
+        seen: impl Into<String>,
+        advice: impl Into<String>,
+    ) {
+        let (what, seen, advice) = (what.into(), seen.into(), Some(advice.into()));
+        self.push(TestResult { what, status: TestStatus::Wrong, seen, advice, is_in_server: true });
+    }
+
     fn add(&mut self, what: String, status: TestStatus, seen: String, advice: Option<String>) {
-        let (seen, advice) = (redact(&seen).into(), advice.map(|it| redact(&it).into()));
-        let result = TestResult { what, status, seen, advice };
+        self.push(TestResult { what, status, seen, advice, is_in_server: false });
+    }
+
+    fn push(&mut self, result: TestResult) {
+        let (seen, advice) =
+            (redact(&result.seen).into(), result.advice.as_ref().map(|it| redact(it).into()));
+        let result = TestResult { seen, advice, ..result };
         self.listener.iter_mut().for_each(|listener| listener(&result));
         self.tried.push(result);
     }
@@ -82,10 +99,13 @@ impl TestResults {
         !self.tried.iter().any(|it| it.status == TestStatus::Wrong)
     }
 
-    /// The distinct suggestions for the failed tests.
-    pub(crate) fn fixes(&self) -> Vec<&str> {
+    /// The distinct suggestions for the failed tests, about the server or about the target file.
+    pub(crate) fn fixes(&self, is_in_server: bool) -> Vec<&str> {
         let mut all: Vec<&str> = Vec::new();
-        let wrong = self.tried.iter().filter(|it| it.status == TestStatus::Wrong);
+        let wrong = self
+            .tried
+            .iter()
+            .filter(|it| it.status == TestStatus::Wrong && it.is_in_server == is_in_server);
         for advice in wrong.filter_map(|it| it.advice.as_deref()) {
             if !all.contains(&advice) {
                 all.push(advice);
@@ -115,11 +135,11 @@ mod tests {
         let mut facts = TestResults::default();
         facts.good("a write", "acknowledged after 3 ms");
         facts.limited("status", "none", "[status.http] …");
-        assert!(facts.passed() && facts.fixes().is_empty());
+        assert!(facts.passed() && facts.fixes(false).is_empty());
         facts.wrong("another read", "absent", "read = …");
         facts.wrong("a read", "another value", "read = …");
         assert!(!facts.passed());
-        assert_eq!(facts.fixes(), ["read = …"]);
+        assert_eq!(facts.fixes(false), ["read = …"]);
         assert_eq!(facts.tried[3].line(), "WRONG    a read: another value");
     }
 }

@@ -27,7 +27,7 @@ impl SmokeTest<'_> {
             self.facts.limited(
                 "status",
                 "not defined, so faults hit random nodes and leaders and terms are not checked",
-                "[status.…]: add [status.http], [status.command], [status.log] or [status.resp]",
+                "[status.…]: add [status.http], [status.grpc], [status.command], [status.log] or [status.resp]",
             );
             return;
         }
@@ -104,15 +104,15 @@ impl SmokeTest<'_> {
         }
     }
 
-    /// Measures the time to elect a new leader after a kill, and compares it with `[times]
-    /// election`.
-    pub(super) async fn report_election(&mut self, killed: u32, start: Instant) {
-        let other = |it: &Self| it.leader().filter(|leader| *leader != killed);
+    /// Measures the time to elect a new leader after a fault, and compares it with `[times]
+    /// election`. Returns whether there is one.
+    pub(super) async fn report_election(&mut self, old: u32, fault: &str, start: Instant) -> bool {
+        let other = |it: &Self| it.leader().filter(|leader| *leader != old);
         self.wait("a new leader", self.patience(), |it| other(it).is_some()).await;
-        let Some(leader) = other(self) else { return };
+        let Some(leader) = other(self) else { return false };
         let took = start.elapsed();
         let configured = self.context.profile.manner.election;
-        let what = format!("a new leader after kill -9 of n{killed}");
+        let what = format!("a new leader after {fault}");
         let seen = format!("n{leader}, after {} ms", took.as_millis());
         match is_far_off(configured, took) {
             false => self.facts.good(what, seen),
@@ -125,6 +125,7 @@ impl SmokeTest<'_> {
                 ),
             ),
         }
+        true
     }
 
     /// Tests that all nodes report the same state hash, if the target file has `[state.*]`.
@@ -171,7 +172,7 @@ impl SmokeTest<'_> {
 
     /// Tests that all nodes agree on the leader and the term, which a run waits for before it
     /// starts.
-    async fn report_followers(&mut self) {
+    pub(super) async fn report_followers(&mut self) {
         let fields = self.context.profile.tells;
         let is_healthy =
             |view: &ClusterView| view.is_healthy(self.nodes.len(), fields, monotonic_ns());
