@@ -45,5 +45,5 @@ pub mod coordination {
     pub use crate::run::coordination::file::*;
     pub use crate::run::coordination::leases::TTL_FACTOR_MAX;
 }
-pub use crate::run::observed::UNSTABLE_LEADER_CHANGES;
+pub use crate::run::observed::{HOST_LOST, UNSTABLE_LEADER_CHANGES};
 pub use crate::store::run_folder::plan::ELECTIONS;

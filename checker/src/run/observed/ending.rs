@@ -20,6 +20,9 @@ use crate::run::ranking::{CheckLevel, check_level};
 /// The anomaly class of a run whose runner did not live to record its end.
 pub(crate) const CUT_OFF: &str = "cut-off";
 
+/// The nemesis event of a run that lost its connection to a node's host.
+pub const HOST_LOST: &str = "host-lost";
+
 const RUN: Heading = Heading::new("run", "the run completed as planned");
 const HEALING: Heading = Heading::new("healing", "every fault was healed");
 
@@ -31,6 +34,7 @@ pub(crate) struct Ending {
     pub(crate) has_ended: bool,
     /// Whether the clients were ever started.
     has_served: bool,
+    has_lost_host: bool,
     /// Whether the positive control was requested.
     pub(crate) is_canary: bool,
     /// The environment failure that prevented the run, if any.
@@ -65,6 +69,7 @@ impl Ending {
             has_data: !facts.is_empty() || phases(history).next().is_some(),
             has_ended,
             has_served: began_ns(history, "warm-up").is_some(),
+            has_lost_host: history.nemesis.iter().any(|(_, event)| event.f == HOST_LOST),
             ..Ending::default()
         };
         facts.into_iter().for_each(|fact| ending.take(fact));
@@ -206,6 +211,11 @@ impl Ending {
             let is_outside = !check.findings.is_empty() && OUTSIDE.contains(&check.name.as_str());
             let is_kept = match check.state {
                 CheckState::NotExercised | CheckState::Error => true,
+                // That node's last output is missing, and its host has stopped it at an unknown time. Only
+                // what the clients were told is certain.
+                CheckState::Broken if self.has_lost_host => {
+                    FROM_RESPONSES.contains(&check.name.as_str())
+                }
                 // Crashes and outages count against a cluster only once it has served clients.
                 CheckState::Broken => self.has_served || !is_outside,
                 // The run did too little for the absence of a violation to mean anything.
@@ -284,6 +294,9 @@ fn ended_early(signature: &str, is_broken: bool) -> Assessment {
     check
 }
 
+/// The checks whose violations no outage and no missing output can cause.
+const FROM_RESPONSES: [&str; 2] = ["linearizability", whitewater_history::txn::CHECK_NAME];
+
 /// The black-box checks that fail whenever a server cannot start.
 const OUTSIDE: [&str; 3] = ["processes", "recovery", "liveness"];
 
@@ -299,6 +312,20 @@ mod tests {
 
     use super::*;
     use crate::recording::legacy::facts_of_record;
+
+    #[test]
+    fn after_a_lost_host_only_a_wrong_response_is_a_violation() {
+        let broken = |has_lost_host| {
+            let environment = Some(String::new());
+            let mut checks = ["linearizability", "liveness", "election-quorum"].map(|name| {
+                Assessment { name: name.into(), state: CheckState::Broken, ..Assessment::default() }
+            });
+            Ending { environment, has_served: true, has_lost_host, ..Ending::default() }
+                .silence(&mut checks);
+            checks.map(|it| it.state == CheckState::Broken)
+        };
+        assert_eq!([broken(false), broken(true)], [[true; 3], [true, false, false]]);
+    }
 
     #[test]
     fn many_short_stalls_are_reported_if_they_leave_much_unchecked() {

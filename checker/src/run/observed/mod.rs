@@ -43,6 +43,7 @@ use crate::run::custom::StoredResults;
 use crate::run::raft::Nodes;
 use crate::run::ranking::KnownFinding;
 use crate::store::run_folder::Numbered;
+pub use ending::HOST_LOST;
 pub(crate) use ending::{CUT_OFF, Ending, has_found};
 use final_reads::FinalReads;
 pub use liveness::UNSTABLE_LEADER_CHANGES;
