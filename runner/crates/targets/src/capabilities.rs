@@ -51,6 +51,9 @@ pub struct Capabilities {
     /// Its client can delete a key.
     #[doc(hidden)]
     pub deletes: bool,
+    /// The other machines on which its nodes run.
+    #[doc(hidden)]
+    pub hosts: Option<std::sync::Arc<crate::hosts::HostsSection>>,
 }
 
 #[cfg(test)]

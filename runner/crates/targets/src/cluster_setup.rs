@@ -1,9 +1,11 @@
 //! The parts of starting a cluster that are not commands of a node: shared services, and requests.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use whitewater_processes::Launch;
 
+use crate::hosts::HostCommands;
 use crate::node::{NodeSetup, SetupStep};
 
 /// One attempt at a request.
@@ -32,6 +34,9 @@ pub struct Service {
 
 /// The services and setup requests of a target.
 pub trait ClusterSetup: Sync {
+    /// Makes the commands that concern a node run on its host.
+    fn use_hosts(&self, hosts: Arc<dyn HostCommands>);
+
     /// The services to start before the first node, in order.
     fn services(&self, first: &NodeSetup) -> Vec<Service>;
 

@@ -4,5 +4,6 @@ pub use crate::capabilities::Capabilities;
 pub use crate::catalogue::{SHIM_TEMPLATE, is_secret, variables_read};
 pub use crate::cluster_setup::{ClusterSetup, Service, SetupAttempt, SetupRequestError};
 pub use crate::description::known::known_entries;
+pub use crate::hosts::{CommandResult, HostCommands, HostEntry, HostsSection, run_command};
 #[cfg(feature = "grpc")]
 pub use crate::protobuf::draft_target_file;

@@ -20,6 +20,7 @@ pub mod description;
 mod faults;
 #[cfg(feature = "etcd")]
 mod grpc;
+mod hosts;
 #[doc(hidden)]
 pub mod internal;
 mod node;

@@ -24,6 +24,7 @@ use super::setup::{ServiceSection, service_port};
 use super::status::StatusSource;
 use crate::choices::Choices;
 use crate::faults::FaultPolicy;
+use crate::hosts::HostsSection;
 use crate::node::SetupStep;
 use crate::profile::{Lifecycle, OperationKind, Profile, Readiness, StatusFields};
 use crate::template::{
@@ -57,7 +58,7 @@ const PANICS: [&str; 4] =
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
                     lists env stop stop_within ready panics client errors status state promises times build \
-                    events admin faults skip known sync_first_boot headers tls services watch lease choices grpc";
+                    events admin faults skip known sync_first_boot headers tls services watch lease choices grpc hosts";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
@@ -78,6 +79,7 @@ pub struct TargetFile {
     /// The steps that are written as requests instead.
     pub(crate) setup_requests: BTreeMap<SetupStep, Vec<Before>>,
     pub(crate) services: Vec<ServiceSection>,
+    pub(crate) hosts: Option<Arc<HostsSection>>,
     pub(crate) variables: Variables,
     pub(crate) tls: Option<Arc<Tls>>,
     #[cfg(feature = "grpc")]
@@ -328,6 +330,7 @@ impl Reader<'_> {
             (WATCH, "remove it: Maelstrom has no watches"),
             (LEASE, "remove it: Maelstrom has no leases"),
             ("grpc", "remove it: Maelstrom nodes get no gRPC calls"),
+            ("hosts", "remove it: Maelstrom nodes run on this machine"),
             ("tls", "remove it: Maelstrom nodes have no connections"),
             ("services", "remove it: Maelstrom nodes can only talk to each other"),
             ("ready", "remove it: a node is ready when it has replied to `init`"),
@@ -394,6 +397,7 @@ impl Reader<'_> {
             api: requests.api,
             setup_requests,
             services,
+            hosts: self.hosts(table)?,
             events: optional(table, "events", |events| self.events(events))?.unwrap_or_default(),
             policy: self.fault_policy(table, profile.promised.persistent, &admin)?,
             admin,

@@ -16,6 +16,7 @@ mod events;
 mod exchange;
 #[cfg(feature = "grpc")]
 mod grpc;
+mod hosts;
 pub(crate) mod known;
 mod merge;
 mod notation;
