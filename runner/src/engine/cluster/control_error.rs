@@ -21,6 +21,8 @@ pub(crate) enum ControlError {
     Thread(io::Error),
     #[error("the node is not on an emulated disk that supports power losses")]
     NoEmulatedDisk,
+    #[error("this fault does not work on another host")]
+    OtherHost,
     #[error("only one server build was given; pass a second one with --other-server")]
     NoOtherBuild,
     #[error("could not empty {}: {error}", folder.display())]

@@ -10,10 +10,13 @@ pub(crate) mod durability;
 mod excuses;
 mod file_calls;
 mod file_watch;
+pub(crate) mod hosts;
 mod last_words;
+mod lines;
 mod output;
 mod power;
 mod preparation;
+mod process;
 mod requests;
 mod services;
 
@@ -39,11 +42,14 @@ pub(crate) use disk::{DiskEffect, DiskFault, NoDiskEffect, mentions_errno};
 use excuses::Excuses;
 pub(crate) use file_calls::FileCalls;
 pub(crate) use file_watch::{FileChange, FileEvent};
+use hosts::{Hosts, RemoteProcess};
 use output::NodeOutput;
 pub(crate) use output::trace_link;
 pub(crate) use power::mount_disks;
 use preparation::AfterStartState;
 pub(crate) use preparation::{NotReady, command_line};
+pub(crate) use process::Process;
+use process::Site;
 use requests::RequestResults;
 
 use crate::engine::error::target_file_hint;
@@ -85,6 +91,7 @@ pub(crate) struct Cluster {
     spawner: Spawner,
     /// The spawners of nodes that have their own network namespace.
     isolated: BTreeMap<u32, Spawner>,
+    hosts: Arc<Hosts>,
     /// The handler for each node's connections, if connections are redirected.
     pub(crate) dials: BTreeMap<u32, Arc<dyn Dials>>,
     /// Whether the nodes' syncs are intercepted, which disk faults require.
@@ -115,7 +122,7 @@ pub(crate) struct Cluster {
 
 struct ClusterNode {
     setup: Mutex<NodeSetup>,
-    child: Mutex<Option<Child>>,
+    child: Mutex<Option<Process>>,
     /// Counts pauses and resumptions, so it is odd while a fault has paused the node.
     pauses: AtomicU64,
     /// Whether SIGCONT was sent but the process has not been seen running yet.
@@ -156,7 +163,7 @@ impl ClusterNode {
         }
     }
 
-    fn child(&self) -> MutexGuard<'_, Option<Child>> {
+    fn child(&self) -> MutexGuard<'_, Option<Process>> {
         locked(&self.child)
     }
 
@@ -195,6 +202,7 @@ impl Cluster {
             requests: RequestResults::default(),
             spawner,
             isolated: BTreeMap::new(),
+            hosts: Arc::default(),
             dials: BTreeMap::new(),
             intercepts_syncs: false,
             file_calls: Arc::default(),
@@ -229,11 +237,18 @@ impl Cluster {
     /// [`Self::forbid_exit`].
     pub(crate) fn allow_exit(&self, number: u32, fault: &str) {
         let node = self.node(number);
+        self.catch_up(number);
         *locked(&node.exit_allowed_by) = Some(fault.to_owned());
         node.excuses.begin();
     }
 
+    /// An excuse is a range of the node's log, so that must be up to date at both ends.
+    fn catch_up(&self, number: u32) {
+        self.hosts.of(number).iter().for_each(|host| host.catch_up());
+    }
+
     pub(crate) fn forbid_exit(&self, number: u32) {
+        self.catch_up(number);
         let node = self.node(number);
         if self.running(number).is_ok() && locked(&node.exit_allowed_by).take().is_some() {
             node.excuses.end();
@@ -261,6 +276,25 @@ impl Cluster {
         self.disk(number).inject(fault, kill);
         self.disk(number).choose_thread(self.file_calls.halted_thread(number));
         Ok(())
+    }
+
+    /// Makes each node start on its host from now on.
+    pub(crate) fn set_hosts(&mut self, hosts: Arc<Hosts>) {
+        for (number, node) in &self.nodes {
+            if let Some(host) = hosts.of(*number) {
+                locked(&node.output).set_copied(host.complete_ns.clone());
+            }
+        }
+        self.hosts = hosts;
+    }
+
+    pub(crate) fn hosts(&self) -> &Hosts {
+        &self.hosts
+    }
+
+    /// The node's host, or else this machine with `spawner`.
+    fn site(&self, number: u32, spawner: &Spawner) -> Site {
+        self.hosts.of(number).cloned().map_or_else(|| Site::Local(spawner.clone()), Site::Remote)
     }
 
     /// Makes each node start in its given network namespace from now on.
@@ -335,7 +369,7 @@ impl Cluster {
     }
 
     /// The node's latest process, which may have exited. Returns `None` before the first start.
-    pub(crate) fn child(&self, number: u32) -> Option<Child> {
+    pub(crate) fn child(&self, number: u32) -> Option<Process> {
         self.node(number).child().clone()
     }
 
@@ -348,7 +382,7 @@ impl Cluster {
     pub(crate) fn start(&self, number: u32) -> io::Result<()> {
         let node = self.node(number);
         let mut child = node.child();
-        if child.as_ref().is_some_and(Child::is_alive) || self.is_aborted.load(Ordering::SeqCst) {
+        if child.as_ref().is_some_and(Process::is_alive) || self.is_aborted.load(Ordering::SeqCst) {
             return Ok(());
         }
         let setup = node.setup();
@@ -366,13 +400,20 @@ impl Cluster {
         node.boots.fetch_add(1, Ordering::SeqCst);
         let spawner = self.isolated.get(&number).unwrap_or(&self.spawner);
         if setup.is_first_start {
-            preparation::prepare(spawner, &setup.data_dir, &self.target.prepare(&setup))?;
+            preparation::prepare(
+                &self.site(number, spawner),
+                &setup.data_dir,
+                &self.target.prepare(&setup),
+            )?;
         }
         node.excuses.end();
         node.disk.start();
         let mut launch = self.target.launch(&setup);
+        let host = self.hosts.of(number);
         // The target's own variables come later, so they take precedence.
-        let variables = variables.into_iter().map(|(name, path)| (name.into(), path.into()));
+        let variables = variables.into_iter().map(|(name, path)| {
+            (name.into(), host.map(|it| it.output_path(&path)).unwrap_or(path).into())
+        });
         launch.environment.splice(..0, variables);
         if let Some(other) = self.other.as_ref().filter(|_| self.is_swapped(node)) {
             launch.program.clone_from(other);
@@ -380,17 +421,22 @@ impl Cluster {
         let (pid_sender, pid) = std::sync::mpsc::channel();
         self.power.iter().for_each(|power| power.folder(number).started());
         let on_exit = self.exit_handler(number, launch.log.clone(), pid);
-        let (started, pipes) = match &self.router {
-            Some(_) => {
+        let (started, pipes) = match (host, &self.router) {
+            (Some(host), _) => (
+                Process::Remote(RemoteProcess::spawn(host, &launch, output.paths(), on_exit)?),
+                None,
+            ),
+            (None, Some(_)) => {
                 let (started, pipes) = spawner.spawn_piped(&launch, on_exit)?;
-                (started, Some(pipes))
+                (Process::Local(started), Some(pipes))
             }
-            None => {
+            (None, None) => {
                 let dials = self.dials.get(&number).cloned();
                 let syncs = self
                     .intercepts_syncs
                     .then(|| self.file_calls.handler(number, node.disk.clone()));
-                (spawner.spawn_answered(&launch, Answers { dials, syncs }, on_exit)?, None)
+                let started = spawner.spawn_answered(&launch, Answers { dials, syncs }, on_exit)?;
+                (Process::Local(started), None)
             }
         };
         // A pause of the previous process does not apply to the new one.
@@ -542,6 +588,7 @@ impl Cluster {
             std::thread::sleep(Duration::from_millis(2));
         }
         self.stop_services();
+        self.hosts.close();
     }
 
     pub(crate) fn kill_at_once(&self, number: u32) -> Result<(), ControlError> {
@@ -557,7 +604,8 @@ impl Cluster {
     }
 
     fn kill_at_crash_point(&self, number: u32, loses_power: bool) -> Result<(), ControlError> {
-        let child = self.running(number)?;
+        // The writes of a node on another host are not watched.
+        let Process::Local(child) = self.running(number)? else { return self.kill_at_once(number) };
         child.expect_exit();
         let node = self.node(number);
         let turn = self.kills.fetch_add(1, Ordering::SeqCst);
@@ -628,7 +676,8 @@ impl Cluster {
     pub(crate) fn watch_files(&self) -> io::Result<mpsc::UnboundedReceiver<FileEvent>> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let folders = self.setups().into_iter().map(|(number, setup)| (number, setup.data_dir));
-        let folders: Vec<(u32, PathBuf)> = folders.filter(|(_, folder)| folder.exists()).collect();
+        let folders: Vec<(u32, PathBuf)> =
+            folders.filter(|(_, folder)| self.hosts.is_empty() && folder.exists()).collect();
         let watch = move || {
             let mut files = file_watch::FileMonitor::below(folders, false)?;
             while !sender.is_closed() {
@@ -650,7 +699,7 @@ impl Cluster {
         // The boot counter was on the wiped disk, so the journal needs a new name to avoid
         // overwriting the old ones.
         setup.journal = setup.journal.as_deref().map(journal_after_wipe);
-        let wiped = power::empty(&setup.data_dir);
+        let wiped = self.site(number, &self.spawner).empty_folder(&setup.data_dir);
         let wiped = wiped
             .and_then(|()| self.power.iter().try_for_each(|it| it.folder(number).mark_durable()));
         wiped.map_err(|error| ControlError::Wipe { folder: setup.data_dir.clone(), error })
@@ -675,7 +724,11 @@ impl Cluster {
         number: u32,
         warp: ClockChange,
     ) -> Result<Option<ClockReading>, ControlError> {
-        self.running(number)?.change_clocks(warp).map_err(ControlError::Clock)
+        self.running(number)?
+            .local()
+            .ok_or(ControlError::OtherHost)?
+            .change_clocks(warp)
+            .map_err(ControlError::Clock)
     }
 
     /// Whether something other than a fault has stopped the node's process (state `T`). Returns
@@ -708,7 +761,7 @@ impl Cluster {
     /// and their numbers are returned.
     pub(crate) async fn stop(&self) -> Vec<u32> {
         let lifecycle = self.target.profile().manner;
-        let running: Vec<(u32, Child)> = self
+        let running: Vec<(u32, Process)> = self
             .numbers()
             .filter_map(|number| Some((number, self.child(number)?)))
             .filter(|(_, child)| child.is_alive())
@@ -768,7 +821,7 @@ impl Cluster {
         self.nodes.get(&number).expect("node numbers come from this cluster")
     }
 
-    fn running(&self, number: u32) -> Result<Child, ControlError> {
+    fn running(&self, number: u32) -> Result<Process, ControlError> {
         let child = self.child(number).ok_or(ControlError::NeverStarted { node: number })?;
         match child.exit() {
             None => Ok(child),
@@ -785,7 +838,7 @@ fn journal_after_wipe(journal: &Path) -> PathBuf {
     journal.with_file_name(stem).with_extension(extension)
 }
 
-fn send(child: &Child, signal: Signal) -> Result<(), ControlError> {
+fn send(child: &Process, signal: Signal) -> Result<(), ControlError> {
     match child.signal(signal) {
         Ok(true) => Ok(()),
         Ok(false) => Err(ControlError::JustExited { pid: child.pid() }),

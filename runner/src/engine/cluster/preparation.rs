@@ -9,11 +9,12 @@ use std::{fs, io};
 use tokio::time::sleep;
 use whitewater_checker::internal::Exit;
 use whitewater_checker::recording::fact::Fact;
+use whitewater_processes::Launch;
 use whitewater_processes::monotonic_ns;
-use whitewater_processes::{Child, Launch, Spawner, listening_in};
 use whitewater_target::internal::{SetupAttempt, SetupRequestError};
 use whitewater_target::{Preparation, SetupStep};
 
+use super::process::{Process, Site};
 use super::{Cluster, last_words};
 use crate::engine::error::{reword, target_file_hint};
 use crate::engine::node::node_name;
@@ -106,10 +107,10 @@ impl Cluster {
     async fn run(&self, step: SetupStep, number: u32, commands: Vec<Launch>) -> io::Result<()> {
         // Keep the output of these commands out of the node's own log.
         let log = self.node(number).setup().log.with_extension("steps.log");
-        let spawner = self.spawner.clone();
+        let site = self.site(number, &self.spawner);
         let run = move || {
             let mut commands = commands.into_iter().map(|it| Launch { log: log.clone(), ..it });
-            commands.try_for_each(|command| run_to_end(&spawner, &command))
+            commands.try_for_each(|command| run_to_end(&site, &command))
         };
         let ran = tokio::task::spawn_blocking(run).await.map_err(io::Error::other)?;
         let step_name = format!("`{}` of {}", step.key(), node_name(number));
@@ -119,7 +120,7 @@ impl Cluster {
     /// Makes one attempt at the node's `after_start` commands, unless they have already succeeded
     /// for its current process.
     pub(super) async fn try_after_start(&self, number: u32) -> Result<(), NotReady> {
-        let Some(child) = self.child(number).filter(Child::is_alive) else { return Ok(()) };
+        let Some(child) = self.child(number).filter(Process::is_alive) else { return Ok(()) };
         let node = self.node(number);
         let mut settled = node.settled.lock().await;
         if settled.pid != child.pid() {
@@ -215,14 +216,16 @@ impl Cluster {
     /// first node that is not ready.
     pub(crate) async fn explain_not_ready(&self) -> Option<String> {
         for number in self.numbers() {
-            let Some(child) = self.child(number).filter(Child::is_alive) else { continue };
+            let Some(child) = self.child(number).filter(Process::is_alive) else { continue };
             let Err(error) = self.check_ready(number).await else { continue };
             let error = reword(&error.to_string());
             let within_s = self.ready_within().as_secs();
             let declared = self.node(number).setup().address().clone();
-            let listening = listening_in(child.pid()).unwrap_or_default();
-            let is_elsewhere =
-                listening.iter().all(|it| declared.client_address().port() != it.port());
+            let listening = child.listening().unwrap_or_default();
+            let is_elsewhere = listening.iter().all(|it| {
+                declared.client_address().port() != it.port()
+                    || it.ip().is_loopback() && !declared.host.is_loopback()
+            });
             let elsewhere = listening.first().filter(|_| is_elsewhere);
             let seen = match elsewhere {
                 Some(address) => format!("{error}, but the process listens on {address}"),
@@ -265,27 +268,22 @@ fn start_timeout(allowed: Duration, last_stall: Duration) -> Duration {
     allowed + last_stall.min(3 * allowed).min(EXTENSION_MAX)
 }
 
-pub(super) fn prepare(
-    spawner: &Spawner,
-    data_dir: &Path,
-    preparation: &Preparation,
-) -> io::Result<()> {
+pub(super) fn prepare(site: &Site, data_dir: &Path, preparation: &Preparation) -> io::Result<()> {
     for (path, text) in &preparation.files {
-        let written = path.parent().map_or(Ok(()), fs::create_dir_all);
-        written.and_then(|()| fs::write(path, text)).map_err(|error| {
+        site.write(path, text).map_err(|error| {
             with_context(&error, &format!("could not write {}", path.display()))
         })?;
     }
-    fs::create_dir_all(data_dir).map_err(|error| {
+    site.create_folder(data_dir).map_err(|error| {
         with_context(&error, &format!("could not create {}", data_dir.display()))
     })?;
-    preparation.commands.iter().try_for_each(|command| run_to_end(spawner, command))
+    preparation.commands.iter().try_for_each(|command| run_to_end(site, command))
 }
 
 /// Runs a command to completion, and fails unless it exits with code 0.
-pub(super) fn run_to_end(spawner: &Spawner, launch: &Launch) -> io::Result<()> {
+pub(super) fn run_to_end(site: &Site, launch: &Launch) -> io::Result<()> {
     let log_start = fs::metadata(&launch.log).map_or(0, |log| log.len());
-    let how = spawner.run(launch, COMMAND_WITHIN)?;
+    let how = site.run(launch, COMMAND_WITHIN)?;
     if Exit::is_clean(&how) {
         return Ok(());
     }

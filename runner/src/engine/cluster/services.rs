@@ -21,7 +21,9 @@ impl Cluster {
         else {
             return Ok(());
         };
-        fs::create_dir_all(first.cluster_dir())?;
+        if self.hosts.is_empty() {
+            fs::create_dir_all(first.cluster_dir())?;
+        }
         for Service { name, launch, port } in setup.services(&first) {
             let child = self.spawner.spawn(&launch, |_, _| {});
             let child = child.map_err(|error| io::Error::other(format!("`{name}`: {error}")))?;

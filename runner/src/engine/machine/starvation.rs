@@ -97,6 +97,16 @@ impl StarvationMonitor {
     }
 }
 
+/// Records the stalls of another host, or of the connection to it. Call the result for each of its replies, with its CPU pressure.
+pub(crate) fn host_detector(recorder: Recorder) -> impl FnMut(Option<u64>) + Send {
+    let mut detector = Detector::new(monotonic_ns(), None);
+    move |waited_us| {
+        for fact in detector.look(monotonic_ns(), || waited_us) {
+            recorder.stall(fact.event());
+        }
+    }
+}
+
 /// The calibration loop and its measurements.
 struct Calibration {
     table: Vec<u32>,
@@ -203,7 +213,7 @@ impl Detector {
 
 /// The total time since boot in which some process waited for a CPU. `None` if the kernel does not
 /// report it.
-fn waited_us() -> Option<u64> {
+pub(super) fn waited_us() -> Option<u64> {
     waited_in(&fs::read_to_string(PRESSURE).ok()?)
 }
 

@@ -12,6 +12,7 @@
 //!   parent-death signal. Its stdin is a pipe from the runner, so it notices the runner's exit, even
 //!   after SIGKILL.
 //! - `mount` mounts the emulated disks, and passes them to the parent over stdin.
+//! - `host-agent` runs a node on another host, for the runner at the other end of stdin and stdout.
 //! - `trace` is the tracer of a deterministic run.
 //! - `test-sync` and `test-connect` each make one system call, for the self-tests of the machine.
 
@@ -32,6 +33,7 @@ use nix::unistd::getppid;
 use whitewater_processes::{HELPER_NAME, OWN_PROGRAM};
 use whitewater_redirect::{Calls, hand_over};
 
+use crate::engine::cluster::hosts::agent;
 use crate::engine::error::format_error;
 
 /// The exit code after a failure, which is also the command line's code for an environment error.
@@ -59,6 +61,7 @@ fn perform_role() {
             let mounted = whitewater_disk::mount_over(&folders, io::stdin());
             mounted.map_err(|error| anyhow::anyhow!("{error}"))
         }
+        (b"host-agent", [folder]) => host_agent(Path::new(folder)),
         (b"trace", []) => crate::engine::machine::tracer::serve(),
         (b"test-sync", [path]) => {
             File::create(path).and_then(|file| file.sync_all()).context("sync a file")
@@ -72,6 +75,11 @@ fn perform_role() {
         let _ = writeln!(io::stderr(), "error: {}", format_error(error));
     }
     std::process::exit(result.map_or(FAILED, |()| 0));
+}
+
+fn host_agent(folder: &Path) -> anyhow::Result<()> {
+    let output = io::stdout().as_fd().try_clone_to_owned()?.into();
+    Ok(agent::serve(folder, output, super::starvation::waited_us)?)
 }
 
 /// The arguments of `exec-node`.

@@ -45,6 +45,9 @@ const PROXY: &str = "proxy: servers are given TCP proxy addresses for their peer
 const NAMESPACES: &str = "namespaces: each node has its own network, and the runner forwards, drops, duplicates and \
      delays its packets; process faults use signals";
 
+pub(crate) const HOSTS: &str = "hosts: nftables drops the packets between nodes, and clients go through TCP proxies; \
+     process faults use signals; no fault is aimed at a write or a durability step";
+
 const ROUTER: &str = "router: the runner forwards messages between the nodes' stdin and stdout; process faults \
      use signals; blocked messages are dropped and delayed ones can be reordered, but none is \
      duplicated or dropped at random";

@@ -156,8 +156,11 @@ pub(crate) trait FaultBackend {
         Err(NoDiskEffect::NotMonitored)
     }
 
-    /// Applies a rule to a link. Once this returns, no traffic that the rule blocks gets through.
+    /// Sets the rule of a link.
     fn set_rule(&mut self, way: DirectedLink, rule: Rule);
+
+    /// Once this returns, no traffic that the rules block gets through.
+    fn enforce_rules(&mut self) {}
 
     /// The link's cumulative counters of affected traffic.
     fn link_counters(&self, way: DirectedLink) -> TrafficCounters;

@@ -151,12 +151,20 @@ fn choose(
         false => choices::draw(seed, &capabilities.choices, &options.fixed, is_short),
     };
     options.nodes = chosen.remove(NODES).and_then(|it| it.parse().ok()).unwrap_or(options.nodes);
+    if !options.fixed.contains_key(NODES) {
+        options.nodes = fitting_hosts(options.nodes, target);
+    }
     let is_used =
         number(&chosen, SNAPSHOT_ENTRIES).is_some_and(|it| target.set_snapshot_entries(it));
     if !is_used || options.snapshot_entries.is_some() {
         chosen.remove(SNAPSHOT_ENTRIES);
     }
     Ok((options, chosen))
+}
+
+/// Limits a number of nodes to the number of the target's hosts.
+fn fitting_hosts(nodes: u32, target: &dyn Target) -> u32 {
+    target.capabilities().hosts.map_or(nodes, |hosts| nodes.min(hosts.list.len() as u32))
 }
 
 /// The plan with a program's faults. The seed chooses everything else as it does without one.
@@ -168,7 +176,7 @@ fn program_plan(
 ) -> Result<Plan, SetupError> {
     let mut usual = PlanOptions { program: None, time: Duration::from_mins(1), ..options.clone() };
     // A program is written for one size of cluster.
-    usual.fixed.entry(NODES.into()).or_insert(options.nodes.to_string());
+    usual.fixed.entry(NODES.into()).or_insert(fitting_hosts(options.nodes, target).to_string());
     // The usual faults may need more nodes or time than the program does.
     let calm = PlanOptions { faults: vec![NO_FAULTS.into()], ..usual.clone() };
     let mut plan =
@@ -436,6 +444,17 @@ pub(crate) fn restrict_workload(mut plan: Plan, target: &dyn Target) -> Result<P
 /// Rejects a plan that needs something which the target does not have.
 pub(crate) fn check_fits(plan: &Plan, target: &dyn Target, tier: Tier) -> Result<(), SetupError> {
     let name = target.name();
+    let (nodes, hosts) = (plan.nodes, fitting_hosts(plan.nodes, target));
+    if hosts < nodes {
+        return Err(usage_error(format!(
+            "{nodes} nodes need {nodes} hosts, but `{name}` lists {hosts}; add hosts, or use fewer nodes"
+        )));
+    }
+    if tier != Tier::Auto && target.capabilities().hosts.is_some() {
+        return Err(usage_error(format!(
+            "`{name}` runs on other hosts, which use nftables; remove --tier"
+        )));
+    }
     let cannot = plan
         .families
         .iter()

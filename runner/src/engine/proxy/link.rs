@@ -245,8 +245,9 @@ async fn take_queued(listener: &TcpListener) -> Option<TcpStream> {
 
 /// Tracks which node addresses are listening, so that a proxy can refuse connections whenever its
 /// server would.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Listening {
+    /// The addresses to poll. There are none if other hosts report their own.
     addresses: Vec<SocketAddr>,
     open: watch::Sender<BTreeSet<SocketAddr>>,
 }
@@ -269,6 +270,9 @@ impl Listening {
 
     /// Polls now. If the kernel cannot list its listening sockets, all addresses count as open.
     fn poll(&self) {
+        if self.addresses.is_empty() {
+            return;
+        }
         let listeners = listeners();
         let is_open = |address: &&SocketAddr| match &listeners {
             Ok(all) => all.iter().map(|listener| listener.address).any(|own| {
@@ -282,6 +286,12 @@ impl Listening {
             let is_changed = *before != open;
             *before = open;
             is_changed
+        });
+    }
+
+    pub(super) fn set(&self, address: SocketAddr, is_open: bool) {
+        self.open.send_if_modified(|open| {
+            if is_open { open.insert(address) } else { open.remove(&address) }
         });
     }
 

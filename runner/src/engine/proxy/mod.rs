@@ -83,6 +83,7 @@ pub(crate) struct Network {
     nodes: BTreeMap<u32, Vec<SocketAddr>>,
     /// Whether this network forwards packets of any protocol, instead of proxying TCP streams.
     pub(crate) has_packets: bool,
+    servers: Arc<Listening>,
 }
 
 impl Network {
@@ -96,12 +97,38 @@ impl Network {
         ip: IpAddr,
         nodes: &BTreeMap<u32, Vec<SocketAddr>>,
         clients: u32,
-        mut rng: SeededRng,
+        rng: SeededRng,
     ) -> io::Result<Self> {
-        let mut network = Self { nodes: nodes.clone(), ..Self::default() };
         let servers = Listening::watch(nodes.values().flatten().copied().collect());
+        Self { servers, ..Self::default() }.with_proxies(ip, nodes, clients, rng, true)
+    }
+
+    /// Like [`Self::open`], but only clients get proxies. The nodes' hosts enforce the other rules.
+    pub(crate) fn for_hosts(
+        ip: IpAddr,
+        nodes: &BTreeMap<u32, Vec<SocketAddr>>,
+        clients: u32,
+        rng: SeededRng,
+    ) -> io::Result<Self> {
+        Self::for_messages(nodes.len() as u32, clients).with_proxies(ip, nodes, clients, rng, false)
+    }
+
+    /// Notes whether a node on another host listens for clients.
+    pub(crate) fn set_listening(&self, node: u32, is_open: bool) {
+        self.servers.set(self.nodes[&node][0], is_open);
+    }
+
+    fn with_proxies(
+        self,
+        ip: IpAddr,
+        nodes: &BTreeMap<u32, Vec<SocketAddr>>,
+        clients: u32,
+        mut rng: SeededRng,
+        are_nodes_proxied: bool,
+    ) -> io::Result<Self> {
+        let mut network = Self { nodes: nodes.clone(), ..self };
         for (&to, targets) in nodes {
-            let others = nodes.iter().filter(|(from, _)| **from != to);
+            let others = nodes.iter().filter(|(from, _)| are_nodes_proxied && **from != to);
             let others = others.filter_map(|(from, own)| {
                 Some((Endpoint::Node(*from), Some(own.first()?.ip()), targets.len()))
             });
@@ -114,7 +141,7 @@ impl Network {
                     let link = Link::listen(
                         (ip, 0).into(),
                         path,
-                        servers.clone(),
+                        network.servers.clone(),
                         SeededRng::new(rng.next_u64(), 0),
                     )?;
                     network.links.insert((from, *target), link);

@@ -255,6 +255,15 @@ impl Direction {
         });
     }
 
+    /// Takes over the counts of another host's firewall, which holds traffic by dropping it. They are read too
+    /// rarely to show bursts, so it only counts whether anything has passed.
+    pub(crate) fn set_totals(&self, dropped: u64, has_passed: bool) {
+        self.lock_counters().passed = has_passed.into();
+        if dropped > self.counters().blocked {
+            self.count(|it| (it.blocked, it.held) = (dropped, dropped));
+        }
+    }
+
     pub(super) fn count_passed(&self, bytes: usize) {
         self.lock_counters().passed += bytes as u64;
     }

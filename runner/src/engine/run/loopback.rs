@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use whitewater_processes::{listeners, listening_in};
+use whitewater_processes::listeners;
 
 use crate::engine::cluster::Cluster;
 use crate::engine::proxy::Forwarders;
@@ -32,7 +32,7 @@ pub(super) async fn forward(cluster: Arc<Cluster>, mut unseen: BTreeMap<u32, Vec
                 };
                 // Another program's listener must never get the run's requests.
                 let is_own = || {
-                    let own = cluster.child(*node).and_then(|it| listening_in(it.pid()).ok());
+                    let own = cluster.child(*node).and_then(|it| it.listening().ok());
                     own.is_some_and(|it| it.contains(&local(address)))
                 };
                 let is_reachable = all.iter().any(is_direct)

@@ -9,6 +9,7 @@ mod conclude;
 pub(crate) mod deterministic;
 mod fail_fast;
 mod fault_phase;
+mod hosts;
 mod live;
 mod loopback;
 mod options;
@@ -145,7 +146,8 @@ async fn run_phases(
     let executed = drive(&mut config, &mut context, cancellation, certain).await?;
     drop(interim);
     let run = (context.folder.clone(), context.started);
-    conclude::conclude(config, run, executed, &context.progress, || Ok(())).await
+    let save_data = || context.cluster.hosts().fetch_data(&context.folder.path);
+    conclude::conclude(config, run, executed, &context.progress, save_data).await
 }
 
 /// Executes the plan, and stops the nodes. Ends early once `certain` holds the signature of a violation.
@@ -175,12 +177,14 @@ async fn drive(
         ending = live::live(config, context, certain, &mut phases) => ending,
         reason = cancellation.wait() => Ending::Interrupted(reason),
         failure = context.recorder.failed() => Ending::Environment(failure),
+        reason = context.cluster.hosts().lost() => Ending::Environment(reason),
     };
     let mut log = phases.log;
     if let Some(measured) = context.measured.get() {
         config.plan = measured.plan.clone();
     }
     live::tear_down(context, &mut log).await;
+    let ending = hosts::finish(context.cluster.hosts(), context.recorder.clone()).unwrap_or(ending);
     let watched = context.starvation_monitor.stop();
     context.environment.pace_ns = watched.pace_ns;
     let starvation = Starvation::from_events(&watched.events);

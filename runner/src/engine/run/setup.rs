@@ -15,10 +15,11 @@ use whitewater_checker::store::run_folder::{
 
 use super::options::RunConfig;
 use super::progress::{Progress, ProgressSink};
+use crate::engine::cluster::hosts::Hosts;
 use crate::engine::cluster::{Cluster, FileCalls, mount_disks, trace_link};
 use crate::engine::machine::environment;
 use crate::engine::machine::self_test::SelfTest;
-use crate::engine::machine::starvation::StarvationMonitor;
+use crate::engine::machine::starvation::{StarvationMonitor, host_detector};
 use crate::engine::machine::tier::{self, Tier};
 use crate::engine::nemesis::{
     FAMILIES, POWER_STRICT, RealBackend, Requirement, signal_only_argument,
@@ -37,7 +38,7 @@ use crate::engine::workload::{
 use whitewater_disk::{Disks, MetadataRules};
 use whitewater_processes::SetupError;
 use whitewater_processes::monotonic_ns;
-use whitewater_processes::{Reservation, Spawner, create_networks};
+use whitewater_processes::{Block, Reservation, Spawner, create_networks};
 use whitewater_target::{LeaderHint, NodeAddress, NodeSetup, Probe, Profile, Target};
 
 /// A run that is ready to start. Dropping it heals all faults and kills any server that still runs.
@@ -94,13 +95,25 @@ fn recording(folder: &RunFolder, canary: bool) -> anyhow::Result<(Recorder, Star
 /// Describes the machine and the server build for the run's record.
 fn describe_environment(
     config: &RunConfig,
-    node: &NodeSetup,
+    cluster: &Cluster,
     folder: &RunFolder,
-    fault_tier: String,
-) -> Environment {
-    let launch = config.target.launch(node);
-    let files = environment::server_files(&launch, config.build.other.as_deref(), &folder.path);
-    Environment { fault_tier, ..environment::collect(&folder.path, files) }
+    mut fault_tier: String,
+) -> Result<Environment, SetupError> {
+    let (setups, hosts) = (cluster.setups(), cluster.hosts());
+    let launch = |node| config.target.launch(&setups[&node]);
+    let files = if hosts.is_empty() {
+        environment::server_files(&launch(1), config.build.other.as_deref(), &folder.path)
+    } else {
+        fault_tier += &format!("; {}", hosts.describe());
+        // A program that is installed on a host may differ from the local one with its name.
+        let copied =
+            hosts.copy_programs(launch).map_err(|it| SetupError::Environment(it.to_string()))?;
+        copied
+            .into_iter()
+            .filter_map(|path| Some((path.clone(), environment::digest(&path)?)))
+            .collect()
+    };
+    Ok(Environment { fault_tier, ..environment::collect(&folder.path, files) })
 }
 
 /// Rejects network faults that would have no effect. A target file cannot refer to proxy addresses,
@@ -163,8 +176,8 @@ async fn check_optional_faults(
     Ok(dropped)
 }
 
-/// The selected tier, never `auto`, and a text that describes it, its limits, and the reason for
-/// any fallback.
+/// The selected tier, and a text that describes it, its limits, and the reason for any fallback. It
+/// stays `auto` only for nodes on other hosts.
 type SelectedTier = (Tier, String);
 
 /// Selects the tier. Returns `None` for nodes that do not use the network.
@@ -175,6 +188,9 @@ async fn tier(
 ) -> anyhow::Result<Option<SelectedTier>> {
     if config.target.profile().manner.is_wired {
         return Ok(None);
+    }
+    if config.target.capabilities().hosts.is_some() {
+        return Ok(Some((Tier::Auto, tier::HOSTS.into())));
     }
     let requested = config.options.tier;
     let tried = match requested {
@@ -330,38 +346,39 @@ impl RunContext {
         let target = config.target.clone();
         let profile = target.profile();
         let reservation = reserve(config, &profile)?;
+        let mut places =
+            (1..=plan.nodes).map(|it| (it, profile.node_address(&reservation, it))).collect();
+        let hosts = super::hosts::connect(config, &mut places)?;
         let (held, folder) = match folder {
             Some(folder) => (None, folder),
             None => create_folder(config, started)?,
         };
         folder.write_json(PLAN, plan)?;
         let (recorder, starvation_monitor) = recording(&folder, config.options.is_canary())?;
-        let nodes: Vec<u32> = (1..=plan.nodes).collect();
-        let addresses: BTreeMap<u32, SocketAddr> =
-            nodes.iter().map(|node| (*node, reservation.node(*node))).collect();
+
         let active = tier.as_ref().map_or(Tier::Proxy, |(tier, _)| *tier);
         let (network, router, networks, description) =
-            create_network(config, tier, &reservation, &nodes).await?;
+            create_network(config, tier, reservation.block, &places).await?;
         network.add_latency(plan.latency.link());
         let proxies = (active == Tier::Proxy).then_some(&*network);
-        let setups = node_setups(config, &folder, &reservation, &addresses, proxies)?;
-        let environment = describe_environment(config, &setups[0], &folder, description);
+        let setups = node_setups(config, &folder, &places, &hosts, proxies)?;
         let dial_stats = (active == Tier::Redirect).then(Arc::<DialStats>::default);
         let spawner = Spawner::new().context("start the spawning thread")?;
         let mut cluster = Cluster::new(spawner, setups, target.clone(), recorder.clone());
         cluster.isolate(networks).context("start the nodes in their network namespaces")?;
         if let Some(dial_stats) = &dial_stats {
-            cluster.dials =
-                nodes.iter().map(|node| (*node, dial_stats.handler_for(*node, &network))).collect();
+            cluster.dials = places
+                .keys()
+                .map(|node| (*node, dial_stats.handler_for(*node, &network)))
+                .collect();
         }
         cluster.router.clone_from(&router);
+        cluster.set_hosts(hosts.clone());
+        let environment = describe_environment(config, &cluster, &folder, description)?;
+        hosts.observe(&network, || host_detector(recorder.clone()));
         let cluster = configure_cluster(cluster, config, &folder)?;
-        let operator = target.operator(addresses.clone());
-        let probe = probe(&*target, &cluster, router.as_deref());
-        let leader = LeaderHint::default();
-        let pace = PollInterval::every(profile.manner.poll_every);
-        let watch = ObserverConfig { probe, pace, leader: leader.clone() };
-        let observer = Arc::new(Observer::start(cluster.clone(), watch, recorder.clone()));
+        let operator = target.operator(client_addresses(&places));
+        let (observer, leader) = start_observer(&cluster);
         let timing = Timing::for_target(&*target);
         let backend =
             RealBackend::new(cluster.clone(), network.clone(), operator, observer.clone(), timing)
@@ -385,7 +402,7 @@ impl RunContext {
             starvation_monitor,
             leader,
             custom_workload: config.custom_workload.clone(),
-            nodes,
+            nodes: places.into_keys().collect(),
             dropped,
             measured: Arc::default(),
             _reservation: reservation,
@@ -395,6 +412,9 @@ impl RunContext {
 
     /// Whether the nodes cannot be partitioned on this machine.
     pub(super) fn cannot_partition(&self) -> bool {
+        if !self.cluster.hosts().is_empty() {
+            return self.cluster.hosts().partition_error.is_some();
+        }
         let is_intercepted =
             self.dial_stats.is_some() || self.router.is_some() || self.network.has_packets;
         !is_intercepted && !self.target.capabilities().uses_proxy_addresses
@@ -445,7 +465,8 @@ impl RunContext {
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
         shared.generator.custom.clone_from(&self.custom_workload);
         shared.patience.is_measuring = true;
-        shared.coordination.may_lose_packets = self.network.has_packets;
+        shared.coordination.may_lose_packets =
+            self.network.has_packets || !self.cluster.hosts().is_empty();
         ClientPool::new(workers.collect(), shared)
     }
 }
@@ -453,10 +474,19 @@ impl RunContext {
 fn forward_loopback(cluster: &Arc<Cluster>, network: &Network) -> JoinSet<()> {
     let mut task = JoinSet::new();
     // In its own network namespace, a node has a loopback address that no other can reach.
-    if cluster.target().profile().ports_apart && !network.has_packets {
+    if cluster.target().profile().ports_apart && !network.has_packets && cluster.hosts().is_empty()
+    {
         task.spawn(super::loopback::forward(cluster.clone(), network.addresses().clone()));
     }
     task
+}
+
+fn start_observer(cluster: &Arc<Cluster>) -> (Arc<Observer>, LeaderHint) {
+    let probe = probe(cluster.target(), cluster, cluster.router.as_deref());
+    let leader = LeaderHint::default();
+    let pace = PollInterval::every(cluster.target().profile().manner.poll_every);
+    let watch = ObserverConfig { probe, pace, leader: leader.clone() };
+    (Arc::new(Observer::start(cluster.clone(), watch, cluster.recorder().clone())), leader)
 }
 
 /// The source of node status: the message listener if there is one, and otherwise the target's
@@ -477,13 +507,12 @@ fn probe(
 async fn create_network(
     config: &RunConfig,
     tier: Option<SelectedTier>,
-    reservation: &Reservation,
-    nodes: &[u32],
+    block: Block,
+    places: &BTreeMap<u32, NodeAddress>,
 ) -> anyhow::Result<(Arc<Network>, Option<Arc<Router>>, BTreeMap<u32, File>, String)> {
     let plan = &config.plan;
     let clients = config.plan.workload.clients;
     let rng = Stream::Proxies.of(plan.seed);
-    let block = reservation.block;
     let mut networks = BTreeMap::new();
     let Some((tier, description)) = tier else {
         let description = tier::router(config.options.tier)?.to_owned();
@@ -492,14 +521,16 @@ async fn create_network(
         let router = Some(Arc::new(Router::new(network.clone(), plan.nodes, rng, listener)));
         return Ok((network, router, networks, description));
     };
-    let addresses = addresses(&*config.target, reservation, nodes);
+    let addresses = addresses(&*config.target, places);
     let network = if tier == Tier::Namespaces {
-        let own = nodes.iter().map(|node| block.node(*node));
+        let own = places.values().map(|it| it.host);
         let hosts: Vec<_> = [block.proxies()].into_iter().chain(own).collect();
         let wired = create_networks(&hosts).context("create network namespaces for the nodes")?;
-        networks = nodes.iter().copied().zip(wired.networks.into_iter().skip(1)).collect();
+        networks = places.keys().copied().zip(wired.networks.into_iter().skip(1)).collect();
         Network::for_packets(addresses, clients, wired.wires, rng)
             .context("start forwarding packets between the nodes")?
+    } else if config.target.capabilities().hosts.is_some() {
+        Network::for_hosts(block.proxies(), &addresses, clients, rng).context("open the proxies")?
     } else {
         let opened = Network::open(block.proxies(), &addresses, clients, rng).await;
         opened.context("open the proxies")?
@@ -510,15 +541,18 @@ async fn create_network(
 /// The addresses that network faults affect.
 fn addresses(
     target: &dyn Target,
-    reservation: &Reservation,
-    nodes: &[u32],
+    places: &BTreeMap<u32, NodeAddress>,
 ) -> BTreeMap<u32, Vec<SocketAddr>> {
     let all = |node: u32| {
-        let NodeAddress { host, mut ports } = target.profile().node_address(reservation, node);
+        let NodeAddress { host, mut ports } = places[&node].clone();
         ports.retain(|(name, _)| !target.capabilities().service_ports.contains(name));
         ports.into_iter().map(|(_, port)| SocketAddr::new(host, port)).collect()
     };
-    nodes.iter().map(|node| (*node, all(*node))).collect()
+    places.keys().map(|node| (*node, all(*node))).collect()
+}
+
+fn client_addresses(places: &BTreeMap<u32, NodeAddress>) -> BTreeMap<u32, SocketAddr> {
+    places.iter().map(|(node, it)| (*node, it.client_address())).collect()
 }
 
 /// The peer addresses to give to a node: the real ones, or those of its proxies if connections are
@@ -540,20 +574,19 @@ fn peers(
 fn node_setups(
     config: &RunConfig,
     folder: &RunFolder,
-    reservation: &Reservation,
-    addresses: &BTreeMap<u32, SocketAddr>,
+    places: &BTreeMap<u32, NodeAddress>,
+    hosts: &Hosts,
     proxies: Option<&Network>,
 ) -> anyhow::Result<Vec<NodeSetup>> {
     let profile = config.target.profile();
     let journals = journals(config, folder)?;
-    let node_address = |node: &u32| (*node, profile.node_address(reservation, *node));
-    let node_addresses = Arc::new(addresses.keys().map(node_address).collect());
+    let (node_addresses, addresses) = (Arc::new(places.clone()), &client_addresses(places));
     let setup = |node: &u32| NodeSetup {
         journal: journals.get(node).cloned(),
         peers: peers(*node, addresses, proxies),
         ..node_setup(*node, folder, &node_addresses, profile.traces)
     };
-    Ok(addresses.keys().map(setup).collect())
+    Ok(addresses.keys().map(|node| hosts.relocate(setup(node))).collect())
 }
 
 fn node_setup(

@@ -5,7 +5,6 @@
 //! each gets the interval between the two reads that surround it. Whatever cannot be read or used is
 //! recorded as a [`SourceProblem`].
 
-mod lines;
 mod missing;
 mod panics;
 mod sink;
@@ -13,6 +12,7 @@ mod sink;
 mod tests;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fs, io, thread};
@@ -29,10 +29,10 @@ use whitewater_processes::monotonic_ns;
 use whitewater_target::{LogObserver, NodeSetup, Target};
 
 use super::excuses::Excuses;
+use super::lines::{FILE_BYTES_MAX, Jump, LineReader, Progress, bound};
 use super::{Cluster, locked};
 use crate::engine::node::node_name;
 use crate::engine::record::Recorder;
-use lines::{FILE_BYTES_MAX, Jump, LineReader, Progress, bound};
 use panics::{COMPLAINTS_MAX, PanicScanner};
 use sink::EventSink;
 
@@ -161,7 +161,18 @@ impl NodeOutput {
             // A server that rotates its trace replaces the link.
             self.files.push(JsonFile::new(Source::Trace, link));
         }
+        self.files.iter_mut().for_each(|it| it.reader.copied_ns.clone_from(&self.log.copied_ns));
         Ok(vec![(ASSERTIONS_VARIABLE, assertions)])
+    }
+
+    /// Says that the files are copies of those on another host, and complete only up to this time.
+    pub(super) fn set_copied(&mut self, complete_ns: Arc<AtomicU64>) {
+        self.log.copied_ns = Some(complete_ns);
+    }
+
+    /// The current process's files besides its log.
+    pub(super) fn paths(&self) -> Vec<PathBuf> {
+        self.files.iter().map(|it| it.reader.path.clone()).collect()
     }
 
     /// Reads the next part of each file. Returns whether more is waiting.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use regex::bytes::RegexSet;
 
-use super::lines::Line;
+use super::super::lines::Line;
 use crate::engine::cluster::excuses::Excuses;
 use crate::engine::cluster::last_words::lines_of_panic;
 

@@ -11,7 +11,7 @@ use whitewater_checker::recording::raft_event::{
 use whitewater_processes::monotonic_ns;
 use whitewater_target::NodeSetup;
 
-use super::lines::Line;
+use super::super::lines::Line;
 use crate::engine::node::node_name;
 use crate::engine::record::Recorder;
 

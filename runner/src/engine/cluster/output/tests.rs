@@ -268,3 +268,16 @@ fn each_id_that_is_not_a_node_of_the_run_is_reported_once() {
     let boot = events.last().unwrap();
     assert!(boot.started_ns.is_some_and(|it| events[0].time_ns < it && it <= boot.after_ns));
 }
+
+#[test]
+fn a_line_from_another_host_may_be_older_than_the_last_read() {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    let mut reader = LineReader::new(file.path().into());
+    let complete_ns = monotonic_ns();
+    reader.copied_ns = Some(Arc::new(complete_ns.into()));
+    reader.read(|_| unreachable!()).unwrap();
+    writeln!(file, "late").unwrap();
+    let mut earliest_ns = Vec::new();
+    reader.read(|line| earliest_ns.push(line.written_ns.0)).unwrap();
+    assert_eq!(earliest_ns, [complete_ns]);
+}

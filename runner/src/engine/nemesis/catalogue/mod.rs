@@ -278,6 +278,10 @@ impl Family {
                 false => "does not support the admin requests that this fault needs",
             });
         }
+        let works_on_hosts = self.is_default || self.needs == Requirement::Requests;
+        if !works_on_hosts && target.capabilities().hosts.is_some() {
+            return Some("runs on other hosts, where this fault is not available");
+        }
         let has_messages = target.profile().manner.is_wired || tier == Tier::Namespaces;
         if self.needs == Requirement::Messages && !has_messages {
             return Some("uses TCP, so this fault needs --tier namespaces or `sim`");

@@ -202,6 +202,7 @@ impl Execution {
         for way in act.links() {
             context.backend.set_rule(*way, context.active.rule(*way));
         }
+        context.backend.enforce_rules();
         Execution::done(context, Vec::new())
     }
 

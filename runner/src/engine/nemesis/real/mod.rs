@@ -24,14 +24,14 @@ use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::cluster::{Cluster, DiskEffect, FileEvent, NoDiskEffect};
-use crate::engine::cluster::{DiskFault, ProcessState};
+use crate::engine::cluster::{DiskFault, Process, ProcessState};
 use crate::engine::node::node_name;
 use crate::engine::observe::{ClusterView, LeaderChange, Observer};
 use crate::engine::proxy::{Network, Rule, TrafficCounters};
 use crate::engine::record::{HistoryWriter, Recorder};
 use crate::engine::timing::Timing;
 use sources::{TriggerSources, next_file_event};
-use whitewater_processes::{Child, ClockChange, ClockReading};
+use whitewater_processes::{ClockChange, ClockReading};
 use whitewater_target::{AdminClient, AdminRequest, CustomFault, Members, Rejoin};
 
 const SLEEP_MIN: Duration = Duration::from_millis(1);
@@ -225,6 +225,7 @@ impl RealBackend {
     /// Heals everything that can be healed without waiting.
     pub(crate) fn heal_now(&self) {
         self.network.heal();
+        self.cluster.hosts().apply_rules(&self.network);
         self.cluster.resume_all_now();
     }
 
@@ -300,7 +301,7 @@ impl FaultBackend for &RealBackend {
     }
 
     fn expect_exit(&mut self, node: u32) {
-        self.cluster.child(node).iter().for_each(Child::expect_exit);
+        self.cluster.child(node).iter().for_each(Process::expect_exit);
     }
 
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), BackendError> {
@@ -374,6 +375,10 @@ impl FaultBackend for &RealBackend {
         if let Some(direction) = self.network.direction(from, to) {
             direction.set(rule);
         }
+    }
+
+    fn enforce_rules(&mut self) {
+        self.cluster.hosts().apply_rules(&self.network);
     }
 
     fn link_counters(&self, (from, to): DirectedLink) -> TrafficCounters {

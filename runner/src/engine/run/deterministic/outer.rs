@@ -188,6 +188,8 @@ fn discarded_files(summary: &Summary) -> Option<String> {
 fn check_options(config: &RunConfig) -> Result<(), SetupError> {
     let mistake = if config.options.tier == Tier::Namespaces {
         "--tier namespaces uses the kernel's TCP, whose timers follow real time"
+    } else if config.target.capabilities().hosts.is_some() {
+        "[hosts] in the target file puts the nodes on machines that follow real time"
     } else if !config.plan.objectives.is_empty() {
         "--slo measures the server's speed, which a virtual clock does not show"
     } else {

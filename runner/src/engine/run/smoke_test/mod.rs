@@ -47,6 +47,8 @@ pub(crate) enum SmokeTestError {
     Control(#[from] ControlError),
     #[error("{0}")]
     Restart(io::Error),
+    #[error("{0}")]
+    HostLost(String),
     #[error("n{node} did not react to a signal within {} s", within.as_secs())]
     SignalIgnored { node: u32, within: Duration },
 }
@@ -65,10 +67,15 @@ pub(crate) async fn smoke_test(
     for warning in context.target.warnings() {
         test.facts.limited("the target file", warning, "correct the key, or remove it");
     }
-    let tried = test.run().await;
+    let hosts = context.cluster.hosts();
+    let tried = tokio::select! {
+        biased;
+        reason = hosts.lost() => Err(SmokeTestError::HostLost(reason)),
+        tried = test.run() => tried,
+    };
     let mut facts = test.facts;
     let processes = context.cluster.numbers().filter_map(|node| context.cluster.child(node));
-    let pids: Vec<u32> = processes.map(|child| child.pid()).collect();
+    let pids: Vec<u32> = processes.filter_map(|child| Some(child.local()?.pid())).collect();
     let mut log = PhaseLog::default();
     let wait =
         Wait::new(&context, "the nodes to stop".to_owned(), context.profile.manner.stop_within);
@@ -76,6 +83,11 @@ pub(crate) async fn smoke_test(
     if tried.is_ok() {
         report_shutdown(&mut facts, &log.notes, &pids);
         report_panics(&mut facts, &complaints);
+    }
+    if (tried.is_err() || !facts.passed())
+        && let Err(error) = hosts.fetch_data(&context.folder.path)
+    {
+        context.progress.info(&format!("the nodes' data could not be saved: {error}"));
     }
     Ok((facts, tried.err()))
 }

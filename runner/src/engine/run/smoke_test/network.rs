@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use whitewater_processes::listening_in;
-
 use super::SmokeTest;
 use crate::engine::error::reason;
 use crate::engine::nemesis::signal_only_argument;
@@ -53,7 +51,16 @@ impl SmokeTest<'_> {
     fn report_connections(&mut self) {
         let what = "connections between nodes";
         let network = &self.context.network;
-        if network.has_packets {
+        let hosts = self.context.cluster.hosts();
+        if let Some(reason) = &hosts.partition_error {
+            self.facts.faults = Some(signal_only_argument(&*self.context.target));
+            return self.facts.limited(
+                what,
+                "the hosts cannot be partitioned",
+                format!("[hosts]: {reason}"),
+            );
+        }
+        if network.has_packets || !hosts.is_empty() {
             let sent = |pairs| format!("{pairs} sent packets");
             return self.report_links("traffic between nodes", &network.pairs(), sent, DIALS);
         }
@@ -142,7 +149,7 @@ impl SmokeTest<'_> {
         let mut found = BTreeSet::new();
         for node in &self.nodes {
             let Some(child) = self.context.cluster.child(*node) else { continue };
-            match listening_in(child.pid()) {
+            match child.listening() {
                 Ok(addresses) => {
                     found.extend(addresses.into_iter().map(|address| (*node, address)))
                 }

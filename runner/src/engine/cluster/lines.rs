@@ -4,6 +4,8 @@ use std::fs::{File, OpenOptions};
 use std::io::{self};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::unistd::{Whence, lseek};
@@ -91,6 +93,8 @@ pub(super) struct LineReader {
     /// Whether the file was truncated. A writer that keeps its offset then leaves a hole, in which
     /// nothing is lost.
     was_truncated: bool,
+    /// If the file is a copy of one on another host: the time up to which it is complete.
+    pub(super) copied_ns: Option<Arc<AtomicU64>>,
 }
 
 impl LineReader {
@@ -107,6 +111,7 @@ impl LineReader {
             caught_up_ns: now_ns,
             rest_ns: now_ns,
             was_truncated: false,
+            copied_ns: None,
         }
     }
 
@@ -127,7 +132,8 @@ impl LineReader {
 
     /// Passes on the complete lines in the next part of the file.
     pub(super) fn read(&mut self, mut each: impl FnMut(Line<'_>)) -> io::Result<Progress> {
-        let began_ns = monotonic_ns();
+        let began_ns =
+            self.copied_ns.as_ref().map_or_else(monotonic_ns, |it| it.load(Ordering::SeqCst));
         let (bytes, progress) = self.next_bytes()?;
         let now_ns = monotonic_ns();
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
@@ -146,9 +152,14 @@ impl LineReader {
             }
         }
         if !progress.has_more() {
-            self.caught_up_ns = began_ns;
+            self.caught_up_ns = self.caught_up_ns.max(began_ns);
         }
         Ok(progress)
+    }
+
+    /// Returns the next part of the file as it is.
+    pub(super) fn read_bytes(&mut self) -> io::Result<(Vec<u8>, Progress)> {
+        self.next_bytes().inspect(|(bytes, _)| self.offset += bytes.len() as u64)
     }
 
     /// Passes on the last line, if it has no line ending. Its writer must have exited.

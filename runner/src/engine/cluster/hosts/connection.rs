@@ -1,0 +1,160 @@
+//! Starts an agent through the user's command, such as `ssh db1`.
+//!
+//! `ssh` passes its arguments through a shell, and `docker exec` does not. The only argument is therefore `sh`,
+//! and everything else goes through its input.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+
+use whitewater_processes::{HELPER_NAME, OWN_PROGRAM, helper_command};
+
+use super::protocol::{self, GREETING, REQUEST_WITHIN, Reply, Request, Table};
+
+/// The line with which the shell asks for the next piece of the executable. It may read ahead in its input, so
+/// nothing can be sent before that.
+const NEXT: &str = "whitewater: next piece";
+const PIECE_BYTES: u64 = 4 << 20;
+/// The most that a login script may print before the agent starts.
+const BANNER_BYTES_MAX: u64 = 1 << 20;
+
+/// What is needed to start an agent.
+#[derive(Clone)]
+pub(super) struct Login {
+    pub(super) command: Vec<String>,
+    /// The target file's folder, in which the command runs.
+    pub(super) here: PathBuf,
+    /// The folder to create on the host.
+    pub(super) folder: PathBuf,
+    pub(super) installed_agent: Option<String>,
+    pub(super) table: Table,
+}
+
+pub(super) struct Connection {
+    input: ChildStdin,
+    output: BufReader<ChildStdout>,
+}
+
+impl Connection {
+    /// Starts the command, which gets SIGTERM when the calling thread ends.
+    pub(super) fn open(login: &Login, errors: File) -> io::Result<(Self, Child)> {
+        let mut command = helper_command("exec-node");
+        command.args(["--parent", &std::process::id().to_string(), "--gently", "--"]);
+        // In its own group it does not get a Ctrl-C, after which the run still needs it.
+        command.args(&login.command).arg("sh").current_dir(&login.here).process_group(0);
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn()?;
+        let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
+        Ok((Self { input, output: BufReader::new(output) }, child))
+    }
+
+    /// Calls `on_progress` for each piece that the host asks for.
+    pub(super) fn start_agent(&mut self, login: &Login, on_progress: impl Fn()) -> io::Result<()> {
+        let executable = File::open(OWN_PROGRAM)?;
+        self.input.write_all(script(login, fs::metadata(OWN_PROGRAM)?.len()).as_bytes())?;
+        for line in (&mut self.output).take(BANNER_BYTES_MAX).split(b'\n') {
+            match &*String::from_utf8_lossy(&line?) {
+                GREETING => return Ok(()),
+                NEXT => {
+                    on_progress();
+                    io::copy(&mut (&executable).take(PIECE_BYTES), &mut self.input)?;
+                }
+                other if other.starts_with("whitewater agent ") => {
+                    return Err(io::Error::other(format!(
+                        "it has {other}, but this run needs {GREETING}"
+                    )));
+                }
+                _ => {}
+            }
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+
+    pub(super) fn exchange(
+        &mut self,
+        request: &Request,
+        payload: &[u8],
+    ) -> io::Result<(Reply, Vec<u8>)> {
+        protocol::send(&mut self.input, request, payload)?;
+        protocol::receive(&mut self.output)
+    }
+
+    /// Tells the agent to end, and waits until the host has cleaned up.
+    pub(super) fn close(mut self) {
+        drop(self.input);
+        let _ = io::copy(&mut self.output, &mut io::sink());
+    }
+}
+
+/// The shell outlives the agent, so it cleans up even after a crash. It deletes the folder only if it has created it.
+/// The braces make it read the whole script before it runs any of it. The agent inherits that SIGPIPE is
+/// ignored, so it can still end the faults after a write to a closed connection.
+fn script(login: &Login, bytes: u64) -> String {
+    let folder = quote(&login.folder.to_string_lossy());
+    let nft = Vec::from_iter(login.table.nft.iter().map(|it| quote(it))).join(" ");
+    let install = match &login.installed_agent {
+        Some(program) => format!(
+            "path=$(command -v {0}) || {{ printf '%s: not found\\n' {0} >&2; exit; }}\nln -s \"$path\" {HELPER_NAME}",
+            quote(program)
+        ),
+        None => {
+            let starts = (0..bytes).step_by(PIECE_BYTES as usize);
+            let sizes =
+                Vec::from_iter(starts.map(|at| PIECE_BYTES.min(bytes - at).to_string())).join(" ");
+            format!(
+                "for size in {sizes}; do echo '{NEXT}'; timeout {} head -c $size >>{HELPER_NAME} || exit; done\n\
+                 [ $(wc -c <{HELPER_NAME}) -eq {bytes} ] && chmod +x {HELPER_NAME}",
+                REQUEST_WITHIN.as_secs()
+            )
+        }
+    };
+    format!(
+        "{{ trap : HUP INT TERM; trap '' PIPE; PATH=$PATH:/usr/sbin:/sbin; echo\n\
+         mkdir -m 700 {folder} || exit\n\
+         (cd {folder} || exit\n{install} && exec ./{HELPER_NAME} host-agent {folder})\n\
+         {nft} delete table inet {table} >/dev/null 2>&1\n\
+         rm -rf {folder} 2>/dev/null || {{ sleep 2; chmod -R u+rwX {folder}; rm -rf {folder}; }}\n\
+         exit; }}\n",
+        table = login.table.name
+    )
+}
+
+/// One word for a POSIX shell.
+fn quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn start_and_close(folder: PathBuf) -> io::Result<()> {
+        let table = Table { nft: vec!["true".into()], name: "t".into(), node: 1, peers: [].into() };
+        let installed_agent = Some(std::env::current_exe()?.display().to_string());
+        let here = folder.parent().unwrap().to_owned();
+        let login = Login { command: vec!["env".into()], here, folder, installed_agent, table };
+        let (mut connection, mut child) = Connection::open(&login, tempfile::tempfile()?)?;
+        let started = connection.start_agent(&login, || {});
+        if started.is_ok() {
+            assert!(login.folder.is_dir());
+            for path in [login.here.clone(), login.folder.join("..")] {
+                assert!(connection.exchange(&Request::EmptyFolder(path), &[])?.0.error.is_some());
+            }
+        }
+        connection.close();
+        child.wait().and(started)
+    }
+
+    #[test]
+    fn names_stay_text_and_only_the_runs_own_folder_is_deleted() {
+        let top = tempfile::tempdir().unwrap();
+        let existing = top.path().join("existing");
+        fs::create_dir(&existing).unwrap();
+        start_and_close(top.path().join("a 'b' $(touch c) `touch d`;\n\"*\" \\")).unwrap();
+        start_and_close(existing.clone()).unwrap_err();
+        let left = Vec::from_iter(fs::read_dir(top.path()).unwrap().map(|it| it.unwrap().path()));
+        assert_eq!(left, [existing]);
+    }
+}
