@@ -19,7 +19,7 @@ vote = "/voted_for"
 [admin]
 transfer = { call = "TransferLeadership", body = { target = "{member.id}" } }
 "#;
-const CLIENT: &str = r#"
+pub(crate) const CLIENT: &str = r#"
 [client.grpc]
 read = { call = "Kv/Get", body = { key = "{key}" }, value = "/value/data", absent = { path = "/value/data", present = false }, ok = { path = "/value", present = true } }
 write = { call = "Kv/Write", body = { key = "{key}", put.value = "{value}" }, ok = { path = "/written", present = true } }

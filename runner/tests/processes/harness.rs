@@ -66,8 +66,14 @@ impl Bench {
 
     /// Builds a command that uses this runs directory.
     pub(crate) fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(WHITEWATER);
+        let mut command = self.program(WHITEWATER);
         command.args(arguments.split_whitespace());
+        command
+    }
+
+    /// The same for another program, which starts the binary.
+    pub(crate) fn program(&self, name: &str) -> Command {
+        let mut command = Command::new(name);
         command.env("WHITEWATER_RUNS_DIR", self.path("runs")).env("NO_COLOR", "1");
         // Without a UTF-8 locale, messages have other quotation marks than the tests expect.
         command.env("LANG", "C.UTF-8").env_remove("LC_ALL").env_remove("LC_CTYPE");

@@ -17,6 +17,7 @@ mod errors;
 mod evidence;
 mod grpc;
 mod harness;
+mod hosts;
 mod interception;
 mod interrupted;
 mod journal;
