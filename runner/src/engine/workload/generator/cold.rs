@@ -4,22 +4,25 @@
 //! A cold key stays as it is, or stays deleted, until an audit or the final reads. Its history is so short that
 //! deletes and empty values, which are not unique, cost the checker nothing.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_target::Change;
 
 use crate::engine::rng::SeededRng;
+use crate::engine::workload::Outcome;
 use crate::engine::workload::catalogue::bytes;
 use crate::engine::workload::values::padded;
 
 /// The keys are named like the others, from numbers that those never reach.
 const COLD_BASE: u64 = 800_000_000;
-const LARGE_BASE: usize = 900_000_000;
+/// Only two keys are large, so that the log grows quickly but a snapshot does not. The first is written once.
+const LARGE_KEPT: &str = "k900000001";
+const LARGE_REWRITTEN: &str = "k900000002";
 /// The longest value of an ordinary cold key.
 const SMALL_BYTES: usize = 100;
-/// Few keys are large, so that the log grows quickly but a snapshot does not.
-const LARGE_KEYS: usize = 2;
-/// The most that a run writes to them. It is more than a log segment of most servers.
+/// The most that a run writes to the large keys. It is more than a log segment of most servers.
 const LARGE_TOTAL_BYTES: u64 = 120 << 20;
 const LARGE_WRITES_MAX: u64 = 300;
 /// A shorter run writes no faster than one of this length.
@@ -43,12 +46,17 @@ pub(crate) struct ColdKeys {
     created: u64,
     /// The keys that will change once more, and whether that is a delete.
     unfinished: Vec<(u64, bool)>,
+    /// Those that are being read, by name, and those whose read has succeeded. A change would hide a lost value.
+    reading: BTreeMap<String, (u64, bool)>,
+    read: Vec<(u64, bool)>,
     small_due_ns: u64,
     large_due_ns: u64,
     /// The part of `time_ns` that the large writes have used up.
     large_spent_ns: u64,
-    /// The large keys take turns, and each is read before it is overwritten.
+    /// Writes and reads of the large keys take turns.
     large_operations: usize,
+    /// Whether the server has refused the last large value.
+    is_large_refused: bool,
 }
 
 impl ColdKeys {
@@ -73,7 +81,8 @@ impl ColdKeys {
             && now_ns >= self.large_due_ns
             && self.large_spent_ns < self.time_ns;
         let is_small_due = now_ns >= self.small_due_ns
-            && (self.created < self.keys || !self.unfinished.is_empty());
+            && (self.created < self.keys || !self.unfinished.is_empty())
+            || !self.read.is_empty();
         // Even on a slow server, most operations are left to the keys in use.
         if !(is_large_due || is_small_due) || !rng.one_in(3) {
             return None;
@@ -85,11 +94,29 @@ impl ColdKeys {
         })
     }
 
+    /// Takes the outcome of an operation on any key.
+    pub(super) fn learn(&mut self, key: &str, is_read: bool, outcome: &Outcome) {
+        // With several workloads, a key begins with the name of its own.
+        let name = key.rsplit('-').next().unwrap_or(key);
+        match outcome {
+            _ if !is_read => {
+                self.is_large_refused |= name == LARGE_REWRITTEN && *outcome == Outcome::Fail;
+            }
+            Outcome::Ok(_) => self.read.extend(self.reading.remove(name)),
+            _ => self.unfinished.extend(self.reading.remove(name)),
+        }
+    }
+
     fn large(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Option<Change>) {
-        let key = format!("k{}", LARGE_BASE + 1 + self.large_operations / 2 % LARGE_KEYS);
         self.large_operations += 1;
+        let is_kept = self.large_operations == 1 || self.large_operations % 8 == 2;
+        let key = if is_kept { LARGE_KEPT } else { LARGE_REWRITTEN }.to_owned();
         if self.large_operations.is_multiple_of(2) {
-            return (key, None);
+            // A limit on sizes is no bug. A number shows whether the key can still be written at all.
+            return match std::mem::take(&mut self.is_large_refused) {
+                true => (LARGE_REWRITTEN.into(), Some(Change::Put(bytes(fresh)))),
+                false => (key, None),
+            };
         }
         let longest = self.kinds.value_bytes >> rng.choose(&[0, 0, 0, 1, 3, 6]);
         // Even a short run tests the largest size.
@@ -105,15 +132,20 @@ impl ColdKeys {
     }
 
     fn small(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Option<Change>) {
-        self.small_due_ns = now_ns + self.time_ns / (3 * self.keys);
-        // Keys pile up before they change again, so that a snapshot is often taken in between.
-        let is_new = self.created < self.keys
-            && rng.below(self.keys / 2 + 1) >= self.unfinished.len() as u64;
-        self.created += u64::from(is_new);
-        let (key, deletes) = match is_new {
-            true => (self.created, false),
-            false => self.unfinished.swap_remove(rng.index(self.unfinished.len())),
-        };
+        let is_new = self.read.is_empty();
+        if is_new {
+            self.small_due_ns = now_ns + self.time_ns / (3 * self.keys);
+            // Keys pile up before they change again, so that a snapshot is often taken in between.
+            if self.created == self.keys
+                || rng.below(self.keys / 2 + 1) < self.unfinished.len() as u64
+            {
+                let next = self.unfinished.swap_remove(rng.index(self.unfinished.len()));
+                self.reading.insert(small_name(next.0), next);
+                return (small_name(next.0), None);
+            }
+            self.created += 1;
+        }
+        let (key, deletes) = self.read.pop().unwrap_or((self.created, false));
         if rng.below(4) < if is_new { 3 } else { 1 } {
             self.unfinished.push((key, self.kinds.deletes && !deletes && !rng.one_in(4)));
         }
@@ -123,21 +155,30 @@ impl ColdKeys {
             0 => Change::Put(bytes(fresh)),
             longest => Change::Put(padded(fresh, 1 + rng.index(longest))),
         };
-        (format!("k{}", COLD_BASE + key), Some(change))
+        (small_name(key), Some(change))
     }
+}
+
+fn small_name(number: u64) -> String {
+    format!("k{}", COLD_BASE + number)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
 
     /// The changes of ten minutes, in a run that was planned for one.
     fn changes(kinds: DataKinds) -> Vec<(String, Change)> {
+        changes_with(kinds, &Outcome::Ok(None))
+    }
+
+    fn changes_with(kinds: DataKinds, outcome: &Outcome) -> Vec<(String, Change)> {
         let (mut cold, rng) = (ColdKeys::new(100, kinds, 60_000), &mut SeededRng::new(1, 0));
         (0..60_000)
-            .filter_map(|at| cold.next(at * 10 * MILLISECOND, at, rng))
+            .filter_map(|at| {
+                cold.next(at * 10 * MILLISECOND, at, rng)
+                    .inspect(|(key, change)| cold.learn(key, change.is_none(), outcome))
+            })
             .filter_map(|(key, change)| Some((key, change?)))
             .collect()
     }
@@ -149,12 +190,33 @@ mod tests {
             all.iter().map(|it| if let Change::Put(value) = &it.1 { value.len() } else { 0 }).sum();
         assert!((64 << 20..122 << 20).contains(&total), "{total}");
         let last = BTreeMap::from_iter(all);
-        assert_eq!(last.len(), 100 + LARGE_KEYS);
+        assert_eq!(last.len(), 100 + 2);
         assert!(
             [Change::Delete, Change::Put(Bytes::new())]
                 .iter()
                 .all(|it| last.values().any(|own| own == it))
         );
+    }
+
+    #[test]
+    fn no_change_hides_a_value_that_was_not_read() {
+        let kinds = DataKinds { deletes: true, empty_values: true, value_bytes: 5_000 };
+        assert_eq!(changes(kinds).iter().filter(|it| it.0 == LARGE_KEPT).count(), 1);
+        let unread = changes_with(kinds, &Outcome::Info);
+        let keys =
+            Vec::from_iter(unread.iter().map(|it| &it.0).filter(|it| *it != LARGE_REWRITTEN));
+        assert!(
+            keys.len() > 20 && keys.len() == std::collections::BTreeSet::from_iter(&keys).len()
+        );
+    }
+
+    #[test]
+    fn a_refused_large_value_is_followed_by_one_number() {
+        let all =
+            changes_with(DataKinds { value_bytes: 5_000, ..DataKinds::default() }, &Outcome::Fail);
+        let own = all.iter().filter(|it| it.0 == LARGE_REWRITTEN);
+        let are_long = own.map(|it| matches!(&it.1, Change::Put(value) if value[0] == b'x'));
+        assert_eq!(Vec::from_iter(are_long.take(4)), [true, false, true, false]);
     }
 
     #[test]

@@ -27,6 +27,7 @@ impl Generator {
             }
             return;
         }
+        self.cold.learn(&operation.key, operation.action.is_read_only(), outcome);
         let Some(slot) = self.keys.holding(operation.slot, &operation.key) else { return };
         match outcome {
             _ if operation.action.is_read_only() => {}
