@@ -376,7 +376,38 @@ pub(crate) fn agreement(
     let is_usual = 2 * (compared + open) > history.keys() as u64;
     let silent: Vec<String> = nodes.difference(&readers(Some(history))).cloned().collect();
     let not_compared = (is_usual && !silent.is_empty()).then(|| unread_nodes(silent));
-    AGREEMENT.broken(summary, findings.into_iter()).with_undecided(not_compared)
+    AGREEMENT
+        .broken(summary, findings.into_iter())
+        .with_undecided(not_compared.or_else(|| unreadable_key(history, final_ns)))
+}
+
+/// The undecided finding for a key that a node could not read, although it went on to serve most others.
+fn unreadable_key(history: &History, final_ns: u64) -> Option<Finding> {
+    let reads = history
+        .invoked_during((final_ns, u64::MAX))
+        .iter()
+        .filter(|it| it.function == Function::Read);
+    // For each node, the keys that it has served, and when the last of those reads was invoked.
+    let mut served: BTreeMap<&str, (BTreeSet<u32>, u64)> = BTreeMap::new();
+    for read in reads.clone().filter(|it| it.outcome == Outcome::Ok) {
+        let (keys, last_ns) = served.entry(history.node(read)?).or_default();
+        keys.insert(read.key);
+        *last_ns = read.invoked_at_ns;
+    }
+    reads.filter(|it| it.outcome == Outcome::Fail).find_map(|read| {
+  let (node, key) = (history.node(read)?, history.key(read.key));
+  let (keys, last_ns) = served.get(node)?;
+  let is_serving = 2 * keys.len() > history.keys() && *last_ns > read.invoked_at_ns;
+  let explanation = format!(
+   "{node} served most final reads, but not that of key {key}, so its copy may be damaged. Check the read's \
+             error and the node's log."
+  );
+  (is_serving && !keys.contains(&read.key)).then(|| Finding {
+   key: Some(key.to_owned()), at_ns: Some(read.completed_at_ns), nodes: vec![node.to_owned()],
+   evidence: vec![format!("{HISTORY}:{}", history.line(read.completed))],
+   ..Finding::new("unreadable", "A node could not read one of its keys at the end.", explanation)
+  })
+ })
 }
 
 /// The nodes that served a final read. If reads are linearizable, these nodes had applied all
@@ -481,6 +512,28 @@ mod tests {
             lost("delete null ok\nwrite 1 ok\ndelete null ok\nwrite 2 ok\nfinal\nread null ok"),
             1
         );
+    }
+
+    #[test]
+    fn a_key_that_a_serving_node_cannot_read_prevents_a_pass() {
+        let state = |through_n2: &[&str]| {
+            let script = format!(
+                "final\nread 1 ok n1 a\nread 1 ok n1 b\nread 1 ok n1 c\n{}",
+                through_n2.join("\n")
+            );
+            agreement(
+                Some(&written::script(&script).history),
+                &BTreeSet::new(),
+                FinalReads::Current,
+            )
+            .state
+        };
+        let [failed, a, b, c] =
+            ["read null fail n2 a", "read 1 ok n2 a", "read 1 ok n2 b", "read 1 ok n2 c"];
+        assert_eq!(state(&[failed, b, c]), CheckState::Undecided);
+        assert_eq!(state(&[failed, b, c, a]), CheckState::Holds);
+        // It may have lost its leadership.
+        assert_eq!(state(&[b, c, failed]), CheckState::Holds);
     }
 
     #[test]
