@@ -1,8 +1,9 @@
 //! Fills the time after the [opening](super::opening) with the sequences of the [`Generator`].
 //!
 //! Every run begins with quick restarts, and ends with the same sequence. In between, the seed decides,
-//! with two exceptions:
+//! with these exceptions:
 //!
+//! - A cluster of an even size is split in half once, because no other fault shows a quorum of exactly half.
 //! - A family that has not appeared by half-time gets a short fault.
 //! - If the user has selected the families, they share the time equally.
 
@@ -41,6 +42,9 @@ impl Schedule<'_> {
         let extended_ms = if time_ms >= FULL_RUN_MS { u64::MAX } else { end_ms };
         for restart in self.generator.library(library::RESTARTS) {
             self.add(restart, extended_ms, time_ms < FULL_RUN_MS);
+        }
+        if let Some(split) = self.generator.even_split() {
+            self.add(split, end_ms, true);
         }
         let shares = self.generator.mix.shares.clone();
         // Each source begins with the same debt, so that the one with the largest share comes first.

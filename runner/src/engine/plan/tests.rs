@@ -695,3 +695,14 @@ fn a_long_deadline_raises_the_bound_but_not_the_limit_for_a_pass() {
         [(None, 6_000), (None, 6_000), (Some(6_000), 30_000)]
     );
 }
+
+#[test]
+fn a_cluster_of_an_even_size_is_split_in_half() {
+    for (seed, nodes) in (1..=8).zip([4, 6].into_iter().cycle()) {
+        let is_split = |it: &PlannedFault| {
+            it.fault == "partition-isolate-random"
+                && 2 * crate::engine::nemesis::Role::count(it.roles(), nodes) == nodes as usize
+        };
+        assert!(plan(seed, nodes, 30_000).faults.iter().any(is_split), "seed {seed}");
+    }
+}

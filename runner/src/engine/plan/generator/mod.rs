@@ -15,7 +15,8 @@ use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::recording::fault::Scope;
 
 use super::pools::{CatalogueEntry, ClusterTraits};
-use crate::engine::nemesis::{PlannedFault, UntilFailover, find};
+use crate::engine::nemesis::slugs::PLAIN_PARTITION;
+use crate::engine::nemesis::{PlannedFault, Role, UntilFailover, find};
 use crate::engine::program::{Environment, Sequence, library};
 use crate::engine::rng::{SeededRng, Stream};
 pub(super) use mix::Source;
@@ -178,6 +179,23 @@ impl<'a> Generator<'a> {
         let covered = sequence.name.as_ref().and_then(|name| self.covered.sequences.get(name));
         let of_family = families(sequence).map(|name| self.mix.families[name]).max().unwrap_or(1);
         of_family << (4 * 2_u64.saturating_sub(covered.copied().unwrap_or(0)))
+    }
+
+    /// Splits a cluster of an even size into equal halves, for long enough that each could elect a leader.
+    pub(super) fn even_split(&mut self) -> Option<Chain> {
+        let nodes = self.available.cluster.nodes;
+        (nodes >= NODES_MIN && nodes.is_multiple_of(2) && self.available.has(PLAIN_PARTITION)).then(
+            || {
+                let split = PlannedFault::staged(
+                    PLAIN_PARTITION,
+                    &[Role::Leader, Role::Minority],
+                    &mut self.rng,
+                );
+                vec![
+                    vec![PlannedFault { duration_ms: self.elections_ms(2.5, 3.0), ..split }].into(),
+                ]
+            },
+        )
     }
 
     /// One fault that lasts just long enough to have an effect, and if possible causes no election.
