@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use whitewater_checker::internal::StartedBy;
 use whitewater_checker::internal::{FaultCoverage, text_of};
+use whitewater_checker::store::run_folder::Part;
+use whitewater_target::internal::built_program;
 use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
 
 use crate::console::exit::{SetupError, usage};
@@ -91,7 +93,9 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
         environment: own.map(ServerSettings::environment).unwrap_or_default(),
         etcd_reads: arguments.etcd_reads.as_deref().and_then(EtcdReads::named),
     };
-    let target = load_target(&arguments.target, &build)?;
+    // The server was built when the target was first loaded.
+    let program = build.program.clone().or_else(|| built_program(&arguments.target));
+    let target = load_target(&arguments.target, &ServerBuild { program, ..build.clone() })?;
     plan.configure(&*target);
     let deterministic = arguments.deterministic.then(|| recipe(arguments, &plan)).transpose()?;
     Ok(RunConfig {
@@ -112,6 +116,9 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
 pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<dyn Target>, Plan)> {
     // An explicit executable overrides the target's build step.
     let program = arguments.server.as_deref().map(absolute_path);
+    // A search must keep to the build that has failed, and has no time for others.
+    let is_shrinking = matches!(arguments.part, Some(Part::Shrink { .. }));
+    let program = program.or_else(|| is_shrinking.then(|| built_program(&arguments.target))?);
     let build = ServerBuild { program, ..ServerBuild::default() };
     let target = load_target(&arguments.target, &build)?;
     let mut options = arguments.plan_options();

@@ -202,6 +202,14 @@ pub fn build_in_folder(spawner: &Spawner, name: &str, here: &Path) -> Result<Pat
     build_revision(spawner, name, here).map_err(|error| error.to_string())
 }
 
+/// The program that the `[build]` section of the target file `name` has produced, if it exists.
+pub fn built_program(name: &str) -> Option<PathBuf> {
+    let file =
+        parse_target_file(name, &read_text(name).ok()?, &ServerBuild::default(), false).ok()?;
+    Some(std::path::absolute(name).ok()?.parent()?.join(file.build?.program))
+        .filter(|it| it.is_file())
+}
+
 fn build_revision(spawner: &Spawner, name: &str, here: &Path) -> Result<PathBuf, LoadError> {
     let file = name.to_owned();
     match parse_target_file(name, &read_text(name)?, &ServerBuild::default(), false)?.build {
