@@ -455,6 +455,8 @@ impl Reproduction {
     }
 
     pub(crate) fn from_run(ended: &RunResult, wanted: &str) -> Self {
+        // The signature of a crash without a message begins those of other crashes.
+        let is_whole = wanted.split('/').count() > 2;
         match (&ended.failed, &ended.record) {
             (Some(reason), record) => {
                 let found = record.as_ref().and_then(|it| ranking::leading(&it.analysis));
@@ -467,7 +469,7 @@ impl Reproduction {
             (None, Some(record))
                 if violation_signatures(&record.analysis)
                     .iter()
-                    .any(|it| is_covered(wanted, it)) =>
+                    .any(|it| it == wanted || !is_whole && is_covered(wanted, it)) =>
             {
                 Reproduction::Same
             }

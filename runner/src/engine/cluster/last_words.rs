@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
+use whitewater_checker::internal::Exit;
 
 /// How much of the end of a log is searched for last words. This is enough for a panic with its
 /// backtrace.
@@ -37,9 +38,22 @@ pub(super) fn last_words(log: &Path, range: Range<u64>, is_expected: bool) -> Ve
     found[dropped..].iter().map(|line| (*line).to_owned()).collect()
 }
 
+/// Drops last words that report no error, if the process has ended with SIGILL, SIGBUS, SIGFPE or SIGSEGV. It had no
+/// chance to say why, so its last line is arbitrary, and would give one crash many signatures.
+pub(super) fn related_to(how: &str, words: Vec<String>) -> Vec<String> {
+    let lines = Vec::from_iter(words.iter().map(String::as_str));
+    let has_error = lines.iter().any(|it| is_crash(it))
+        || messages(&lines).iter().any(|it| it.level >= Level::Error);
+    let is_sudden = matches!(Exit::parse(how), Some(Exit::Signal(4 | 7 | 8 | 11)));
+    if is_sudden && !has_error { Vec::new() } else { words }
+}
+
+fn is_crash(line: &str) -> bool {
+    CRASHES.iter().any(|mark| line.to_lowercase().contains(mark))
+}
+
 fn explaining_lines(text: &str, is_expected: bool) -> Vec<&str> {
     let lines: Vec<&str> = text.lines().collect();
-    let is_crash = |line: &str| CRASHES.iter().any(|mark| line.to_lowercase().contains(mark));
     if !is_expected && !lines.iter().any(|line| is_crash(line)) {
         return last_errors(&lines);
     }
@@ -273,6 +287,13 @@ bye"#,
         let many = last_words(&log, 0..u64::MAX, false);
         assert_eq!((many.len(), many[LINES_MAX - 1].as_str()), (LINES_MAX, "panic: the last"));
         assert!(last_words(&folder.path().join("absent"), 0..u64::MAX, false).is_empty());
+    }
+
+    #[test]
+    fn an_ordinary_line_does_not_explain_a_segmentation_fault() {
+        let is_kept = |how, line: &str| !related_to(how, vec![line.into()]).is_empty();
+        assert!(!is_kept("signal 11", "leader in term 1"));
+        assert!(is_kept("signal 11", "ERROR no entry 1") && is_kept("exit code 1", "giving up"));
     }
 
     #[test]

@@ -488,6 +488,7 @@ impl Cluster {
             // A panic that was logged before the excuse began is still reported.
             let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
             let last_words = last_words::last_words(&log, unexcused, expected);
+            let last_words = last_words::related_to(how, last_words);
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
             let how = match (
