@@ -158,8 +158,13 @@ impl<'a> Story<'a> {
             Some(_) => self.compare_nodes(record, statistics),
             None => self.add_history(folder, record, statistics),
         }
-        self.needed = Needed::read(folder, folder).filter(|_| record.verdict == Verdict::Violation);
-        if let Some((needed, finding)) = self.needed.as_ref().zip(self.finding) {
+        self.needed = self
+            .finding
+            .and_then(|it| Needed::read(folder, folder, it))
+            .filter(|_| record.verdict == Verdict::Violation);
+        if let Some((needed, finding)) =
+            self.needed.as_ref().filter(|it| !it.are_later).zip(self.finding)
+        {
             let clock = Clock(record.origin_ns);
             self.causes.limit_to(&needed.ids, finding, statistics, clock);
             let refused = refused_write(folder, finding, statistics, self.started_by);

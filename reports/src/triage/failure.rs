@@ -8,7 +8,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::internal::{SHRUNK_PROGRAM, ShrinkResult, shrink_folder};
 use whitewater_checker::run::ranking::{self, CheckLevel, Found};
 use whitewater_checker::store::run_folder::{PLAN, SHRUNK_PLAN, Shrunk, write_json};
-use whitewater_history::analysis::Analysis;
+use whitewater_history::analysis::{Analysis, Finding};
 use whitewater_history::internal::{crash, is_violation_class, readable};
 
 use super::settings;
@@ -91,10 +91,13 @@ fn distinct(analysis: &Analysis) -> Vec<Found<'_>> {
     for found @ (check, finding) in ranking::ranked(analysis) {
         let signature = ranking::full_signature(found);
         let harm = |it: &str| Harm::of(it).max(Harm::WrongData);
+        let message = |it: &Finding| crash(it).and_then(|it| it.message);
         let is_like = |((_, other), other_signature): &(Found<'_>, String)| {
             *other_signature == signature
                 || harm(other_signature) == harm(&signature) && harm(&signature) != Harm::Crash
                 || ranking::link(other, finding).is_some()
+// A failed assertion is both a fatal line and an exit.
+|| harm(&signature) == Harm::Crash && message(finding).is_some() && message(finding) == message(other)
         };
         let is_violation =
             check.state.verdict() == Verdict::Violation && is_violation_class(&finding.anomaly);
@@ -151,7 +154,8 @@ impl Failure {
                 Some(record.settings.target.clone()),
                 Some(record.environment.server_version.clone()),
             ]),
-            trigger: Needed::read(&run.folder, &folder).map_or_else(near, |it| it.sentence),
+            trigger: Needed::read(&run.folder, &folder, finding)
+                .map_or_else(near, |it| it.sentence),
             small: shrunk.as_ref().map(|it| SmallPlan::read(&folder, it)),
             search: ShrinkResult::read(&folder).map(|it| it.ending),
             command: shrunk.map_or(search, |it| it.command),
@@ -168,6 +172,7 @@ impl Failure {
 
 impl SmallPlan {
     fn read(folder: &Path, shrunk: &Shrunk) -> SmallPlan {
+        let program = std::fs::read_to_string(folder.join(SHRUNK_PROGRAM)).unwrap_or_default();
         let choices = settings::read(&folder.join(SHRUNK_PLAN)).unwrap_or_default().into_iter();
         let choices = choices
             .filter(|it| it.0 != settings::NODES)
@@ -175,7 +180,8 @@ impl SmallPlan {
         SmallPlan {
             faults: shrunk.faults,
             size: shrunk.size.clone() + &choices.collect::<String>(),
-            program: std::fs::read_to_string(folder.join(SHRUNK_PROGRAM)).unwrap_or_default(),
+            // Its comments repeat the settings.
+            program: program.split_inclusive('\n').filter(|it| !it.starts_with('#')).collect(),
         }
     }
 }

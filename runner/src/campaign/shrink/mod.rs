@@ -222,6 +222,29 @@ fn initial_state(
     state
 }
 
+/// A plan's faults, after a comment with the settings that they may need to fail.
+fn program_file(plan: &Plan) -> String {
+    if plan.faults.is_empty() {
+        return String::new();
+    }
+    let (Plan { seed, nodes, time_ms, .. }, load) = (plan, &plan.workload);
+    let mut flags =
+        format!("--seed {seed} --nodes {nodes} --time {time_ms}ms --workload {}", load.name);
+    if load.has_clients() {
+        flags += &format!(" --clients {} --keys {} --rate {}", load.clients, load.keys, load.rate);
+    }
+    flags.extend(plan.snapshot_entries.map(|it| format!(" --snapshot-entries {it}")));
+    flags.extend(
+        plan.choices
+            .iter()
+            .map(|(name, value)| format!(" --choice {name}={}", value.escape_debug())),
+    );
+    format!(
+        "# Settings: {flags}\n# Only the plan repeats the run exactly. Check that this program fails before you rely on it.\n{}",
+        program::print(&plan.faults)
+    )
+}
+
 struct Conclusion<'a> {
     original: &'a OriginalRun,
     /// The folder that holds `shrunk/`.
@@ -335,7 +358,7 @@ impl Conclusion<'_> {
         let (folder, plan) = (self.folder, numbered(&self.state.search.smallest));
         folder.write_json(SHRUNK_PLAN, &plan)?;
         let path = folder.join(SHRUNK_PROGRAM);
-        fs::write(&path, program::print(&plan.faults))
+        fs::write(&path, program_file(&plan))
             .with_context(|| format!("write {}", path.display()))?;
         let shrunk = Shrunk {
             faults_before: self.original.plan.size().faults as u64,
