@@ -30,6 +30,8 @@ const SHRINK_MIN: Duration = Duration::from_secs(10);
 const SHRINK_MAX: Duration = Duration::from_secs(300);
 /// A scenario is abandoned if this many of its runs could not be executed and none could.
 const ABANDON_AFTER: usize = 3;
+/// Enough operations for a control to pass.
+const CONTROL_OPERATIONS: u64 = 500;
 /// Seeds stay below this, so that they are easy to type.
 const SEED_END: u64 = 100_000_000;
 
@@ -78,6 +80,11 @@ pub(super) fn stable_hash(words: &[&str]) -> u64 {
 /// The built-in controls: the canary must report a violation, a fault-free run must pass, and a
 /// mutant must be detected. The first two use the server under test, configured like `like`.
 pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
+    // At a low rate, five seconds have too few operations for a pass.
+    let rate = like.text("rate").and_then(|it| it.parse::<u64>().ok());
+    let needed_s = rate.and_then(|it| CONTROL_OPERATIONS.checked_div(it)).unwrap_or(0);
+    let time =
+        format!("{}ms", Duration::from_secs(needed_s).min(like.time()).as_millis().max(5_000));
     let calm = |name: &str, expect: &str| {
         let mut scenario = like.clone();
         // Settings meant for runs with faults do not apply to a short fault-free run.
@@ -85,7 +92,7 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
             scenario.settings.remove(key);
         }
         scenario.name = name.to_owned();
-        scenario.with("faults", "none").with("time", "5s").with("expect", expect)
+        scenario.with("faults", "none").with("time", &time).with("expect", expect)
     };
     let [canary, clean, mutant] = CONTROLS;
     let with_mutant = Scenario { name: mutant.to_owned(), ..Scenario::default() };
