@@ -24,6 +24,10 @@ pub struct Unreached<'a> {
 
 /// The largest ranges, the largest first.
 pub fn unreached_ranges(changed: &ChangedLines) -> Vec<Unreached<'_>> {
+    all_unreached(changed).into_iter().take(RANGES_MAX).collect()
+}
+
+fn all_unreached(changed: &ChangedLines) -> Vec<Unreached<'_>> {
     let mut all = Vec::new();
     for (file, lines) in &changed.files {
         let hunks = lines.chunk_by(|one, next| one.number + 1 == next.number);
@@ -38,7 +42,6 @@ pub fn unreached_ranges(changed: &ChangedLines) -> Vec<Unreached<'_>> {
         }
     }
     all.sort_by_key(|it| std::cmp::Reverse(it.count));
-    all.truncate(RANGES_MAX);
     all
 }
 
@@ -85,6 +88,56 @@ fn left_out(changed: &ChangedLines) -> Option<String> {
     })
 }
 
+/// What the counts do not show.
+fn caveats(changed: &ChangedLines) -> Vec<String> {
+    let is_covered = |lines: &[ChangedLine]| lines.iter().any(|it| it.runs.is_some());
+    let covered = changed.files.iter().filter(|it| is_covered(it.1));
+    let removals =
+        changed.removals.iter().filter(|it| changed.runs > 0 && LineCoverage::is_source(it.0));
+    let all = [
+        places(
+            "It is not known whether these changed lines have run. They are declarations, or the compiler has merged or removed them",
+            covered,
+            |it| it.runs.is_none() && may_be_code(&it.text),
+        ),
+        places(
+            "No run reached the code around the lines that were removed before",
+            removals.clone(),
+            |it| it.runs == Some(0),
+        ),
+        places(
+            "It is not known whether any run would have reached the lines that were removed before",
+            removals,
+            |it| it.runs != Some(0),
+        ),
+        left_out(changed),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+/// A sentence that lists the chosen lines, if there are any.
+fn places<'a>(
+    about: &str,
+    files: impl Iterator<Item = (&'a String, &'a Vec<ChangedLine>)>,
+    is_chosen: impl Fn(&ChangedLine) -> bool,
+) -> Option<String> {
+    let listed = Vec::from_iter(files.filter_map(|(path, lines)| {
+        let numbers =
+            Vec::from_iter(lines.iter().filter(|it| is_chosen(it)).map(|it| it.number.to_string()));
+        (!numbers.is_empty()).then(|| format!("{path}:{}", numbers.join(",")))
+    }));
+    (!listed.is_empty())
+        .then(|| format!("{about}: {}.", shortened(&listed.join("; "), NAMES_CHARS_MAX)))
+}
+
+/// Whether a line has more than a comment, an attribute or the brackets of a block.
+fn may_be_code(line: &str) -> bool {
+    let code = line.split("//").next().unwrap_or_default().trim();
+    let mut words = code.split(|it: char| !it.is_alphanumeric());
+    !["/*", "* ", "#"].iter().any(|it| code.starts_with(it))
+        && words.any(|it| !["", "else"].contains(&it))
+}
+
 /// The lines of a summary.
 pub(crate) fn summary(changed: &ChangedLines) -> Vec<String> {
     let range = |Unreached { file, lines: (first, last), .. }| match first == last {
@@ -92,10 +145,16 @@ pub(crate) fn summary(changed: &ChangedLines) -> Vec<String> {
         false => format!("not reached: {file}:{first}-{last}"),
     };
     let ranges = unreached_ranges(changed).into_iter().map(range);
+    let more = all_unreached(changed).len().saturating_sub(RANGES_MAX) as u64;
     [sentence(changed)]
         .into_iter()
         .chain(ranges)
-        .chain(left_out(changed))
+        .chain(
+            (more > 0).then(|| {
+                format!("not reached: {}, shown on the page", counted(more, "more range"))
+            }),
+        )
+        .chain(caveats(changed))
         .chain(changed.stored_failures.iter().cloned())
         .collect()
 }
@@ -134,7 +193,7 @@ pub(crate) fn section(changed: &ChangedLines) -> Html {
         };
     let files = files.into_iter().filter(|it| changed.runs > 0 && !it.2.is_empty());
     let files: Html = files.map(&mut file).collect();
-    let stored = left_out(changed)
+    let stored = caveats(changed)
         .iter()
         .chain(&changed.stored_failures)
         .map(|it| tag("p", prose(it)))
@@ -163,7 +222,7 @@ mod tests {
             (6, None),
             (9, Some(0)),
         ];
-        let lines = lines.map(|(number, runs)| ChangedLine { number, runs, text: "<x>".into() });
+        let lines = lines.map(|(number, runs)| ChangedLine { number, runs, text: "// <x>".into() });
         let changed = ChangedLines {
             files: [("a.rs".into(), lines.into())].into(),
             runs: 2,
@@ -180,6 +239,14 @@ mod tests {
             more.files.insert(path.into(), vec![ChangedLine::default()]);
         }
         assert!(summary(&more)[3].contains("changes in 1 source file: vendor/v.c."));
+        more.files.get_mut("a.rs").unwrap()[2].text = "commit = 0".into();
+        more.removals.insert(
+            "b.rs".into(),
+            vec![ChangedLine { number: 7, runs: Some(0), ..ChangedLine::default() }],
+        );
+        assert!(
+            summary(&more)[3].ends_with(": a.rs:3.") && summary(&more)[4].ends_with(": b.rs:7.")
+        );
         let page = section(&changed).into_string();
         assert!(page.contains("1 reached, 3 not reached, 3 without code") && !page.contains("<x>"));
     }

@@ -123,7 +123,8 @@ fn etcd_survives_every_family_that_works_on_hosts() {
 fn a_stale_read_behind_a_firewall_is_found_and_the_data_is_fetched() {
     let Some(site) = Site::start() else { return };
     site.call("try t.toml").expect(0);
-    let flags = "--seed 1 --time 15s --rate 200 --faults partition --server-arg=--mutant=leader-local-read";
+    let flags =
+        "--seed 1 --time 15s --rate 200 --faults partition --server-arg=--mutant=leader-local-read";
     let found = site.call(&format!("run --target t.toml {flags}")).expect(1);
     assert_eq!(site.bench.record()["signature"], "linearizability/stale-read", "{found:?}");
     assert!(fs::read_dir(site.bench.latest().join("data/n3")).unwrap().next().is_some());

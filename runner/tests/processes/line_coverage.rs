@@ -29,7 +29,7 @@ ports = ["http"]
 command = "./node {dir}/started python3 {here}/misbehaving.py none {id} {dir} {all.http}"
 
 [build]
-command = "cc -g -o node node.c"
+command = "sh -c 'echo >>builds; cc -g -o node node.c'"
 program = "node"
 
 [client.http]
@@ -141,6 +141,8 @@ fn a_diff_is_matched_through_links_and_refused_if_it_is_of_another_version() {
     };
     assert_eq!(compare("real/node.c", 9)["files"]["real/node.c"][0]["runs"], 0);
     assert!(compare("real/node.c", 8)["missing"].as_str().unwrap().contains("real/node.c:8"));
+    shell(&bench, "touch -d tomorrow real/node.c");
+    assert!(compare("real/node.c", 9)["missing"].as_str().unwrap().contains("is newer than"));
     // A file of the same name that is not part of the server.
     fs::write(bench.path("node.c"), NODE).unwrap();
     assert_eq!(compare("node.c", 9)["files"]["node.c"][0]["runs"], Value::Null);

@@ -38,6 +38,13 @@ fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
         }
     }
     let next = outcome.stdout.lines().find_map(|it| it.trim().strip_prefix("next")).unwrap();
+    fs::remove_file(bench.path("builds")).unwrap();
     // The command begins with `cargo run --` if Cargo has started this test.
     call(&bench, &next[next.find("run --plan").unwrap()..]).expect(1);
+    call(&bench, "shrink --budget 5s");
+    assert_eq!(
+        fs::read_to_string(bench.path("builds")).unwrap(),
+        "\n",
+        "only the run builds, and only once"
+    );
 }

@@ -57,10 +57,16 @@ impl LineCoverage {
     pub fn source(&self, path: &str) -> Option<String> {
         // An executable may name any path, and only source code belongs into a report.
         let path = Some(Path::new(path)).filter(|it| it.is_absolute() && Self::is_source(path))?;
-        let metadata =
-            path.metadata().ok().filter(|it| it.is_file() && it.len() <= SOURCE_BYTES_MAX)?;
-        let modified = metadata.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
-        (modified.as_secs() <= self.built_at).then(|| std::fs::read_to_string(path).ok())?
+        path.metadata().ok().filter(|it| it.is_file() && it.len() <= SOURCE_BYTES_MAX)?;
+        (!self.is_older_than(path)).then(|| std::fs::read_to_string(path).ok())?
+    }
+
+    /// Whether a file has changed since the executable was built.
+    pub fn is_older_than(&self, file: &Path) -> bool {
+        let modified = file.metadata().and_then(|it| it.modified()).ok();
+        modified
+            .and_then(|it| it.duration_since(UNIX_EPOCH).ok())
+            .is_some_and(|it| it.as_secs() > self.built_at)
     }
 
     /// Whether a line that was first reached at this time had not run without faults before.
@@ -75,6 +81,8 @@ impl LineCoverage {
 pub struct ChangedLines {
     /// The lines that B has added or changed, by the file's path in the repository.
     pub files: BTreeMap<String, Vec<ChangedLine>>,
+    /// Where B has only removed lines: the number of the next line, and the runs that have reached the code on either side.
+    pub removals: BTreeMap<String, Vec<ChangedLine>>,
     /// The number of B's runs that have recorded their lines.
     pub runs: u32,
     /// Why nothing is known about the lines, and what to do.

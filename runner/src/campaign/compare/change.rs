@@ -122,6 +122,15 @@ pub(super) fn add_run(
         return Vec::new();
     }
     changed.runs += 1;
+    for (path, places) in &mut changed.removals {
+        let Some(covered) = find(path).map(|it| &run.files[&it].lines) else { continue };
+        for place in places {
+            let (before, after) =
+                covered.split_at(covered.partition_point(|it| it.0 < place.number));
+            let is_near = before.last().into_iter().chain(after.first()).any(|it| it.1.is_some());
+            *place.runs.get_or_insert(0) += u32::from(is_near);
+        }
+    }
     let mut under_faults = Vec::new();
     for (path, lines) in &mut changed.files {
         let Some(covered) = find(path).map(|it| &run.files[&it]) else {

@@ -1,11 +1,11 @@
 //! What `compare --deterministic` adds: it tries stored failures first, follows the changed lines, and aims at them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::{
-    ChangedLine, ChangedLines, LineCoverage, MILLISECOND, text_of, violation_signatures,
+    ChangedLines, LineCoverage, MILLISECOND, text_of, violation_signatures,
 };
 use whitewater_checker::store::run_folder::comparison::{self, ComparedBuild, ComparedRun, Side};
 use whitewater_checker::store::run_folder::{PLAN, STORED_FAULTS};
@@ -41,15 +41,15 @@ impl Change {
         let mut lines = ChangedLines::default();
         let mut files = KnownFiles::default();
         match (diff, a.revision.as_deref().zip(b.revision.as_deref())) {
-            (Some(path), _) => (lines.files, files) = from_file(path)?,
-            (None, Some((a, b))) => (lines.files, files) = from_revisions(repository, a, b)?,
+            (Some(path), _) => (lines, files) = from_file(path)?,
+            (None, Some((a, b))) => (lines, files) = from_revisions(repository, a, b)?,
             (None, None) => {
                 lines.missing = Some(
                     "the builds are not both git revisions; pass their difference as --diff".into(),
                 )
             }
         }
-        files.paths.extend(lines.files.keys().cloned());
+        files.paths.extend(lines.files.keys().chain(lines.removals.keys()).cloned());
         Ok(Self { lines, files, focuses: Vec::new() })
     }
 
@@ -73,6 +73,16 @@ impl Change {
         for path in run.files.keys().filter(|_| !self.files.is_complete) {
             let ends = path.match_indices('/').map(|it| &path[it.0 + 1..]);
             self.files.paths.extend(ends.filter(|it| Path::new(it).is_file()).map(str::to_owned));
+        }
+        let mut changed = self.lines.files.keys().chain(self.lines.removals.keys());
+        let is_stale = |path: &&String| {
+            run.is_older_than(Path::new(path))
+                && run.files.keys().any(|it| Path::new(it).ends_with(path))
+        };
+        if let Some(path) = changed.find(is_stale).filter(|_| !self.files.is_complete) {
+            self.lines.missing =
+                Some(format!("{path} is newer than B's executable; build B again"));
+            return;
         }
         // Git's own diff needs no check.
         let source = |path: &str| run.source(path).filter(|_| !self.files.is_complete);
@@ -102,13 +112,16 @@ impl Change {
     }
 }
 
-type AddedLines = BTreeMap<String, Vec<ChangedLine>>;
-
-fn from_file(path: &Path) -> anyhow::Result<(AddedLines, KnownFiles)> {
+fn from_file(path: &Path) -> anyhow::Result<(ChangedLines, KnownFiles)> {
     let wrong = |why: &dyn std::fmt::Display| usage(format!("--diff {}: {why}", path.display()));
     let added = diff::parse(&text_of(path).map_err(|it| wrong(&it))?).map_err(|it| wrong(&it))?;
     let mut files = KnownFiles::default();
-    let folders: BTreeSet<_> = added.keys().flat_map(|it| Path::new(it).ancestors()).collect();
+    let folders: BTreeSet<_> = added
+        .files
+        .keys()
+        .chain(added.removals.keys())
+        .flat_map(|it| Path::new(it).ancestors())
+        .collect();
     for file in folders.iter().flat_map(|it| KnownFiles::GO_FILES.map(|name| it.join(name))) {
         if let Ok(text) = std::fs::read_to_string(&file) {
             files.add_go_file(&file.to_string_lossy(), &text);
@@ -117,7 +130,11 @@ fn from_file(path: &Path) -> anyhow::Result<(AddedLines, KnownFiles)> {
     Ok((added, files))
 }
 
-fn from_revisions(repository: &Path, a: &str, b: &str) -> anyhow::Result<(AddedLines, KnownFiles)> {
+fn from_revisions(
+    repository: &Path,
+    a: &str,
+    b: &str,
+) -> anyhow::Result<(ChangedLines, KnownFiles)> {
     // The user's settings and attributes must not change the format, or hide a file.
     let format = "-c core.quotePath=false diff --unified=0 --text --no-color --no-ext-diff --no-textconv \
                   --no-relative --find-renames --dst-prefix=b/";
@@ -159,10 +176,12 @@ impl Comparison {
                 return Ok(Some(exit));
             }
             // A fix may turn a crash into a loss of data.
-            let is_new = a.verdict().is_some() && !signatures(&b).is_subset(&signatures(&a));
+            let new = Vec::from_iter(&signatures(&b) - &signatures(&a)).join(", ");
+            let is_new = a.verdict().is_some() && !new.is_empty();
+            let other_way = format!("fails on B in another way than on A: {new}");
             let result = match (b.verdict(), a.verdict()) {
                 (Some(Verdict::Pass), _) => "passes on B",
-                (_, Some(Verdict::Violation)) if is_new => "fails on B in another way than on A",
+                (_, Some(Verdict::Violation)) if is_new => &other_way,
                 (Some(Verdict::Violation), Some(Verdict::Violation)) => {
                     "fails on both builds, which does not count against B"
                 }
