@@ -188,7 +188,7 @@ pub trait Target: Send + Sync {
     /// What the engine has to know about it beyond its [`Profile`].
     #[doc(hidden)]
     fn capabilities(&self) -> Capabilities {
-        Capabilities::default()
+        Capabilities { has_client: true, ..Capabilities::default() }
     }
 
     /// The isolation level that its transactions guarantee. Returns `None` if its clients do not
