@@ -133,11 +133,7 @@ diff --git a/src/lib.rs b/src/lib.rs
     #[test]
     fn lines_that_nothing_replaces_are_a_removal_before_the_next_line() {
         assert!(parse(DIFF).unwrap().removals.is_empty());
-        let diff = "+++ b/a\n#[test]
-    fn a_quoted_path -3,2 +2,0 #[test]
-    fn a_quoted_path\n-x\n--- y\n#[test]
-    fn a_quoted_path -9,3 +7,2 #[test]
-    fn a_quoted_path\n kept\n-z\n kept\n--- a/b\n+++ b/b\n";
+        let diff = "+++ b/a\n@@ -3,2 +2,0 @@\n-x\n--- y\n@@ -9,3 +7,2 @@\n kept\n-z\n kept\n--- a/b\n+++ b/b\n";
         assert_eq!(
             Vec::from_iter(parse(diff).unwrap().removals["a"].iter().map(|it| it.number)),
             [3, 8]
