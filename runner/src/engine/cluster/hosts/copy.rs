@@ -75,8 +75,7 @@ impl Host {
         // The lock keeps another command from using half a file.
         let mut copied = locked(&self.copied);
         let path = self.copy_path(local);
-        if copied.iter().any(|it| it.file_name() == local.file_name() && self.copy_path(it) == path)
-        {
+        if copied.contains_key(&path) {
             return Ok(());
         }
         let written = File::open(local).and_then(|file| {
@@ -90,7 +89,7 @@ impl Host {
                 self.name
             ))
         })?;
-        copied.insert(local.to_owned());
+        copied.insert(path, local.to_owned());
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! The runner's side of one host: a thread that sends the requests, polls between them, and applies each reply.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Child;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -45,8 +45,8 @@ pub(in crate::engine::cluster) struct Host {
     pub(super) processes: Mutex<BTreeMap<u64, Arc<Mirror>>>,
     pub(super) commands: Mutex<BTreeMap<u64, oneshot::Sender<Outcome>>>,
     pub(super) observer: Mutex<Option<ReplyObserver>>,
-    /// The local files of which it has a copy.
-    pub(super) copied: Mutex<BTreeSet<PathBuf>>,
+    /// The local file for each of its copies.
+    pub(super) copied: Mutex<BTreeMap<PathBuf, PathBuf>>,
     /// All output that was written before this time, by the runner's clock, is in the local files.
     pub(in crate::engine::cluster) complete_ns: Arc<AtomicU64>,
 }

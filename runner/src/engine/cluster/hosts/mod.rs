@@ -141,7 +141,7 @@ impl Hosts {
         self.on_each(|node, host| host.copy_files_of(&launch(node)))
             .into_iter()
             .collect::<io::Result<()>>()?;
-        Ok(self.hosts.values().flat_map(|it| locked(&it.copied).clone()).collect())
+        Ok(self.hosts.values().flat_map(|it| locked(&it.copied).clone().into_values()).collect())
     }
 
     /// Passes what the hosts report on to the network. Each host also gets its own `detector`, which is called with
