@@ -91,7 +91,6 @@ fn distinct(analysis: &Analysis) -> Vec<Found<'_>> {
     for found @ (check, finding) in ranking::ranked(analysis) {
         let signature = ranking::full_signature(found);
         let harm = |it: &str| Harm::of(it).max(Harm::WrongData);
-        let message = |it: &Finding| crash(it).and_then(|it| it.message);
         let is_like = |((_, other), other_signature): &(Found<'_>, String)| {
             *other_signature == signature
                 || harm(other_signature) == harm(&signature) && harm(&signature) != Harm::Crash
@@ -108,7 +107,30 @@ fn distinct(analysis: &Analysis) -> Vec<Found<'_>> {
             all.push((found, signature));
         }
     }
-    all.into_iter().map(|it| it.0).collect()
+    all.into_iter().map(|it| as_exit(it.0)).collect()
+}
+
+fn message(finding: &Finding) -> Option<String> {
+    crash(finding)?.message
+}
+
+/// The exit that belongs to a fatal log line. Which of the two is noticed first differs from run to run.
+fn as_exit((check, finding): Found<'_>) -> Found<'_> {
+    let is_its_exit = |it: &&Finding| {
+        finding.anomaly == "complaint"
+            && it.anomaly == "unexpected-exit"
+            && message(it) == message(finding)
+    };
+    (check, check.findings.iter().find(is_its_exit).unwrap_or(finding))
+}
+
+/// As many whole sentences as fit, or the beginning of the first.
+fn first_sentences(text: &str) -> String {
+    let short = shortened(text, TEXT_CHARS_MAX);
+    short
+        .rfind(". ")
+        .filter(|_| short != text)
+        .map_or(short.clone(), |end| short[..=end].to_owned())
 }
 
 impl Failure {
@@ -125,8 +147,7 @@ impl Failure {
         let node = blocked_operation(finding).and_then(|it| it.node.as_ref());
         // An outage lists the healthy nodes.
         let node = node.or(finding.nodes.first().filter(|_| finding.until_ns.is_none()));
-        let message =
-            crash(finding).filter(|_| check.name == "processes").and_then(|it| it.message);
+        let message = message(finding).filter(|_| check.name == "processes");
         let error = message.map(|it| shortened(&readable(&it), TEXT_CHARS_MAX));
         let headline = finding_headline(check, finding);
         let title = match (node, &error) {
@@ -148,7 +169,7 @@ impl Failure {
         );
         Failure {
             title,
-            explanation: shortened(&finding.explanation, TEXT_CHARS_MAX),
+            explanation: first_sentences(&finding.explanation),
             error,
             server: dotted([
                 Some(record.settings.target.clone()),

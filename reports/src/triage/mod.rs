@@ -170,6 +170,7 @@ pub(crate) fn problems<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Prob
     earlier.retain(|it| it.started_at <= record.started_at);
     earlier.sort_by(|one, other| one.started_at.cmp(&other.started_at));
     let earlier: Vec<_> = earlier.iter().map(|it| (&it.night, failures(it, runs_dir))).collect();
+    let runs = record.runs.iter().filter(|it| it.expect.is_none() && it.ended.is_some()).count();
     for at in 0..problems.len() {
         let own = &problems[at];
         // Older campaigns recorded only the short signature of a crash.
@@ -177,7 +178,9 @@ pub(crate) fn problems<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Prob
             .iter()
             .filter(|it| it.1.iter().any(|it| is_covered(&it.0.signature, &own.failure.signature)));
         let includes = |other: &Problem<'_>| {
-            own.runs.iter().all(|one| other.runs.iter().any(|it| it.at == one.at))
+            // A failure that every run has says nothing about a rarer one.
+            (other.runs.len() < runs || own.runs.len() == runs)
+                && own.runs.iter().all(|one| other.runs.iter().any(|it| it.at == one.at))
         };
         (problems[at].earlier, problems[at].common, problems[at].together) = (
             (had_it.map(|it| it.0.clone()).collect(), earlier.len()),
