@@ -127,7 +127,7 @@ impl Symptoms {
         };
         match self.has_write_template {
             true if self.errors.iter().any(is_accepted) => Cause::Server(format!(
-                "{who}, and the write was not rejected as invalid. Unless a response above is a success that the `ok` \
+                "write: {who}, and the request was not rejected as invalid. Unless a response above is a success that the `ok` \
                  rule misses, the server does not commit writes: read its log. If it has only elections so far, remove \
                  [client.…] and give it a [status.…]"
             )),
