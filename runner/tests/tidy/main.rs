@@ -287,7 +287,9 @@ const SPECS: [&str; 5] = [
     "runner/src/engine/plan/generator/",
 ];
 /// Places where such a name has another meaning.
-const OTHER_MEANINGS: [(&str, &str); 6] = [
+const OTHER_MEANINGS: [(&str, &str); 7] = [
+    // An object of nftables.
+    ("runner/src/engine/cluster/hosts/firewall.rs", "counter"),
     // A Cargo feature.
     ("runner/src/api/launch.rs", "power"),
     // A step of `kv txn`.

@@ -4,7 +4,6 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::third_party::Programs;
 use crate::{BoxFuture, NoResponse};
 
 /// The `[hosts]` section.
@@ -49,12 +48,4 @@ pub trait HostCommands: Debug + Send + Sync {
     /// # Errors
     /// Fails if the host has not confirmed it.
     fn set_undo(&self, node: u32, fault: &str, words: Option<Vec<String>>) -> std::io::Result<()>;
-}
-
-/// Runs a target file's command on this machine.
-///
-/// # Errors
-/// Fails if the command cannot be started, is killed or times out.
-pub async fn run_command(folder: &Path, words: &[String], time: Duration) -> CommandResult {
-    Programs::beside(folder).run(words, time).await.map(|reply| (reply.status, reply.text))
 }
