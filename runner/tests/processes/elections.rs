@@ -39,7 +39,7 @@ const NODES: &str = r#"
 ports = ["http"]
 command = "python3 pretender.py MODE {id} {http} {others.http}"
 status.http = { get = "/status", leads = "/leads", term = "/term" }
-times = { election = "500ms", restart = "6s", liveness = "3s" }
+times = { election = "500ms", restart = "6s", liveness = "BOUND" }
 "#;
 const CLIENT: &str = r#"
 [client.http]
@@ -49,7 +49,10 @@ write = { put = "/{key}", body = "{value}" }
 
 fn pretend(bench: &Bench, mode: &str, client: &str, command: &str) -> Outcome {
     fs::write(bench.path("pretender.py"), PRETENDER).unwrap();
-    fs::write(bench.path("t.toml"), NODES.replace("MODE", mode) + client).unwrap();
+    // With a short bound, the lack of writes would be a violation by itself.
+    let bound = if mode == "unstable" { "5min" } else { "3s" };
+    fs::write(bench.path("t.toml"), NODES.replace("MODE", mode).replace("BOUND", bound) + client)
+        .unwrap();
     let _slot = small_cluster();
     bench.call(&format!("{command} {} --nodes 3", bench.path("t.toml").display()))
 }
@@ -72,11 +75,15 @@ fn a_correct_server_passes_without_a_client_and_the_verdict_says_so() {
 
 #[test]
 fn election_bugs_are_found_without_a_client() {
-    for mutant in ["quorum-off-by-one", "term-volatile"] {
-        let flags =
-            "--target black-box --workload elections --nodes 3 --seed 1 --time 30s --fail-fast";
-        Bench::new().run_decided(&format!("{flags} --mutant {mutant}")).expect(1);
-    }
+    let bench = Bench::new();
+    let flags = "--target black-box --workload elections --nodes 3 --seed 1 --fail-fast";
+    bench.run_decided(&format!("{flags} --time 30s --mutant quorum-off-by-one")).expect(1);
+    // This mutant forgets only a term of which it has no entry, and not every generated schedule leaves it in one.
+    let program = bench.path("p.faults");
+    fs::write(&program, "start isolate chosen for 6s\nkill chosen for 200ms then 2s").unwrap();
+    let aimed = format!("{flags} --choice elections=plain --program {}", program.display());
+    bench.run_decided(&format!("{aimed} --mutant term-volatile")).expect(1);
+    assert_eq!(bench.record()["signature"], "terms/term-went-back");
 }
 
 #[test]
@@ -91,7 +98,8 @@ fn a_leader_that_is_never_replaced_is_a_violation() {
 
 #[test]
 fn a_cluster_that_cannot_keep_a_leader_is_no_environment_error() {
-    let outcome = pretend(&Bench::new(), "unstable", CLIENT, "run --rate 100 --target").expect(3);
+    let outcome =
+        pretend(&Bench::new(), "unstable", CLIENT, "run --seed 1 --rate 100 --target").expect(3);
     assert!(outcome.stdout.contains("cannot keep a leader"), "{outcome:?}");
 }
 

@@ -58,7 +58,11 @@ fn a_correct_server_passes_and_a_stale_read_is_found() {
     bench.run_decided(&flags).expect(0);
     let found =
         bench.run_decided(&format!("{flags} --server-arg=--mutant=leader-local-read")).expect(1);
-    assert_eq!(bench.record()["signature"], "linearizability/stale-read", "{found:?}");
+    // If no other client has read the newer value, the same bug looks like a lost write.
+    assert!(
+        bench.record()["signature"].as_str().unwrap().starts_with("linearizability/"),
+        "{found:?}"
+    );
 }
 
 #[test]
