@@ -1,4 +1,4 @@
-//! A server's own gRPC API, described only by its `.proto` files. The bundled server stands in for it.
+//! A server's own gRPC API, described only by its `.proto` files. The bundled server is the example.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Nodes on other hosts. Network namespaces with a real sshd stand in for those.
+//! Nodes on other hosts. Each host is a network namespace with a real sshd.
 
 use std::fs;
 use std::io::{BufRead, BufReader};

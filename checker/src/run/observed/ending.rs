@@ -212,7 +212,7 @@ impl Ending {
             let is_kept = match check.state {
                 CheckState::NotExercised | CheckState::Error => true,
                 // That node's last output is missing, and its host has stopped it at an unknown time. Only
-                // what the clients were told is certain.
+                // what the clients received is certain.
                 CheckState::Broken if self.has_lost_host => {
                     FROM_RESPONSES.contains(&check.name.as_str())
                 }

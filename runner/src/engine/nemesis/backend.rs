@@ -65,7 +65,7 @@ pub(crate) trait FaultBackend {
     }
 
     /// For each node, when the latest write that it acknowledged was invoked. Without clients, a poll that shows the
-    /// node as leader stands in for a write.
+    /// node as leader counts as a write.
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64>;
 
     /// How many writes have been acknowledged.

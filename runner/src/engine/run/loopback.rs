@@ -1,6 +1,6 @@
 //! Makes a node reachable at its own address if it listens only on 127.0.0.1, as many small servers do.
 //!
-//! No two nodes share a port number, so a proxy at the node's address can stand in for the listener. Clients, polls,
+//! No two nodes share a port number, so a proxy at the node's address can forward to the listener. Clients, polls,
 //! commands and the other proxies then need to know nothing of it.
 
 use std::collections::BTreeMap;

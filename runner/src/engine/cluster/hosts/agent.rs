@@ -170,7 +170,7 @@ impl Agent {
                 program.outputs.iter().try_for_each(|it| self.own(it).map(drop))?;
                 self.processes.insert(id, Followed::spawn(&self.spawner, program)?);
             }
-            // A process that is missing has ended, and the runner has been told.
+            // A process that is missing has ended, and the runner has been notified.
             Request::ExpectExit(id) => {
                 self.processes.get(&id).into_iter().for_each(Followed::expect_exit)
             }

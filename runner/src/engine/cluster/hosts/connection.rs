@@ -81,7 +81,7 @@ impl Connection {
         protocol::receive(&mut self.output)
     }
 
-    /// Tells the agent to end, and waits until the host has cleaned up.
+    /// Asks the agent to end, and waits until the host has cleaned up.
     pub(super) fn close(mut self) {
         drop(self.input);
         let _ = io::copy(&mut self.output, &mut io::sink());
