@@ -5,4 +5,7 @@
 //! same features for every command in the workspace's root. No crate depends on it, so
 //! `cargo install` and users of the libraries do not get them.
 //!
+//! It also gives the regex crates the same features as in the macro that generates protox's lexer, so that
+//! they are compiled once for both.
+//!
 //! `.ci/run` fails if the two builds differ again. `cargo tree --edges features` shows the cause.
