@@ -78,11 +78,7 @@ fn election_bugs_are_found_without_a_client() {
     let bench = Bench::new();
     let flags = "--target black-box --workload elections --nodes 3 --seed 1 --fail-fast";
     bench.run_decided(&format!("{flags} --time 30s --mutant quorum-off-by-one")).expect(1);
-    // This mutant forgets only a term of which it has no entry, and not every generated schedule leaves it in one.
-    let program = bench.path("p.faults");
-    fs::write(&program, "start isolate chosen for 6s\nkill chosen for 200ms then 2s").unwrap();
-    let aimed = format!("{flags} --choice elections=plain --program {}", program.display());
-    bench.run_decided(&format!("{aimed} --mutant term-volatile")).expect(1);
+    bench.run_decided(&format!("{flags} --time 30s --mutant term-volatile")).expect(1);
     assert_eq!(bench.record()["signature"], "terms/term-went-back");
 }
 

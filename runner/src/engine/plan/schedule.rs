@@ -40,7 +40,7 @@ impl Schedule<'_> {
         let (from_ms, end_ms) =
             (self.timeline.at_ms, time_ms.saturating_sub(self.length_ms(&mut closing)));
         let extended_ms = if time_ms >= FULL_RUN_MS { u64::MAX } else { end_ms };
-        for restart in self.generator.library(library::RESTARTS) {
+        for restart in self.generator.restarts() {
             self.add(restart, extended_ms, time_ms < FULL_RUN_MS);
         }
         if let Some(split) = self.generator.even_split() {

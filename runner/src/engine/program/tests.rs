@@ -184,3 +184,13 @@ fn the_manual_has_valid_examples_and_every_word() {
     });
     assert_eq!(all, [""; 0]);
 }
+
+#[test]
+fn the_manual_explains_every_sequence() {
+    let manual = include_str!("../../../../docs/sequences.md");
+    let environment =
+        Environment { election_ms: 500, unusable_reason: &|_| None, is_strict: true, library: &[] };
+    let all =
+        library::all(environment, &mut SeededRng::new(1, 0)).into_iter().filter_map(|it| it.name);
+    assert_eq!(Vec::from_iter(all.filter(|it| !manual.contains(&format!("`{it}`")))), [""; 0]);
+}

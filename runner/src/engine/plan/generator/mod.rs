@@ -97,7 +97,27 @@ impl<'a> Generator<'a> {
     /// The names of all sequences that the run could have.
     pub(super) fn names(&self) -> BTreeSet<String> {
         let all = self.available.read(|it| library::all(it, &mut self.rng.clone()));
-        all.into_iter().filter(|it| self.available.allows(it)).filter_map(|it| it.name).collect()
+        let mut names: BTreeSet<_> = all
+            .into_iter()
+            .filter(|it| self.available.allows(it))
+            .filter_map(|it| it.name)
+            .collect();
+        if self.available.cluster.clients > 0 {
+            let unused = self
+                .available
+                .read(|it| library::read(library::ELECTIONS, it, &mut self.rng.clone()));
+            names.retain(|name| unused.iter().all(|it| it.name.as_ref() != Some(name)));
+        }
+        names
+    }
+
+    /// The chains with which every schedule begins.
+    pub(super) fn restarts(&mut self) -> Vec<Chain> {
+        let mut chains = self.library(library::RESTARTS);
+        if self.available.cluster.clients == 0 {
+            chains.extend(self.library(library::ELECTIONS));
+        }
+        chains
     }
 
     /// The chains of a file of the library, as far as the run can have them.

@@ -7,6 +7,7 @@ use crate::engine::rng::SeededRng;
 /// The times and the takeover that the other files use.
 const SHARED: &str = include_str!("shared.faults");
 pub(crate) const RESTARTS: &str = include_str!("restarts.faults");
+pub(crate) const ELECTIONS: &str = include_str!("elections.faults");
 pub(crate) const CRASHES: &str = include_str!("crashes.faults");
 pub(crate) const CORE: &str = include_str!("core.faults");
 pub(crate) const OTHERS: &str = include_str!("others.faults");
@@ -23,7 +24,11 @@ pub(crate) fn takeover(environment: Environment<'_>, rng: &mut SeededRng) -> Seq
 }
 
 pub(crate) fn all(environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Sequence> {
-    after_takeover(&[RESTARTS, CRASHES, CORE, OTHERS, CLOSING].concat(), environment, rng)
+    after_takeover(
+        &[RESTARTS, CRASHES, CORE, OTHERS, CLOSING, ELECTIONS].concat(),
+        environment,
+        rng,
+    )
 }
 
 fn after_takeover(file: &str, environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Sequence> {
