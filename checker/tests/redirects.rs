@@ -61,6 +61,13 @@ fn what_a_redirected_attempt_explains_is_undecided_and_names_the_rule() {
 }
 
 #[test]
+fn an_assumed_rule_is_named_instead_of_a_status() {
+    let assumed = check("write 1 fail R; read 1 ok", Some(0));
+    assert_eq!(assumed.verdict, Verdict::Undecided);
+    assert!(assumed.checks[0].findings[0].explanation.contains("Remove `assumed`"));
+}
+
+#[test]
 fn what_no_attempt_explains_stays_a_violation() {
     for (script, signature) in [
         ("write 1 ok; write 2 ok R; read 2 ok; read 1 ok", "linearizability/stale-read"),

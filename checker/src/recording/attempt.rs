@@ -18,7 +18,7 @@ pub struct Attempt {
     pub error: String,
     /// Whether the client knew that it may have taken effect.
     pub is_indefinite: bool,
-    /// The HTTP status, if the client only assumed that this redirected write had no effect.
+    /// The response's status, if the client only assumed that this redirected write had no effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redirect: Option<u16>,
 }

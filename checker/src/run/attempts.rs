@@ -139,14 +139,19 @@ impl Attempts {
     fn doubt(&self, check: &mut Assessment, why: &str, is_chosen: impl Fn(&Finding) -> bool) {
         let statuses = self.0.values().flatten().filter_map(|(_, attempt)| attempt.redirect);
         let statuses = Vec::from_iter(BTreeSet::from_iter(statuses));
+        // Only a rule can make a redirect of any other status.
+        let change = match statuses.iter().all(|it| (300..400).contains(it)) {
+            true => format!("Add an `[[errors]]` rule with `status = {statuses:?}` to"),
+            false => "Remove `assumed` from the `[[errors]]` rule in".to_owned(),
+        };
         for problem in check.findings.iter_mut().filter(|it| it.is_violation() && is_chosen(it)) {
             (problem.state, problem.has_other_cause) = (CheckState::Undecided, true);
             ANOMALY.clone_into(&mut problem.anomaly);
             HEADLINE.clone_into(&mut problem.headline);
             problem.explanation += &format!(
-                " This assumes that redirected writes had no effect, but a node may forward a \
-                 write before it redirects it. {why}. Add an `[[errors]]` rule with \
-                 `status = {statuses:?}` to the target file, and run again: `means = \"unknown\"` \
+                " This assumes that redirected writes had no effect, but a node may forward or append a \
+                 write before it redirects it. {why}. {change} \
+                 the target file, and run again: `means = \"unknown\"` \
                  if the server may do that, or `means = \"not-leader\"` if it never does."
             );
         }

@@ -455,7 +455,7 @@ pub trait Client: Send {
         false
     }
 
-    /// The HTTP status of the last response, if it redirected a write and no rule says what it
+    /// The status of the last response, if it redirected a write and no rule is sure what it
     /// means. Its error is then definite only by assumption.
     #[doc(hidden)]
     fn assumed_redirect(&self) -> Option<u16> {

@@ -430,8 +430,12 @@ impl Reader<'_> {
         }
     }
 
-    pub(super) fn error_rule(&self, value: &Value<'_>) -> Result<ErrorRule, FileError> {
-        let table = self.table(value, "status body path equals present leader means")?;
+    pub(super) fn error_rule(
+        &self,
+        value: &Value<'_>,
+        has_requests: bool,
+    ) -> Result<ErrorRule, FileError> {
+        let table = self.table(value, "status body path equals present leader means assumed")?;
         let means = self.required(table, "means", value.span())?;
         let span = means.span();
         let means = self.choice(means, &MEANINGS)?;
@@ -449,6 +453,13 @@ impl Reader<'_> {
                 self.error(span, "this rule has no condition, so it would match every response");
             return Err(error.with_help("add status = 500, or body = \"a regular expression\""));
         }
-        Ok(ErrorRule { status, body, field, leader, means })
+        let is_assumed = optional(table, "assumed", |it| self.boolean(it))?.unwrap_or(false);
+        if is_assumed && !(has_requests && means == ErrorClass::NotLeader) {
+            let says = "`assumed` needs means = \"not-leader\", and an HTTP, gRPC, Redis or command client";
+            return Err(self
+                .error(span, says)
+                .with_help("remove it, and use means = \"unknown\" if in doubt"));
+        }
+        Ok(ErrorRule { status, body, field, leader, means, is_assumed })
     }
 }

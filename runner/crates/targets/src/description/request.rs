@@ -127,6 +127,8 @@ pub(crate) struct ErrorRule {
     /// The field that names the leader.
     pub(crate) leader: Option<Extractor>,
     pub(crate) means: ErrorClass,
+    /// Whether it is only a guess that such a write has no effect.
+    pub(crate) is_assumed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ type Names = &'static str;
 const KEY: Names = "key k name path";
 const VALUE: Names = "value val v data newvalue new result";
 const OLD: Names = "expected expectedvalue old oldvalue expect prev prevvalue compare from";
-const NEW: Names = "newvalue new value val to";
+const NEW: Names = "newvalue new desired value val to";
 const CLIENT_ID: Names = "clientid client clerkid sessionid cid";
 const SEQUENCE: Names =
     "seq sequence seqnum seqno seqid sequencenum sequencenumber requestid reqid commandid serial";
@@ -33,7 +33,7 @@ const OPERATIONS: [Operation; 5] = [
     ("read", "get read getvalue getval getkey kvget lookup query fetch", &[(KEY, "key")]),
     (
         "write",
-        "put set write setvalue setval putvalue setkey putkey kvput kvset store update",
+        "put set write setvalue setval putvalue setkey putkey kvput kvset store update propose",
         &[(KEY, "key"), (VALUE, "value")],
     ),
     ("delete", "delete del deletekey kvdelete remove", &[(KEY, "key")]),
@@ -69,12 +69,17 @@ pub fn draft_target_file(protos: &[PathBuf], folder: &Path) -> Result<String, Pr
     let all = Vec::from_iter(methods(&pool).into_iter().filter(is_unary));
     let paths = Vec::from_iter(protos.iter().map(|it| json!(it.to_string_lossy()).to_string()));
     let mut text = format!("{HEAD}\n[grpc]\nproto = [{}]\n", paths.join(", "));
-    let found = OPERATIONS.iter().filter_map(|it| Some((it.0, request(&all, it)?)));
-    let found = Vec::from_iter(found);
+    let found = requests(&all);
     let has = |name| found.iter().any(|it| it.0 == name);
     let responses = if has("read") && (has("write") || has("append")) {
         text += "\n[client.grpc]\n";
         found.iter().for_each(|(_, (_, lines))| text += lines);
+        let unused =
+            all.iter().filter(|it| !is_for_peers(it) && found.iter().all(|own| own.1.0 != **it));
+        let unused = Vec::from_iter(unused.map(short_name)).join(", ");
+        if !unused.is_empty() {
+            let _ = writeln!(text, "# Other methods: {unused}.");
+        }
         Vec::from_iter(found.iter().map(|(_, (method, _))| method.output()))
     } else {
         text += &unknown_client(&all);
@@ -122,22 +127,51 @@ fn named(all: &[MethodDescriptor], names: Names) -> impl Iterator<Item = &Method
     names.split(' ').flat_map(move |name| all.iter().filter(move |it| plain(it.name()) == name))
 }
 
+/// Different services may belong to different programs, so one that has both a read and a write gets all requests.
+fn requests(all: &[MethodDescriptor]) -> Vec<(&'static str, (MethodDescriptor, String))> {
+    let of = |methods: &[_]| {
+        Vec::from_iter(OPERATIONS.iter().filter_map(|it| Some((it.0, request(methods, it)?))))
+    };
+    let services = all.chunk_by(|a, b| a.parent_service() == b.parent_service());
+    let complete = services
+        .map(|it| (of(it), it.iter().any(is_for_peers)))
+        .filter(|it| matches!(it.0[..], [("read", _), ("write", _), ..]));
+    // A service with Raft's own methods certainly belongs to a node.
+    complete.max_by_key(|it| (it.1, it.0.len())).map_or_else(|| of(all), |it| it.0)
+}
+
+fn is_for_peers(method: &MethodDescriptor) -> bool {
+    PEER_METHODS.iter().any(|peer| plain(method.name()).contains(peer))
+}
+
 /// The method of an operation, and its lines.
 fn request(all: &[MethodDescriptor], operation: &Operation) -> Option<(MethodDescriptor, String)> {
     let (name, methods, arguments) = *operation;
-    named(all, methods).find_map(|method| {
+    // Methods such as `DeleteRange` and `RemoveNode` do something else, and a run does not need a delete.
+    let similar = all.iter().filter(|it| {
+        name != "delete"
+            && !is_for_peers(it)
+            && methods.split(' ').any(|verb| plain(it.name()).starts_with(verb))
+    });
+    named(all, methods).chain(similar).find_map(|method| {
         let (input, mut fields) = (method.input(), Vec::new());
         for (names, word) in arguments {
             let fits = if *word == "key" { is_text } else { is_value };
-            fields.push((find(&input, names, fits)?, *word));
+            fields.push((find(&input, names, fits)?, format!("{{{word}}}")));
         }
         // A sequence number without a client would collide with those of other clients.
         if let Some(client) = find(&input, CLIENT_ID, is_value) {
-            fields.push((client, "client_id"));
-            fields.extend(find(&input, SEQUENCE, is_value).map(|it| (it, "sequence")));
+            fields.push((client, "{client_id}".into()));
+            fields.extend(find(&input, SEQUENCE, is_value).map(|it| (it, "{sequence}".into())));
+        } else if let Some(id) = find(&input, SEQUENCE, is_text) {
+            // With an empty id, every write after the first would be a duplicate.
+            fields.push((id, "{client_id}-{sequence}".into()));
         }
-        let body = Vec::from_iter(fields.iter().map(|(it, word)| format!("{it} = \"{{{word}}}\"")));
+        let body = Vec::from_iter(fields.iter().map(|(it, text)| format!("{it} = \"{text}\"")));
         let (mut guesses, rules) = response_rules(name, &method.output())?;
+        if named(all, methods).all(|it| it != method) {
+            guesses.insert(0, format!("`{}` is a plain {name}", method.name()));
+        }
         let unset = input.fields().filter(|it| fields.iter().all(|own| own.0 != it.name()));
         guesses.extend(unset.map(|it| format!("`{}` can keep its default", it.name())));
         let mut lines = String::from_iter(guesses.iter().map(|it| format!("# GUESS: {it}.\n")));
@@ -201,22 +235,20 @@ fn enum_values(field: &FieldDescriptor) -> impl Iterator<Item = String> + use<> 
 fn error_rules(output: &MessageDescriptor) -> Vec<String> {
     let mut rules = Vec::new();
     let mut add = |guess: String, field: &str, condition: &str, means: &str| {
+        // A deposed leader often gives the same response for a write that is already in its log.
+        let assumed = if means == "not-leader" { "assumed = true\n" } else { "" };
         rules.push(format!(
-            "\n# GUESS: {guess}.\n[[errors]]\npath = \"/{field}\"\n{condition}\nmeans = \"{means}\"\n"
+            "\n# GUESS: {guess}.\n[[errors]]\npath = \"/{field}\"\n{condition}\nmeans = \"{means}\"\n{assumed}"
         ));
     };
     let not_executed =
-        "the node has not executed the request and never will. If it may, use \"unknown\"";
+        "the node has not executed the request and never will. If you are sure, remove `assumed`";
     let flag = find(output, NOT_LEADER, |it| is_bool(it) || it.as_message().is_some());
     if let Some(flag) = &flag {
         add(format!("with `{flag}`, {not_executed}"), flag, "present = true", "not-leader");
     }
-    // A deposed leader may name its successor after it has appended the write.
     if let Some(hint) = find(output, HINT, is_text).filter(|_| flag.is_none()) {
-        let guess = format!(
-            "`{hint}` is set only on failure. Use \"not-leader\" if such a request never takes effect"
-        );
-        add(guess, &hint, "present = true", "unknown");
+        add(format!("with `{hint}`, {not_executed}"), &hint, "present = true", "not-leader");
     }
     if let Some(error) = find(output, ERROR, is_text).filter(|it| plain(it).starts_with("err")) {
         add(format!("`{error}` is set only on failure"), &error, "present = true", "unknown");
@@ -237,12 +269,10 @@ fn error_rules(output: &MessageDescriptor) -> Vec<String> {
 
 /// For an API whose names do not show a read and a write.
 fn unknown_client(all: &[MethodDescriptor]) -> String {
-    let is_peer =
-        |it: &&MethodDescriptor| PEER_METHODS.iter().any(|peer| plain(it.name()).contains(peer));
     let fields = |message: MessageDescriptor| {
         Vec::from_iter(message.fields().map(|it| it.name().to_owned())).join(", ")
     };
-    let others = all.iter().filter(|it| !is_peer(it)).map(|it| {
+    let others = all.iter().filter(|it| !is_for_peers(it)).map(|it| {
         format!(
             "#   {}({}) returns ({})\n",
             short_name(it),

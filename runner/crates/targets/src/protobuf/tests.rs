@@ -88,6 +88,7 @@ fn a_wrong_name_or_type_is_an_error_with_its_line_and_a_remedy() {
         (value, &more("fast = true, safe = true"), 6, "two fields of the oneof `mode`"),
         (", value = \"/value\"", "", 5, "which field has the value"),
         ("present = true", "status = 'NOTFOUND'", 9, "did you mean `NOT_FOUND`?"),
+        ("\"not-leader\"", "'refused'\nassumed = true", 11, "`assumed` needs"),
         ("api/kv.proto", "kv.proto", 3, "kv.proto is not a file"),
     ] {
         let error = load(PROTO, &FILE.replacen(right, wrong, 1)).unwrap_err();
@@ -137,10 +138,21 @@ fn a_draft_loads_and_marks_its_guesses() {
     for part in [
         "# GUESS: `found` is false only if",
         r#"value = "{value}", client_id = "{client_id}", seq = "{sequence}" }, ok = { path = "/success" }"#,
-        "path = \"/redirect\"\npresent = true\nmeans = \"not-leader\"",
+        "path = \"/redirect\"\npresent = true\nmeans = \"not-leader\"\nassumed = true",
         "leads = { path = \"/role\", equals = \"LEADER\" }\nterm = \"/term\"",
     ] {
         assert_eq!(text.matches(part).count(), 1, "{part} in\n{text}");
+    }
+    let front = "service Front { rpc Put(PutRequest) returns (PutResponse); }\nservice KV {";
+    let other = PROTO.replace("rpc Put(", "rpc PutPair(").replace("service KV {", front);
+    let other = draft(&other.replace("uint64 client_id", "string request_id"));
+    for part in [
+        "call = \"KV/PutPair\"",
+        "`PutPair` is a plain write",
+        "request_id = \"{client_id}-{sequence}\"",
+        "Other methods: Front/Put,",
+    ] {
+        assert!(other.contains(part), "{part} in\n{other}");
     }
     let generic = draft(&PROTO.replace("rpc Put(", "rpc Execute("));
     assert!(generic.contains("#   KV/Execute(key, value,") && !generic.contains("\n[client.grpc]"));
