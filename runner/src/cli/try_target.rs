@@ -20,7 +20,7 @@ use crate::console::progress::{print, print_error, print_json};
 use crate::console::scratch::Scratch;
 use crate::engine::machine::tier::Tier;
 use crate::engine::plan::NODES_MAX;
-use crate::engine::run::{RunConfig, RunEvent, TestResults, smoke_test};
+use crate::engine::run::{RunConfig, RunEvent, Suspect, TestResults, smoke_test};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -102,7 +102,7 @@ fn printed_results(target: Arc<dyn Target>, is_json: bool) -> TestResults {
                 tried.advice.as_deref().and_then(|advice| target.place_of(key_of(advice)));
             return print_json(&json!({
                 "tried": tried.what, "result": tried.status.word(), "text": tried.seen, "advice": tried.advice, "place": location,
-                "in_server": tried.is_in_server,
+                "in_server": tried.suspect == Suspect::Server,
             }));
         }
         print(&format!("{}\n", tried.line()));
@@ -136,15 +136,16 @@ fn print_conclusion(
     if let Some(trouble) = trouble {
         print(&format!("WRONG    the cluster starts: {trouble}\n"));
     }
-    let findings = facts.fixes(true);
-    if !findings.is_empty() {
-        print("\nThe cause is probably in the server:\n");
-        findings.iter().for_each(|it| print(&format!("  - {it}\n")));
-    }
-    let fixes = facts.fixes(false);
-    if !fixes.is_empty() {
-        print(&format!("\nTo fix in {}:\n", arguments.target));
-        fixes.iter().for_each(|fix| print(&format!("  - {}\n", located(fix, target))));
+    for (suspect, heading) in [
+        (Suspect::Server, "The cause is probably in the server".to_owned()),
+        (Suspect::Either, format!("The cause may be in the server or in {}", arguments.target)),
+        (Suspect::TargetFile, format!("To fix in {}", arguments.target)),
+    ] {
+        let fixes = facts.fixes(suspect);
+        if !fixes.is_empty() {
+            print(&format!("\n{heading}:\n"));
+            fixes.iter().for_each(|fix| print(&format!("  - {}\n", located(fix, target))));
+        }
     }
     if trouble.is_none() && facts.passed() {
         let words = ["run", "--target", &arguments.target, "--time", "20s"];

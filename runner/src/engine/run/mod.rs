@@ -51,7 +51,7 @@ pub(crate) use options::*;
 pub(crate) use progress::{ProgressSink, RunEvent};
 use setup::RunContext;
 #[cfg(feature = "cli")]
-pub(crate) use smoke_test::{TestResults, smoke_test};
+pub(crate) use smoke_test::{Suspect, TestResults, smoke_test};
 
 /// The maximum number of connections to undeclared ports that a message lists.
 const UNDECLARED_SHOWN_MAX: usize = 3;

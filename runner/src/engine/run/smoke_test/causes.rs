@@ -7,6 +7,7 @@ use whitewater_target::{ClientError, Next};
 
 use super::SmokeTest;
 use super::responses::{AFTER_START, is_redirect};
+use super::results::Suspect;
 
 /// A term this high without any leader shows that the nodes campaign in vain.
 const CAMPAIGNS_IN_VAIN: u64 = 3;
@@ -32,6 +33,7 @@ pub(super) struct Symptoms {
 pub(super) enum Cause {
     TargetFile(String),
     Server(String),
+    Either(String),
 }
 
 impl SmokeTest<'_> {
@@ -61,12 +63,14 @@ impl SmokeTest<'_> {
         symptoms: &Symptoms,
     ) {
         if let Some(explanation) = self.context.cluster.explain_not_ready().await {
-            let advice = "command: make every node listen on {host} and the declared ports";
+            let advice = "command: make every node listen on {host} and the declared ports; \
+                          if the first port is not TCP, set ready = \"log REGEX\"";
             return self.facts.wrong(what, explanation, advice);
         }
         match symptoms.cause() {
             Cause::TargetFile(advice) => self.facts.wrong(what, seen, advice),
-            Cause::Server(advice) => self.facts.wrong_in_server(what, seen, advice),
+            Cause::Either(advice) => self.facts.wrong_in(Suspect::Either, what, seen, advice),
+            Cause::Server(advice) => self.facts.wrong_in(Suspect::Server, what, seen, advice),
         }
     }
 }
@@ -94,19 +98,20 @@ impl Symptoms {
         if self.are_apart {
             return Cause::TargetFile(
                 "command: no node has connected to another; check how the nodes get their peers' addresses, such as \
-                 {others.PORT}, and whether the cluster needs `join` or `setup`"
+                 {others.PORT}, and whether the cluster needs `join` or `setup`; for UDP, use --tier namespaces"
                     .into(),
             );
         }
         match self.leader {
             None if self.reports_leader && *term >= CAMPAIGNS_IN_VAIN && *leader_changes == 0 => {
-                Cause::TargetFile(format!(
+                Cause::Either(format!(
                     "[status.…] leads: the nodes are connected and the term has risen to {term}, but none reports being \
                      leader; if `leads` and the nodes' ids are right, the server's elections do not work"
                 ))
             }
-            None if errors.is_empty() => Cause::TargetFile(
-                "[status.…] leads: check that it matches the leader's response, or its line in the log".into(),
+            None if errors.is_empty() => Cause::Either(
+                "[status.…] leads: check that it matches the leader's response, or its line in the log, and that \
+                 the server flushes its output; if so, it elects no leader".into(),
             ),
             Some(leader) if errors.get(&leader).is_some_and(is_redirect) => Cause::TargetFile(format!(
                 "[[errors]]: n{leader} reports being leader, but its response counts as “not the leader”; check the \
@@ -176,7 +181,7 @@ mod tests {
         ] {
             let (found, advice) = match symptoms.cause() {
                 Cause::Server(advice) => (true, advice),
-                Cause::TargetFile(advice) => (false, advice),
+                Cause::TargetFile(advice) | Cause::Either(advice) => (false, advice),
             };
             assert!(found == is_server && advice.contains(part), "{symptoms:?}: {advice}");
         }

@@ -6,6 +6,7 @@ use tokio::time::Instant;
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_processes::monotonic_ns;
 
+use super::results::Suspect;
 use super::waiting::seconds_waited;
 use super::{SmokeTest, SmokeTestError};
 use crate::engine::cluster::ProcessState;
@@ -61,7 +62,8 @@ impl SmokeTest<'_> {
         }
         let fault = format!("{} of n{leader}", if persists { "kill -9" } else { "SIGSTOP" });
         if !self.report_election(leader, &fault, start).await {
-            self.facts.wrong_in_server(
+            self.facts.wrong_in(
+                Suspect::Server,
                 format!("a new leader after {fault}"),
                 format!("none within {} s", seconds_waited(start, self.patience())),
                 "the other nodes did not elect a leader; if they only need more time, increase `[times] election`",

@@ -18,7 +18,7 @@ use super::setup::RunContext;
 use crate::engine::cluster::{self, ControlError};
 use crate::engine::phases::PhaseLog;
 use processes::{report_panics, report_shutdown, unexpected_exit};
-pub(crate) use results::TestResults;
+pub(crate) use results::{Suspect, TestResults};
 use waiting::Wait;
 
 mod admin;

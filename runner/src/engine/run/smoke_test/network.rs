@@ -10,7 +10,7 @@ use crate::engine::proxy::Router;
 /// The suggestions if no nodes connect to each other, and if only some do.
 const DIALS: [&str; 2] = [
     "ports: list the port on which nodes connect to each other, and pass it with {others.PORT}; \
-     UDP and Unix sockets cannot be partitioned",
+     UDP needs --tier namespaces, and Unix sockets cannot be partitioned",
     "no change is needed if nodes connect only to the leader; a partition has no effect on two \
      nodes until they connect",
 ];

@@ -6,7 +6,11 @@ use whitewater_target::{Answer, Answered, Change, ClientError, Next, OperationKi
 use super::SmokeTest;
 use super::requests::{change, get, put};
 use super::responses::{check_absent, check_cas, check_read, describe, is_redirect};
+use super::results::Suspect;
 use super::waiting::seconds_waited;
+
+const ONLY_ONE_WRITE: &str = "write: if the server detects duplicates, give each request its own id with \
+     {client_id} and {sequence}; otherwise it has stopped committing, so read its log";
 
 impl SmokeTest<'_> {
     /// Waits for a first acknowledged write.
@@ -43,6 +47,7 @@ impl SmokeTest<'_> {
                 Err(ClientError { next: Next::Leader { node: leader, .. }, .. }) => {
                     self.facts.good(what, describe(&result));
                     self.send_once(*leader, put(&key, &value)).await.is_ok()
+                        || self.write_anywhere(&key, &value).await
                 }
                 Err(failure) if is_redirect(failure) => {
                     self.facts.good(what, describe(&result));
@@ -54,8 +59,8 @@ impl SmokeTest<'_> {
                         describe(&result),
                         if failure.is_indefinite {
                             "[[errors]]: add a rule with means = \"not-leader\" for this \
-                             response, or set to = \"leader\" under [client.…]; otherwise every \
-                             write through a follower has an unknown outcome"
+                             response if such a write never takes effect, or set to = \"leader\" \
+                             under [client.…]; otherwise every write through a follower has an unknown outcome"
                         } else {
                             "[[errors]]: if this is a follower's response, add a rule with means \
                              = \"not-leader\" for it"
@@ -68,6 +73,9 @@ impl SmokeTest<'_> {
                 first.get_or_insert_with(|| (key.clone(), value.clone()));
                 let what = format!("a read through n{node}");
                 self.read(node, &key, &value, what).await;
+            } else {
+                let seen = "no node acknowledged it, although an earlier write succeeded";
+                self.facts.wrong_in(Suspect::Either, "another write", seen, ONLY_ONE_WRITE);
             }
             if !self.facts.passed() {
                 return;
@@ -95,7 +103,8 @@ impl SmokeTest<'_> {
             Ok(Answer { result: Answered::Value(None), .. })
                 if self.is_readable(key, value).await =>
             {
-                self.facts.wrong_in_server(
+                self.facts.wrong_in(
+                    Suspect::Server,
                     what,
                     format!("absent after a write of `{value}` was acknowledged, but a later read returns it"),
                     "a read was stale, so the requests are right, but the server is not linearizable. If that is by \

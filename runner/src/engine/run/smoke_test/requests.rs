@@ -11,6 +11,7 @@ use whitewater_target::{
 };
 
 use super::responses::{RequestResult, describe, is_foreign_value, is_redirect};
+use super::results::Suspect;
 use super::waiting::{Wait, seconds_waited};
 use super::{SmokeTest, SmokeTestError};
 use crate::engine::cluster::ProcessState;
@@ -274,7 +275,7 @@ impl SmokeTest<'_> {
                     "none acknowledged within {} s; {summary}",
                     seconds_waited(start, within)
                 );
-                self.facts.wrong(what, seen, advice(&answers[&touched]));
+                self.facts.wrong_in(Suspect::Either, what, seen, advice(&answers[&touched]));
                 false
             }
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use whitewater_target::{Answer, Answered, ClientError, Next};
 
-use super::results::TestResults;
+use super::results::{Suspect, TestResults};
 
 pub(super) type RequestResult = Result<Answer, ClientError>;
 
@@ -79,7 +79,8 @@ pub(super) fn check_read(
             "read: set `value` to the JSON pointer of the value (or \"text\" if the body is the \
              value), and check that the request uses {key}",
         ),
-        Ok(Answer { result: Answered::Value(None), .. }) => facts.wrong(
+        Ok(Answer { result: Answered::Value(None), .. }) => facts.wrong_in(
+            Suspect::Either,
             what,
             format!("absent, although a write of `{wanted}` was acknowledged"),
             "write: if the write failed, add an `ok` rule that matches only success, or an \
@@ -89,7 +90,8 @@ pub(super) fn check_read(
         Ok(_) | Err(_) => facts.wrong(
             what,
             seen,
-            "read: check the request, and that no [[errors]] rule matches a successful response",
+            "read: check the request, and that no [[errors]] rule matches a successful response; if this \
+             is a follower's refusal, add a rule with means = \"not-leader\"",
         ),
     }
 }
@@ -116,7 +118,8 @@ pub(super) fn check_durable(
         Ok(Answer { result: Answered::Value(Some(value)), .. }) if value == wanted.as_bytes() => {
             facts.good(what, "still there");
         }
-        _ => facts.wrong_in_server(
+        _ => facts.wrong_in(
+            Suspect::Server,
             what,
             format!("{}, although a write of `{wanted}` was acknowledged", describe(response)),
             "an acknowledged write did not survive the restart; if the server loses data on a crash \
@@ -129,7 +132,14 @@ pub(super) fn check_absent(facts: &mut TestResults, response: &RequestResult) {
     let what = "a read of an absent key";
     let seen = match response {
         Ok(Answer { result: Answered::Value(None), .. }) => return facts.good(what, "absent"),
-        Ok(_) => format!("{}, although the key was never written", describe(response)),
+        Ok(_) => {
+            let seen = format!("{}, although the key was never written", describe(response));
+            return facts.wrong(
+                what,
+                seen,
+                "read: if this is the server's text for a missing key, set absent = \"TEXT\"",
+            );
+        }
         Err(_) => describe(response),
     };
     let advice = "read: describe the response for a missing key, for example with absent = { status = 404 \
@@ -212,7 +222,8 @@ pub(super) fn check_without_majority(
         (Ok(_), Some(keeper)) => {
             facts.good(what, format!("acknowledged, because n{keeper} alone stores all data"));
         }
-        (Ok(_), None) => facts.wrong(
+        (Ok(_), None) => facts.wrong_in(
+            Suspect::Either,
             what,
             "acknowledged, although it cannot have reached a majority",
             "there are three possible causes: the paused nodes are not voters (check that \

@@ -23,6 +23,14 @@ impl TestStatus {
     }
 }
 
+/// What the evidence of a failed test points to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Suspect {
+    TargetFile,
+    Server,
+    Either,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TestResult {
     /// The name of the test, such as `a write through n2`.
@@ -31,8 +39,7 @@ pub(crate) struct TestResult {
     pub(crate) seen: String,
     /// The suggested change. It starts with the target file key that it concerns, if any.
     pub(crate) advice: Option<String>,
-    /// Whether the evidence points to the server, and not to the target file.
-    pub(crate) is_in_server: bool,
+    pub(crate) suspect: Suspect,
 }
 
 type Listener = Box<dyn FnMut(&TestResult)>;
@@ -73,18 +80,19 @@ impl TestResults {
         self.add(what.into(), TestStatus::Wrong, seen.into(), Some(advice.into()));
     }
 
-    pub(crate) fn wrong_in_server(
+    pub(crate) fn wrong_in(
         &mut self,
+        suspect: Suspect,
         what: impl Into<String>,
         seen: impl Into<String>,
         advice: impl Into<String>,
     ) {
         let (what, seen, advice) = (what.into(), seen.into(), Some(advice.into()));
-        self.push(TestResult { what, status: TestStatus::Wrong, seen, advice, is_in_server: true });
+        self.push(TestResult { what, status: TestStatus::Wrong, seen, advice, suspect });
     }
 
     fn add(&mut self, what: String, status: TestStatus, seen: String, advice: Option<String>) {
-        self.push(TestResult { what, status, seen, advice, is_in_server: false });
+        self.push(TestResult { what, status, seen, advice, suspect: Suspect::TargetFile });
     }
 
     fn push(&mut self, result: TestResult) {
@@ -99,13 +107,11 @@ impl TestResults {
         !self.tried.iter().any(|it| it.status == TestStatus::Wrong)
     }
 
-    /// The distinct suggestions for the failed tests, about the server or about the target file.
-    pub(crate) fn fixes(&self, is_in_server: bool) -> Vec<&str> {
+    /// The distinct suggestions for the failed tests with this suspect.
+    pub(crate) fn fixes(&self, suspect: Suspect) -> Vec<&str> {
         let mut all: Vec<&str> = Vec::new();
-        let wrong = self
-            .tried
-            .iter()
-            .filter(|it| it.status == TestStatus::Wrong && it.is_in_server == is_in_server);
+        let wrong =
+            self.tried.iter().filter(|it| it.status == TestStatus::Wrong && it.suspect == suspect);
         for advice in wrong.filter_map(|it| it.advice.as_deref()) {
             if !all.contains(&advice) {
                 all.push(advice);
@@ -135,11 +141,11 @@ mod tests {
         let mut facts = TestResults::default();
         facts.good("a write", "acknowledged after 3 ms");
         facts.limited("status", "none", "[status.http] …");
-        assert!(facts.passed() && facts.fixes(false).is_empty());
+        assert!(facts.passed() && facts.fixes(Suspect::TargetFile).is_empty());
         facts.wrong("another read", "absent", "read = …");
         facts.wrong("a read", "another value", "read = …");
         assert!(!facts.passed());
-        assert_eq!(facts.fixes(false), ["read = …"]);
+        assert_eq!(facts.fixes(Suspect::TargetFile), ["read = …"]);
         assert_eq!(facts.tried[3].line(), "WRONG    a read: another value");
     }
 }
