@@ -59,7 +59,7 @@ fn two_leaders_of_a_term_are_found_by_traces_and_by_polls() {
     assert!(n2.starts_with("trace/n2.jsonl:") && n3.starts_with("trace/n3.jsonl:"), "{n2} {n3}");
     let polled = |poll: &str| script::check_with(CLEAN, &[("status.jsonl", poll)]);
     let contradicts = polled(&script::poll("n3", 2, "leader"));
-    contradicts.fires("leader-per-term", "two-leaders", "n3 answered a status request");
+    contradicts.fires("leader-per-term", "two-leaders", "n3 reported being leader");
     polled(&script::poll("n2", 2, "leader")).none_fires();
     polled(&script::poll("n3", 2, "follower")).none_fires();
 }

@@ -85,8 +85,13 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
         } else {
             listed(&leaders)
         };
-        sentences
-            .push(format!("During the outage, at {}, {leaders}.", clock.period((at_ns, until_ns))));
+        // A target without a status never shows a leader.
+        if statistics.nodes.iter().flat_map(|it| &it.spans).any(leads) {
+            sentences.push(format!(
+                "During the outage, at {}, {leaders}.",
+                clock.period((at_ns, until_ns))
+            ));
+        }
     } else if let Some(node) = hit.filter(|_| finding.anomaly == "states-diverge") {
         // The difference may be much older than the poll that showed it.
         return Correlation {

@@ -91,12 +91,17 @@ fn distinct(analysis: &Analysis) -> Vec<Found<'_>> {
     for found @ (check, finding) in ranking::ranked(analysis) {
         let signature = ranking::full_signature(found);
         let harm = |it: &str| Harm::of(it).max(Harm::WrongData);
+        // A failed assertion is both a fatal line and an exit.
+        let is_same_crash = |other: &Finding| {
+            harm(&signature) == Harm::Crash
+                && message(finding).is_some()
+                && message(finding) == message(other)
+        };
         let is_like = |((_, other), other_signature): &(Found<'_>, String)| {
             *other_signature == signature
                 || harm(other_signature) == harm(&signature) && harm(&signature) != Harm::Crash
                 || ranking::link(other, finding).is_some()
-// A failed assertion is both a fatal line and an exit.
-|| harm(&signature) == Harm::Crash && message(finding).is_some() && message(finding) == message(other)
+                || is_same_crash(other)
         };
         let is_violation =
             check.state.verdict() == Verdict::Violation && is_violation_class(&finding.anomaly);

@@ -140,7 +140,7 @@ impl Check for Elections {
             }
             if own.leads && !is_unchanged {
                 let by = Evidence::new((node, 0), poll.time_ns, location);
-                let claim = Logged { value: "answered a status request as leader", by };
+                let claim = Logged { value: "reported being leader", by };
                 let first = Unconfirmed {
                     term: own.term,
                     claim,
