@@ -151,9 +151,9 @@ impl NodeDials {
     }
 }
 
-/// Whether an address belongs to this machine.
+/// Whether an address belongs to this machine. Of the IPv6 addresses only `::1` counts, which `localhost` often means.
 fn is_local(ip: IpAddr) -> bool {
-    ip.is_ipv4() && (ip.is_loopback() || UdpSocket::bind((ip, 0)).is_ok())
+    ip.is_loopback() || ip.is_ipv4() && UdpSocket::bind((ip, 0)).is_ok()
 }
 
 impl Dials for NodeDials {
@@ -226,6 +226,7 @@ mod tests {
             of_two,
             "another local address reaches the same node"
         );
+        assert_eq!(dials.route(at("[::1]:7116")), of_two);
         assert_eq!(dials.route(at("127.0.0.1:7100")), None, "several nodes use this port");
         assert_eq!(
             dials.route(at("203.0.113.1:7116")),
