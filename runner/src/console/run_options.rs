@@ -202,7 +202,7 @@ fn repeating_flags(arguments: &RunArguments, plan: &Plan) -> ExplicitFlags {
 }
 
 fn is_repeated(key: &str) -> bool {
-    let others = ["plan", "covered", "consistency", "slo", "known", "fail_fast", "expect"];
+    let others = ["plan", "covered", "consistency", "slo", "known", "fail_fast", "expect", "port"];
     PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
 }
 
