@@ -465,7 +465,14 @@ fn check_all(
     raft.events(EventContext { is_volatile, ..context(declared, &observed.faults) }, events)?;
     // Without terms, two leaders in successive polls are an ordinary election.
     if observed.target.as_ref().is_none_or(|target| target.tells_term) {
-        raft.polls(&observed.reliable_polls().unwrap_or_default(), files);
+        let is_logged = observed.target.as_ref().is_some_and(|it| it.logs_term);
+        // A role from a log needs no second poll to confirm it.
+        let polls = if is_logged {
+            observed.status.as_deref().map(Into::into)
+        } else {
+            observed.reliable_polls()
+        };
+        raft.polls(&polls.unwrap_or_default(), is_logged, files);
     }
     raft.end(history.into_iter().flat_map(|history| answered(history, files + 1)));
     let (mut checks, mut report) = client_checks(&observed, attempts, &raft.nodes, options)?;

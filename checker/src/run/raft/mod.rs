@@ -65,7 +65,15 @@ pub(crate) trait Check {
     fn untested(&self) -> Option<Assessment> {
         None
     }
-    fn poll(&mut self, _poll: &StatusPoll, _location: LineLocation, _found: &mut Findings) {}
+    /// `is_logged` says that the role and the term come from the node's log.
+    fn poll(
+        &mut self,
+        _poll: &StatusPoll,
+        _is_logged: bool,
+        _location: LineLocation,
+        _found: &mut Findings,
+    ) {
+    }
     fn end(&mut self, _nodes: &Nodes, _found: &mut Findings) {}
     fn answered(&mut self, _answered: &ClientResponse, _nodes: &Nodes, _found: &mut Findings) {}
     /// An apparent violation that cannot be proven. It makes the check undecided.
@@ -357,10 +365,10 @@ impl RaftChecks {
     }
 
     /// Processes status polls. `file` is the number of the file that they are in.
-    pub(crate) fn polls(&mut self, polls: &[(u32, StatusPoll)], file: u32) {
+    pub(crate) fn polls(&mut self, polls: &[(u32, StatusPoll)], is_logged: bool, file: u32) {
         for (check, found) in &mut self.checks {
             for (line, poll) in polls {
-                check.poll(poll, LineLocation { file, line: *line }, found);
+                check.poll(poll, is_logged, LineLocation { file, line: *line }, found);
             }
         }
     }

@@ -25,7 +25,8 @@ pub(super) fn read(folder: &Path, remarks: &mut Vec<String>) -> Vec<Record> {
                 || serde_json::from_slice(line).map(|record| turns.add(&record)).is_ok()
         });
     }
-    if turns.shows_leaders { turns.records } else { Vec::new() }
+    // With nothing but election wins, a leader would seem to stay in office forever.
+    if turns.shows_leaders && turns.shows_others { turns.records } else { Vec::new() }
 }
 
 #[derive(Debug, Default)]
@@ -33,6 +34,7 @@ struct Turns {
     records: Vec<Record>,
     nodes: BTreeMap<NodeId, Current>,
     shows_leaders: bool,
+    shows_others: bool,
     group: Option<String>,
 }
 
@@ -67,6 +69,7 @@ impl Turns {
             EventKind::Vote => kept,
             _ => return,
         };
+        self.shows_others |= event.kind != EventKind::Leader;
         self.shows_leaders |= event.kind == EventKind::Leader;
         if is_same_boot && term < old.term || record.boot < old.boot {
             return;

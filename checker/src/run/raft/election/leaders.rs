@@ -121,7 +121,13 @@ impl Check for Elections {
         self.claim("", term, Logged { value: is, by: line.by }, found);
     }
 
-    fn poll(&mut self, poll: &StatusPoll, location: LineLocation, found: &mut Findings) {
+    fn poll(
+        &mut self,
+        poll: &StatusPoll,
+        is_logged: bool,
+        location: LineLocation,
+        found: &mut Findings,
+    ) {
         self.polls += 1;
         let Some(node) = number(&poll.node) else { return };
         for (group, own) in poll.of_groups() {
@@ -141,6 +147,11 @@ impl Check for Elections {
             if own.leads && !is_unchanged {
                 let by = Evidence::new((node, 0), poll.time_ns, location);
                 let claim = Logged { value: "reported being leader", by };
+                // The lines of a log are in order, so its role and term belong together.
+                if is_logged {
+                    self.claim(group, own.term, claim, found);
+                    continue;
+                }
                 let first = Unconfirmed {
                     term: own.term,
                     claim,

@@ -402,7 +402,7 @@ impl Reader<'_> {
             setup_requests,
             services,
             hosts: self.hosts(table)?,
-            events: optional(table, "events", |events| self.events(events))?.unwrap_or_default(),
+            events: self.events_of_file(table)?,
             policy: self.fault_policy(table, profile.promised.persistent, &admin)?,
             admin,
             warnings: Vec::new(),

@@ -50,13 +50,31 @@ pub(crate) struct LinePattern {
 }
 
 impl Reader<'_> {
-    pub(super) fn events(&self, value: &Value<'_>) -> Result<EventsSection, FileError> {
+    fn events(&self, value: &Value<'_>) -> Result<EventsSection, FileError> {
         let kinds: Vec<&str> = EventKind::of_servers().map(EventKind::name).collect();
         let keys = format!("preset guarantees hex node_id ids trace {}", kinds.join(" "));
         let section = self.events_table(self.table(value, &keys)?)?;
         if section.patterns.len() > PATTERNS_MAX {
             let message = format!("too many patterns: the limit is {PATTERNS_MAX}");
             return Err(self.error(self.header(value), message));
+        }
+        Ok(section)
+    }
+
+    /// Polls of `[status.log]` miss a brief leader. If the file has no patterns for events, `leads` is therefore used as one.
+    pub(super) fn events_of_file(&self, file: &DeTable<'_>) -> Result<EventsSection, FileError> {
+        let mut section = optional(file, "events", |it| self.events(it))?.unwrap_or_default();
+        let log = ["status", "log"]
+            .into_iter()
+            .try_fold(file, |table, key| table.get(key)?.get_ref().as_table());
+        if let Some(log) = log.filter(|_| section.patterns.is_empty())
+            && let Some(leads) = log.get("leads")
+        {
+            let hex = self.hex_fields(log, &["term"])?;
+            // A pattern without a term is still a valid status.
+            section
+                .patterns
+                .extend(self.line_pattern(("leads", Some(EventKind::Leader)), leads, &hex).ok());
         }
         Ok(section)
     }
