@@ -10,7 +10,8 @@ const PRETENDER: &str = r#"
 import json, socket, socketserver, sys, threading, time
 from http.server import BaseHTTPRequestHandler
 mode, me, port, peers = sys.argv[1], int(sys.argv[2]), int(sys.argv[3]), sys.argv[4].split(",")
-data = {}
+data, own = {}, "::1" if mode == "ipv6" else None
+family = socketserver.TCPServer.address_family = socket.AF_INET6 if own else socket.AF_INET
 class Handler(BaseHTTPRequestHandler):
     def answer(self, status, text=""):
         self.send_response(status); self.end_headers(); self.wfile.write(text.encode())
@@ -28,12 +29,12 @@ class Handler(BaseHTTPRequestHandler):
 def greet():
     while True:
         for host, port in (peer.split(":") for peer in peers):
-            with socket.socket() as peer:
-                peer.settimeout(0.2); peer.connect_ex((host, int(port)))
+            with socket.socket(family) as peer:
+                peer.settimeout(0.2); peer.connect_ex((own or host, int(port)))
         time.sleep(0.2)
 threading.Thread(target=greet, daemon=True).start()
 socketserver.ThreadingTCPServer.allow_reuse_address = True
-socketserver.ThreadingTCPServer(("127.0.0.1", port + 2000 * (mode == "elsewhere")), Handler).serve_forever()
+socketserver.ThreadingTCPServer((own or "127.0.0.1", port + 2000 * (mode == "elsewhere")), Handler).serve_forever()
 "#;
 const NODES: &str = r#"
 ports = ["http"]
@@ -90,6 +91,43 @@ fn a_leader_that_is_never_replaced_is_a_violation() {
         let outcome = pretend(&bench, "fixed", "", &command).expect(1);
         assert_eq!(bench.record()["signature"], "liveness/no-leader", "{outcome:?}");
     }
+}
+
+#[test]
+fn a_brief_second_leader_shows_in_the_log_of_a_server_without_tcp() {
+    const NODE: &str = r#"
+import sys, time
+print("up")
+while True:
+    time.sleep(1)
+    if sys.argv[1] != "3": print("Leader in 7")
+    if sys.argv[1] != "1": print("follower")
+"#;
+    const FILE: &str = r#"
+ports = ["raft"]
+command = "python3 node.py {id}"
+ready = "log ^up"
+status.log = { leads = '(?i)leader in (?<term>\d+)', follows = "follower" }
+"#;
+    let bench = Bench::new();
+    fs::write(bench.path("node.py"), NODE).unwrap();
+    fs::write(bench.path("t.toml"), FILE).unwrap();
+    let _slot = small_cluster();
+    let flags = "--nodes 3 --faults none --time 5s --fail-fast";
+    bench.call(&format!("run {flags} --target {}", bench.path("t.toml").display())).expect(1);
+    assert_eq!(bench.record()["signature"], "leader-per-term/two-leaders");
+}
+
+#[test]
+fn nodes_that_use_only_the_ipv6_loopback_are_reached_and_partitioned() {
+    if std::net::TcpListener::bind("[::1]:0").is_err() {
+        return eprintln!("skipped: no IPv6 loopback");
+    }
+    let bench = Bench::new();
+    let outcome =
+        pretend(&bench, "ipv6", "", "run --seed 1 --time 6s --faults partition --target").expect(1);
+    assert_eq!(bench.record()["signature"], "liveness/no-leader", "{outcome:?}");
+    assert!(outcome.stderr.contains("6 of 6 pairs of nodes connected"), "{outcome:?}");
 }
 
 #[test]

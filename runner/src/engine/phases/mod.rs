@@ -760,6 +760,11 @@ impl<'a> Phases<'a> {
 
     /// Whether all nodes follow one leader, as far as the target reports it.
     fn is_healthy(&self, input: &PhaseInput) -> bool {
+        // A status may lack the term, and then only clients could show that two nodes lead.
+        let leaders = input.view.fresh(input.now_ns).filter(|it| it.1.is_leader());
+        if !self.plan.workload.has_clients() && leaders.count() > 1 {
+            return false;
+        }
         !self.reported.leads
             || input.view.is_healthy(input.nodes.len(), self.reported, input.now_ns)
     }

@@ -1,6 +1,6 @@
 //! Fills the time after the [opening](super::opening) with the sequences of the [`Generator`].
 //!
-//! Every run begins with quick restarts, and ends with the same sequence. In between, the seed decides,
+//! Every run begins with quick restarts, and ends with fixed sequences. In between, the seed decides,
 //! with these exceptions:
 //!
 //! - A cluster of an even size is split in half once, because no other fault shows a quorum of exactly half.
@@ -36,15 +36,19 @@ pub(super) struct Schedule<'a> {
 
 impl Schedule<'_> {
     pub(super) fn fill(mut self, time_ms: u64) -> Vec<PlannedFault> {
-        let mut closing = self.generator.library(library::CLOSING).concat();
+        let has_clients = self.generator.has_clients();
+        // Without clients, few sequences can show a bug, so even a short run is extended for those.
+        let limit_ms = |ms| if has_clients { ms } else { u64::MAX };
+        let file = if has_clients { library::CLOSING } else { library::ELECTIONS };
+        let mut closing = self.generator.library(file).concat();
         let (from_ms, end_ms) =
             (self.timeline.at_ms, time_ms.saturating_sub(self.length_ms(&mut closing)));
         let extended_ms = if time_ms >= FULL_RUN_MS { u64::MAX } else { end_ms };
-        for restart in self.generator.restarts() {
+        for restart in self.generator.library(library::RESTARTS) {
             self.add(restart, extended_ms, time_ms < FULL_RUN_MS);
         }
         if let Some(split) = self.generator.even_split() {
-            self.add(split, end_ms, true);
+            self.add(split, limit_ms(end_ms), has_clients);
         }
         let shares = self.generator.mix.shares.clone();
         // Each source begins with the same debt, so that the one with the largest share comes first.
@@ -81,7 +85,7 @@ impl Schedule<'_> {
         let span_ms = from_ms.min(end_ms)..self.timeline.at_ms.min(end_ms);
         let background =
             if time_ms >= FULL_RUN_MS { self.generator.background(span_ms) } else { Vec::new() };
-        self.add(closing, time_ms, false);
+        self.add(closing, limit_ms(time_ms), false);
         self.timeline.merged(background)
     }
 

@@ -1,5 +1,7 @@
 //! Liveness from the status polls alone, for a run without clients: a healthy majority has a leader in time, and keeps it.
 
+use std::cmp::Reverse;
+
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::History;
 use whitewater_history::internal::{Assessment, MILLISECOND, SHOWN_MAX, seconds};
@@ -50,6 +52,9 @@ pub(super) fn liveness(
         }
     }
     late.extend(unstable(observed, history, (0, end_ns)));
+    late.extend(
+        calm_spans(observed, span).into_iter().find_map(|it| lingering(&polls, it, bound_ms)),
+    );
     let summary = format!(
         "longest time without a leader in a healthy majority {}; the limit is {}",
         seconds(longest_ns),
@@ -106,15 +111,46 @@ fn leaderless(
     (Finding { at_ns: Some(span.0), until_ns: Some(span.1), nodes, ..finding }, seen)
 }
 
-/// Finds a period in `span` in which leaders came and went without any fault. That is no violation, because a
-/// wrong peer address or a timeout that is too short for the machine has the same effect.
-pub(super) fn unstable(observed: &Observed, history: &History, span: Span) -> Option<Finding> {
+/// The parts of `span` without a fault.
+fn calm_spans(observed: &Observed, span: Span) -> Vec<Span> {
     let faults = observed.faults.iter();
     let faults =
         faults.filter_map(|it| Some((it.injected_at_ns()?, it.healed_at_ns.unwrap_or(u64::MAX))));
+    without([span], &union(faults.collect()))
+}
+
+/// Finds a leader that does not step down for its successor. That is no violation, because a `follows` pattern that
+/// misses a line has the same effect.
+fn lingering(polls: &[&StatusPoll], calm: Span, bound_ms: u64) -> Option<Finding> {
+    let mut claims =
+        polls.iter().filter(|it| it.role == "leader" && (calm.0..calm.1).contains(&it.time_ns));
+    let new = claims.clone().min_by_key(|it| (Reverse(it.term), it.time_ns))?;
+    // The wait for the recovery may end just before the whole bound has passed.
+    let late_ns = new.time_ns + bound_ms * MILLISECOND * 3 / 4;
+    let old =
+        claims.rfind(|it| it.term < new.term && it.node != new.node && it.time_ns > late_ns)?;
+    let explanation = format!(
+        "{} still reported being leader of term {}, {} after {} had for term {}. No fault was active. Check that a \
+         leader steps down when it sees a higher term, and that the status shows it.",
+        old.node,
+        old.term,
+        seconds(old.time_ns - new.time_ns),
+        new.node,
+        new.term
+    );
+    Some(Finding {
+        at_ns: Some(old.time_ns),
+        nodes: vec![old.node.clone(), new.node.clone()],
+        ..Finding::new("lingering-leader", "A replaced leader did not step down.", explanation)
+    })
+}
+
+/// Finds a period in `span` in which leaders came and went without any fault. That is no violation, because a
+/// wrong peer address or a timeout that is too short for the machine has the same effect.
+pub(super) fn unstable(observed: &Observed, history: &History, span: Span) -> Option<Finding> {
     let (polls, starvation) =
         (observed.status.as_deref()?, Starvation::from_history(Some(history)));
-    without([span], &union(faults.collect())).into_iter().find_map(|calm| {
+    calm_spans(observed, span).into_iter().find_map(|calm| {
         let own = polls.iter().filter(|it| (calm.0..calm.1).contains(&it.1.time_ns));
         let own = Vec::from_iter(own.cloned());
         let changes = replaced(&own, 0).filter(|it| *it >= UNSTABLE_LEADER_CHANGES)?;
@@ -206,6 +242,21 @@ mod tests {
         };
         assert_eq!(check(true, replaced_at(14)), holds);
         assert_eq!(check(true, replaced_at(16)).0, CheckState::Broken);
+    }
+
+    #[test]
+    fn a_replaced_leader_must_step_down_once_it_is_connected_again() {
+        let until = |second| {
+            move |node, at| {
+                Some(if at >= 12 && node > 1 {
+                    (2, node == 2)
+                } else {
+                    (1, node == 1 && at < second)
+                })
+            }
+        };
+        assert_eq!(check(true, until(22)).0, CheckState::Holds);
+        assert_eq!(check(true, until(28)), (CheckState::Undecided, "lingering-leader".into()));
     }
 
     #[test]

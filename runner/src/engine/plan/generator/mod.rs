@@ -102,22 +102,14 @@ impl<'a> Generator<'a> {
             .filter(|it| self.available.allows(it))
             .filter_map(|it| it.name)
             .collect();
-        if self.available.cluster.clients > 0 {
-            let unused = self
-                .available
-                .read(|it| library::read(library::ELECTIONS, it, &mut self.rng.clone()));
-            names.retain(|name| unused.iter().all(|it| it.name.as_ref() != Some(name)));
-        }
+        let other = if self.has_clients() { library::ELECTIONS } else { library::CLOSING };
+        let unused = self.available.read(|it| library::read(other, it, &mut self.rng.clone()));
+        names.retain(|name| unused.iter().all(|it| it.name.as_ref() != Some(name)));
         names
     }
 
-    /// The chains with which every schedule begins.
-    pub(super) fn restarts(&mut self) -> Vec<Chain> {
-        let mut chains = self.library(library::RESTARTS);
-        if self.available.cluster.clients == 0 {
-            chains.extend(self.library(library::ELECTIONS));
-        }
-        chains
+    pub(super) fn has_clients(&self) -> bool {
+        self.available.cluster.clients > 0
     }
 
     /// The chains of a file of the library, as far as the run can have them.
