@@ -95,9 +95,13 @@ pub fn reigns(nodes: &[NodeRoles]) -> Vec<Reign> {
     let mut found: Vec<Reign> = Vec::new();
     for NodeRoles { node, spans, .. } in nodes {
         let is_led = |span: &&Span| span.role == Role::Leader && span.state != State::Down;
+        let mut led_until_ns = None;
         for span in spans.iter().filter(is_led) {
             let (term, start_ns) = (span.term, span.start_ns);
-            let known = found.iter().position(|it| &it.node == node && it.term == term);
+            // Without terms, only a break shows that the node was elected again.
+            let is_unbroken = led_until_ns.replace(span.end_ns) == Some(start_ns);
+            let known = found.iter().rposition(|it| &it.node == node && it.term == term);
+            let known = known.filter(|_| term > 0 || is_unbroken);
             let known = known.unwrap_or_else(|| {
                 let acted = vec![(start_ns, start_ns)];
                 found.push(Reign { node: node.clone(), term, start_ns, acted });
@@ -131,7 +135,7 @@ fn node_roles(recording: &Recording, name: &str) -> NodeRoles {
             changes.iter().rev().find(|change| change.0 <= event.time_ns).map(|change| change.2);
         if let (ProcessChange::Started, Some(term)) = (&event.change, term) {
             let is_of_before = |(at_ns, _, own): &&mut (u64, Role, u64)| {
-                recording.are_roles_logged && *at_ns > event.time_ns && *own == term
+                recording.are_roles_logged && term > 0 && *at_ns > event.time_ns && *own == term
             };
             changes.iter_mut().filter(is_of_before).for_each(|change| change.1 = Role::Follower);
             changes.push((event.time_ns, Role::Follower, term));
@@ -295,6 +299,16 @@ mod tests {
         // A successor elected at 55 replaces a leader that was lost at 50. At 90 the old leader is
         // acting again.
         assert_eq!([55, 90].map(|at_ns| reigns[0].lost_before(at_ns)), [Some(50), None]);
+    }
+
+    #[test]
+    fn without_terms_each_return_to_office_is_a_reign() {
+        let changes = [(10, Role::Leader, 0), (20, Role::Follower, 0), (30, Role::Leader, 0)];
+        let spans = cut(joined(&changes, 100), (50, 60), State::Paused);
+        assert_eq!(
+            reigns(&[NodeRoles { node: "n1".to_owned(), from_trace: false, spans }]).len(),
+            2
+        );
     }
 
     fn polls(node: &str, times: impl IntoIterator<Item = u64>, role: &str) -> Vec<StatusPoll> {
