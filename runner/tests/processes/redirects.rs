@@ -27,6 +27,7 @@ fn a_redirect_that_took_effect_is_a_violation_only_if_a_rule_denies_that() {
     let assumed = run("").expect(3);
     assert!(assumed.stdout.contains("[[errors]]"), "{assumed:?}");
     assert!(bench.read("attempts.jsonl").contains(r#""redirect":307"#));
+    run("[[errors]]\nstatus = [307]\nmeans = 'not-leader'\nassumed = true").expect(3);
     run("[[errors]]\nstatus = [307]\nmeans = 'not-leader'").expect(1);
     let attempts = bench.read("attempts.jsonl");
     assert!(attempts.contains("307 ") && !attempts.contains("redirect"), "{attempts}");

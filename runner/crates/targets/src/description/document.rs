@@ -357,14 +357,18 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn description(&self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
-        let mut requests = self.for_requests(table)?;
+    fn error_rules(&self, table: &DeTable<'_>) -> Result<Vec<ErrorRule>, FileError> {
         let client = table.get("client").and_then(|it| it.get_ref().as_table());
         let has_requests = ["http", "grpc", "resp", "command"]
             .into_iter()
             .any(|kind| client.is_some_and(|it| it.contains_key(kind)));
         let errors = |rules| self.list(rules, |rule| self.error_rule(rule, has_requests));
-        let errors: Vec<ErrorRule> = optional(table, "errors", errors)?.unwrap_or_default();
+        Ok(optional(table, "errors", errors)?.unwrap_or_default())
+    }
+
+    fn description(&self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
+        let mut requests = self.for_requests(table)?;
+        let errors = self.error_rules(table)?;
         let status =
             optional(table, "status", |status| requests.status(status, is_wired))?.flatten();
         let (status, status_fields) =
