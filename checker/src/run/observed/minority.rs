@@ -20,10 +20,11 @@ use crate::store::run_folder::STATUS;
 pub(crate) fn review_quorum(observed: &Observed, checks: &mut [Assessment]) {
     // A log may not show the term of a campaign that began earlier, and a change of members changes the quorum.
     let is_polled = observed.target.as_ref().is_none_or(|it| it.tells_term && !it.logs_term);
-    let has_fixed_members = observed.faults.iter().all(|it| it.scope() != Scope::Members);
+    let changes = observed.faults.iter().filter(|it| it.scope() == Scope::Members);
+    let changed_ns = changes.filter_map(|it| it.started_at_ns).min().unwrap_or(u64::MAX);
     let is_usable = |it: &&StoredFault| {
         it.silenced
-            && has_fixed_members
+            && it.healed_at_ns < Some(changed_ns)
             && (is_polled || observed.is_without_clients && is_clear_cut(observed, it))
     };
     let mut partitions = observed.stored_faults.iter().filter(is_usable);

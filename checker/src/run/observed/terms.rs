@@ -108,7 +108,9 @@ fn decreases<'a>(
             let reported = (group, own.term, poll, *line);
             let before = last.insert((&poll.node, group), reported);
             let before = before.filter(|before| before.1 > own.term && !forgets);
-            if let Some(before) = before.filter(|_| !is_replaced(faults, poll)) {
+            if let Some(before) =
+                before.filter(|before| !is_replaced(faults, before.2.time_ns, poll))
+            {
                 found.push([before, reported]);
             }
         }
@@ -116,12 +118,16 @@ fn decreases<'a>(
     found
 }
 
-/// Whether a membership change may have replaced the node by an empty one with the same name.
-fn is_replaced(faults: &[FaultRecord], poll: &StatusPoll) -> bool {
-    faults.iter().any(|fault| {
+/// Whether a membership change may have replaced the node by an empty one with the same name, between
+/// `since_ns` and this poll.
+fn is_replaced(faults: &[FaultRecord], since_ns: u64, poll: &StatusPoll) -> bool {
+    let mut changes = faults.iter().filter(|fault| {
         let has_begun = fault.started_at_ns.is_some_and(|at_ns| at_ns <= poll.time_ns);
-        fault.scope() == Scope::Members && has_begun && fault.nodes.contains(&poll.node)
-    })
+        fault.scope() == Scope::Members && has_begun
+    });
+    // One change may complete what an earlier one has left unfinished.
+    changes.clone().any(|it| it.nodes.contains(&poll.node))
+        && changes.any(|it| it.healed_at_ns.is_none_or(|at_ns| at_ns >= since_ns))
 }
 
 /// Whether this fault killed the leader and a different node led afterwards. A restarted leader may
@@ -295,6 +301,9 @@ mod tests {
             FaultRecord { scope, nodes: vec![node.to_owned()], ..kill_of_a_leader() }
         };
         assert_eq!(terms(Some(&back), &[replaced("n1")], None).state, CheckState::Holds);
+        let over = FaultRecord { healed_at_ns: Some(0), ..replaced("n1") };
+        let later = polls(&[("n2", 3), ("n1", 3), ("n1", 2)]);
+        assert_eq!(terms(Some(&later), &[over], None).state, CheckState::Broken);
         assert_eq!(terms(Some(&back), &[replaced("n2")], None).state, CheckState::Broken);
         assert_eq!(terms(Some(&back), &[kill_of_a_leader()], None).state, CheckState::Broken);
     }
