@@ -71,10 +71,9 @@ impl Reader<'_> {
             && let Some(leads) = log.get("leads")
         {
             let hex = self.hex_fields(log, &["term"])?;
-            // A pattern without a term is still a valid status.
-            section
-                .patterns
-                .extend(self.line_pattern(("leads", Some(EventKind::Leader)), leads, &hex).ok());
+            // A pattern with other groups, or without a term, is still a valid status.
+            let wins = self.line_pattern(("leads", Some(EventKind::Leader)), leads, &hex).ok();
+            section.patterns.extend(wins.filter(|it| it.groups.iter().any(|name| name == "term")));
         }
         Ok(section)
     }
