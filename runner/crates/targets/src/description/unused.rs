@@ -3,12 +3,13 @@
 //! They are warnings and not errors, because a file that one release accepts must keep loading.
 
 use toml::de::DeTable;
+use whitewater_checker::internal::coordination::{LEASE, WATCH};
 
-use super::client::ClientSection;
+use super::client::{ClientSection, DELETE};
 use super::document::TargetFile;
 use super::exchange::PROTOCOL_KEYS;
 use super::reader::{Reader, Value};
-use super::request::{Exchange, RequestTemplate};
+use super::request::{ErrorClass, Exchange, RequestTemplate};
 use crate::profile::OperationKind;
 use crate::template::{Escape, Scope};
 
@@ -57,7 +58,10 @@ impl Reader<'_> {
                        so their keys are compared instead; remove the section";
             unused.add(&top("state").get("http"), why);
         }
-        unused.client(&top("client"), &top("errors"), file);
+        unused.client(&top("client"), file);
+        unused.errors(&top("errors"), &top("client"), file);
+        unused.coordination(&top(WATCH), &top(LEASE));
+        unused.events(&top("events"), file);
         unused.status(&top("status"), &top("state"));
         for step in crate::SetupStep::ALL.map(|step| top(step.key())) {
             let requests = step.value.and_then(super::setup::requests_in).into_iter().flatten();
@@ -98,23 +102,67 @@ impl Unused {
         self.0.extend(key.value.map(|value| (key.path.clone(), value.span().start, why)));
     }
 
-    fn client(&mut self, client: &Key<'_, '_>, errors: &Key<'_, '_>, file: &TargetFile) {
+    fn client(&mut self, client: &Key<'_, '_>, file: &TargetFile) {
         if let Some(ClientSection::Requests(requests)) = &file.client {
             for (name, request) in client.entries().iter().flat_map(|(_, kind)| kind.entries()) {
                 requests.get(name).into_iter().for_each(|it| self.operation(&request, it));
             }
         }
+    }
+
+    fn errors(&mut self, errors: &Key<'_, '_>, client: &Key<'_, '_>, file: &TargetFile) {
         let rules = errors.value.and_then(|rules| rules.get_ref().as_array());
-        for rule in rules.into_iter().flatten().filter(|_| client.has("postgres")) {
-            let why = "[client.postgres] has no status codes; match the SQLSTATE with `body`";
-            self.add(&Key { path: errors.path.clone(), value: Some(rule) }.get("status"), why);
+        for (rule, parsed) in rules.into_iter().flatten().zip(&file.errors) {
+            let rule = Key { path: errors.path.clone(), value: Some(rule) };
+            if client.has("postgres") {
+                let why = "[client.postgres] has no status codes; match the SQLSTATE with `body`";
+                self.add(&rule.get("status"), why);
+                let why = "an SQL error is not JSON; match its text with `body`";
+                self.add(&rule.get("path"), why);
+            }
+            // A gRPC read also follows the hint in a response that proves nothing about a write.
+            let redirects = parsed.means == ErrorClass::NotLeader
+                || parsed.means == ErrorClass::Unknown && client.has("grpc");
+            if !redirects {
+                self.add(&rule.get("leader"), "it is only used with means = \"not-leader\"");
+            }
+        }
+    }
+
+    fn coordination(&mut self, watch: &Key<'_, '_>, lease: &Key<'_, '_>) {
+        for (_, request) in [watch.entries(), lease.entries()].concat() {
+            self.value_of_before(&request);
+        }
+        let response = watch.get("response");
+        if !response.has("compacted") {
+            self.add(&response.get("oldest"), "it is read from a compaction; add `compacted`");
+        }
+        if response.get("streamed").is_bool(true) {
+            let why = "the messages of a stream have no headers; use a JSON pointer";
+            self.add(&response.get("progress").get("header"), why);
+        }
+    }
+
+    fn events(&mut self, events: &Key<'_, '_>, file: &TargetFile) {
+        if file.events.patterns.iter().all(|it| it.event.is_none()) {
+            let why = "no pattern takes events from the log; for a trace, use [events.trace]";
+            self.add(&events.get("guarantees"), why);
+        }
+        let mut keys = events.entries().into_iter().map(|(name, _)| name);
+        if keys.all(|name| ["preset", "guarantees", "hex", "node_id", "trace"].contains(&name)) {
+            self.add(
+                &events.get("hex"),
+                "it applies only to your own patterns, and there are none",
+            );
         }
     }
 
     fn operation(&mut self, request: &Key<'_, '_>, exchange: &Exchange) {
-        // `read_local` and `txn` are interpreted like a read.
+        // `delete` is interpreted like a write, and `read_local` and `txn` like a read.
+        let other =
+            if exchange.name == DELETE { OperationKind::Write } else { OperationKind::Read };
         let kind = OperationKind::ALL.iter().find(|(name, _)| *name == exchange.name);
-        let kind = kind.map_or(OperationKind::Read, |(_, kind)| *kind);
+        let kind = kind.map_or(other, |(_, kind)| *kind);
         let is_cas = kind == OperationKind::Cas;
         let is_by_version = is_cas && !exchange.request.names("old");
         if !kind.is_conditional() {
@@ -132,7 +180,13 @@ impl Unused {
             let why = "no value is read from this response";
             [request.get("value"), absent].iter().for_each(|key| self.add(key, why));
         }
-        for key in ["value", "absent"].into_iter().filter(|_| !is_by_version) {
+        if !is_by_version {
+            self.value_of_before(request);
+        }
+    }
+
+    fn value_of_before(&mut self, request: &Key<'_, '_>) {
+        for key in ["value", "absent"] {
             let why = "only a cas that does not send {old} reads a value first; use `capture`";
             self.add(&request.get("before").get(key), why);
         }
@@ -229,6 +283,10 @@ mod tests {
             ),
             (format!("{cas} put = '/{{key}}/{{n}}/{{new}}', {before} }}"), "cas.value"),
             (format!("{WRITE}release = {{ put = '/{{key}}', swapped = '/s' }}"), ""),
+            (
+                format!("{WRITE}delete = {{ delete = '/{{key}}', absent = {{ status = 404 }} }}"),
+                "delete.absent",
+            ),
         ] {
             assert_unused(&format!("{HTTP}{text}"), expected);
         }
@@ -252,6 +310,29 @@ mod tests {
         }
     }
 
+    #[test]
+    fn keys_of_errors_watches_and_events_that_nothing_reads_are_reported() {
+        let watch = "[watch]\ndelivers = 'every-change'\nkey = { get = '/{key}/{from}' }\n\
+            put = { put = '/{key}/{value}', capture = { revision = '/r' }, before = { get = '/', value = '/v' } }\n\
+            [watch.response]\nkey = '/k'\nvalue = '/v'\nrevision = '/r'\nprogress = { header = 'i' }\n";
+        let rule = "[[errors]]\nstatus = 503\nleader = '/l'\nmeans =";
+        let events = "[events]\nguarantees = ['complete']\nhex = ['term']\n";
+        for (text, expected) in [
+            (format!("{rule} 'refused'"), "errors.leader"),
+            (format!("{rule} 'not-leader'"), ""),
+            (watch.into(), "watch.put.before.value"),
+            (
+                format!("{watch}streamed = true\noldest = '/o'"),
+                "watch.put.before.value watch.response.progress.header watch.response.oldest",
+            ),
+            (events.into(), "events.guarantees events.hex"),
+            (format!("{events}preset = 'etcd-raft'"), "events.hex"),
+            (format!("{events}leader = 'won'"), ""),
+        ] {
+            assert_unused(&format!("{HTTP}{WRITE}{text}"), expected);
+        }
+    }
+
     #[cfg(feature = "postgres")]
     #[test]
     fn a_warning_names_the_key_the_reason_and_the_line() {
@@ -260,6 +341,7 @@ mod tests {
         let expected = "`errors.status` has no effect: [client.postgres] has no status codes; match \
                         the SQLSTATE with `body` (x.toml, line 7)";
         assert_eq!(warnings(text), [expected]);
+        assert_unused(&text.replace("status = 40001", "path = '/code'"), "errors.path");
     }
 
     #[cfg(feature = "etcd")]
