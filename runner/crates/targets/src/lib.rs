@@ -598,3 +598,7 @@ pub trait AdminClient: Send + Sync {
         Box::pin(std::future::ready(Err(format!("the target has no fault `{name}`"))))
     }
 }
+
+#[cfg(test)]
+#[cfg(all(feature = "etcd", feature = "grpc", feature = "postgres", feature = "tls"))]
+mod tests;

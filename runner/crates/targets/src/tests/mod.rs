@@ -1,0 +1,179 @@
+//! Tests that every key of a target file has an effect.
+//!
+//! Each file in `tests/keys/` has cases, separated by `====`. A case is a target file and a transcript:
+//!
+//! ```text
+//! client.http = { read = { get = "/{key}", value = "/v" }, write = { put = "/{key}/{value}" } }
+//! ----
+//! > read                  a step, see `steps.rs`
+//! < 200 {"v":7}           the mock server's replies during that step, in order
+//!   PORT1 GET /k          what the server received, and the result
+//!   = Value(Some(b"7"))
+//! ```
+//!
+//! Each case is run as written, and then again with each of its keys removed or changed. That must change the
+//! transcript. To add a key, put it in a case, and regenerate the indented lines with
+//! `UPDATE_GOLDENFILES=1 cargo test -p whitewater-target --lib transcript`.
+
+mod mock;
+mod schema;
+mod steps;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use steps::Fixture;
+
+/// The file whose cases only show that a value is handed to the engine. They do not count as tests of its effect.
+const HANDOVER: &str = "handover.txt";
+
+/// Keys that no case can test, by the test under `runner/` in which they change the outcome. A key is named by its
+/// definition in `schema.json`, or else by its path.
+const TESTED_ELSEWHERE: [(&str, &str); 9] = [
+    ("the_build_runs_in_the_folder_of_the_target_file", "build Build.command Build.program"),
+    ("a_failed_build_reports_its_output_or_the_missing_program", "Build.timeout"),
+    ("a_double_vote_is_found_once_the_ids_are_mapped", "Events.trace Events.trace.node_id"),
+    ("unsupported_options_are_rejected_and_a_silent_node_is_reported", "times Times.restart"),
+    ("the_shim_from_init_works_as_it_stands", "Promises.persistent"),
+    ("hosts_that_cannot_be_used_are_explained", "hosts.copy"),
+    ("try_names_each_mistake", "tls.server_name"),
+    ("certificates_without_extensions_are_accepted_or_explained", "tls.certificate tls.key"),
+    (
+        "neither_a_new_nor_a_stored_plan_replaces_a_node_unless_the_target_survives_that",
+        "Promises.survives",
+    ),
+];
+
+/// Keys that the engine acts on, and whose effect no test shows yet.
+const UNTESTED: &str = "
+    order stop stop_within panics sync_first_boot Statuses.every Times.election Times.liveness Promises.reads
+    Fault.disrupts Fault.may_exit Fault.nodes lease.ttl lease.lock_delay hosts.agent hosts.dir hosts.nft
+    Events.guarantees Events.trace.guarantees Events.trace.events
+    known known.signature known.reason known.owner known.link known.expires
+    skip skip.kill skip.pause skip.partition skip.link skip.loss skip.membership skip.transfer skip.swap
+    skip.power skip.disk skip.corruption skip.clock skip.custom";
+
+const BETWEEN_CASES: &str = "====\n";
+const BEFORE_TRANSCRIPT: &str = "----\n";
+
+/// The paths and texts of the files with this extension in a folder and below it.
+fn files(folder: &Path, extension: &str) -> Vec<(PathBuf, String)> {
+    let mut found = Vec::new();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() && !path.ends_with("target") {
+            found.extend(files(&path, extension));
+        } else if path.extension().is_some_and(|it| it == extension) {
+            found.push((path.clone(), fs::read_to_string(path).unwrap()));
+        }
+    }
+    found
+}
+
+fn case_files() -> Vec<(PathBuf, String)> {
+    files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/keys"), "txt")
+}
+
+/// The target file and the transcript of each case.
+fn cases(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.split(BETWEEN_CASES).map(|case| case.split_once(BEFORE_TRANSCRIPT).unwrap())
+}
+
+/// The part of a transcript for each step.
+fn steps(transcript: &str) -> Vec<String> {
+    format!("\n{}", transcript.trim_end())
+        .split("\n> ")
+        .skip(1)
+        .map(|it| format!("> {it}\n"))
+        .collect()
+}
+
+#[tokio::test]
+async fn every_case_has_its_expected_transcript() {
+    for (path, text) in case_files() {
+        let mut actual = Vec::new();
+        for (file, transcript) in cases(&text) {
+            let fixture = Fixture::new(&toml::from_str(file).unwrap()).await;
+            let mut fixture = fixture.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+            let mut case = format!("{file}{BEFORE_TRANSCRIPT}");
+            for step in steps(transcript) {
+                case += &fixture.run(&step).await;
+            }
+            actual.push(case);
+        }
+        let actual = actual.join(BETWEEN_CASES);
+        if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+            fs::write(&path, actual).unwrap();
+        } else {
+            let difference = text.lines().zip(actual.lines()).find(|(old, new)| old != new);
+            assert!(actual == text, "{}: expected and actual: {difference:#?}", path.display());
+        }
+    }
+}
+
+/// Whether the transcript depends on the value at `pointer`. Returns `None` if the file is invalid with any other.
+async fn has_effect(file: &Value, pointer: &str, transcript: &str) -> Option<bool> {
+    let mut result = None;
+    for other in schema::variants(file, pointer) {
+        let Ok(mut fixture) = Fixture::new(&other).await else { continue };
+        for step in steps(transcript) {
+            if fixture.run(&step).await != step {
+                return Some(true);
+            }
+        }
+        result = Some(false);
+    }
+    result
+}
+
+/// The keys that change the transcript of a case. Fails if a case has a key that does not, and gets no warning.
+async fn keys_with_an_effect() -> BTreeSet<String> {
+    let (mut effective, mut ignored) = (BTreeSet::new(), Vec::new());
+    for (path, text) in case_files() {
+        for (file, transcript) in cases(&text) {
+            let file: Value = toml::from_str(file).unwrap();
+            let mut fixture = Fixture::new(&file).await.unwrap();
+            let warnings = fixture.target.warnings().concat();
+            // Otherwise every variant would seem to change the transcript.
+            for step in steps(transcript) {
+                assert_eq!(fixture.run(&step).await, step, "{}", path.display());
+            }
+            for (key, pointer) in schema::keys_in(&file) {
+                let is_reported =
+                    warnings.contains(&format!("`{}`", pointer[1..].replace('/', ".")));
+                match has_effect(&file, &pointer, transcript).await {
+                    Some(true) if !path.ends_with(HANDOVER) => drop(effective.insert(key)),
+                    Some(false) if !is_reported => {
+                        ignored.push(format!("{}: {pointer}", path.display()));
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+    assert!(ignored.is_empty(), "these keys do not change their transcripts: {ignored:#?}");
+    effective
+}
+
+#[tokio::test]
+async fn every_key_of_the_schema_changes_an_outcome() {
+    let (all, tested) = (schema::all_keys(), keys_with_an_effect().await);
+    let listed = TESTED_ELSEWHERE.iter().map(|(_, keys)| *keys).chain([UNTESTED]);
+    let listed: BTreeSet<String> = listed.flat_map(str::split_whitespace).map(Into::into).collect();
+    let rest = &all - &tested;
+    let (missing, stale) = (&rest - &listed, &listed - &rest);
+    assert!(missing.is_empty(), "add these keys to a case in tests/keys/: {missing:?}");
+    assert!(stale.is_empty(), "these keys have a case or do not exist, so unlist them: {stale:?}");
+}
+
+#[test]
+fn the_tests_that_are_listed_for_keys_exist() {
+    let sources = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), "rs");
+    for (test, keys) in TESTED_ELSEWHERE {
+        let definition = format!("fn {test}()");
+        let exists = sources.iter().any(|(_, text)| text.contains(&definition));
+        assert!(exists, "`{test}` is gone; in {}, name the test of: {keys}", file!());
+    }
+}
