@@ -442,6 +442,45 @@ def urgent_data():
     connected()[0].send(b"!", socket.MSG_OOB)
 
 
+def disconnect():
+    client, _ = connected()
+    LIBC.connect(client.fileno(), bytes(16), 16)
+
+
+def refuse_invalid_calls():
+    """Installs a seccomp filter like that of a node, which answers calls with too high a number with ENOSYS."""
+    load, if_at_least, answer = 0x20, 0x35, 0x06
+    program = [(load, 0, 0, 0), (if_at_least, 0, 1, 1 << 30), (answer, 0, 0, 0x50000 | errno.ENOSYS), (answer, 0, 0, 0x7FFF0000)]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *it) for it in program))
+    no_new_privileges, seccomp, zero = 38, 22, ctypes.c_long(0)
+    assert LIBC.prctl(no_new_privileges, ctypes.c_long(1), zero, zero, zero) == 0
+    assert LIBC.prctl(seccomp, ctypes.c_long(2), struct.pack("HP", len(program), ctypes.addressof(code))) == 0
+
+
+def writes_after_a_reset():
+    refuse_invalid_calls()
+    file, (pipe, into_pipe) = os.open(sys.executable, os.O_RDONLY), os.pipe()
+    os.write(into_pipe, b"x" * 99)
+    calls = {
+        "write": lambda it: os.write(it.fileno(), b"x"),
+        "writev": lambda it: os.writev(it.fileno(), [b"x"]),
+        "pwritev2": lambda it: os.pwritev(it.fileno(), [b"x"], -1, os.RWF_NOWAIT),
+        "send": lambda it: it.send(b"x"),
+        "sendto": lambda it: it.sendto(b"x", ("127.0.0.1", 9)),
+        "sendmsg": lambda it: it.sendmsg([b"x"]),
+        "sendmsg to": lambda it: it.sendmsg([b"", b"x", b"y"], [], 0, ("127.0.0.1", 9)),
+        "sendfile": lambda it: os.sendfile(it.fileno(), file, 0, 1),
+        "splice": lambda it: os.splice(pipe, it.fileno(), 1),
+    }
+    for name, call in calls.items():
+        client, server = connected()
+        print(name, call(client), server.recv(9), end=" ")
+        server.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("2i", 1, 0))
+        server.close()
+        select.select([client], [], [])
+        print(attempt(call, client), attempt(call, client))
+
+
 def closed_epolls():
     """Linux lets at most 500 nested epoll instances watch one file, and closed ones must not count."""
     shared = os.pipe()[0]

@@ -102,6 +102,13 @@ fn programs_get_the_same_results_as_from_linux() {
 }
 
 #[test]
+fn every_write_after_a_reset_gets_the_errors_of_linux() {
+    let Some(emulated) = repeated("writes_after_a_reset", 1) else { return };
+    let real = command("writes_after_a_reset").output().unwrap().stdout;
+    assert_eq!(emulated, String::from_utf8(real).unwrap());
+}
+
+#[test]
 fn random_socket_calls_agree_with_loopback_tcp() {
     let Some(emulated) = repeated("random_sockets", 1) else { return };
     let real = String::from_utf8(command("random_sockets").output().unwrap().stdout).unwrap();
@@ -156,6 +163,7 @@ fn what_cannot_be_controlled_is_an_error() {
     let cases = [
         ("spin", "began to spin"),
         ("urgent_data", "MSG_OOB"),
+        ("disconnect", "AF_UNSPEC"),
         ("fifo", "opening a FIFO"),
         ("large_file", "limit of 64 MiB"),
         ("deadlock", "wait for each other"),

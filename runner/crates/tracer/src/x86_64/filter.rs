@@ -1,6 +1,7 @@
 //! The seccomp filter that selects the calls at which a thread stops.
 //!
-//! Ordinary writes are not among them: they rarely block, and the tracer notices when one does.
+//! Ordinary writes are not among them: they rarely block, and the tracer notices when one does. The exception is
+//! `sendmsg`, because a filter cannot see whether it has an address.
 
 use libc::*;
 use whitewater_redirect::traced::{CONTROL, UNTRACED_RECEIVE};
@@ -12,7 +13,7 @@ const INTERCEPTED: &[i64] = &[
     SYS_futex, SYS_read, SYS_readv, SYS_recvmsg, SYS_recvmmsg,
     SYS_poll, SYS_ppoll, SYS_select, SYS_pselect6, SYS_epoll_pwait2,
     SYS_nanosleep, SYS_clock_nanosleep, SYS_sched_yield, SYS_fsync, SYS_fdatasync,
-    SYS_socket, SYS_bind, SYS_listen, SYS_connect, SYS_accept, SYS_accept4, SYS_shutdown, SYS_sendfile,
+    SYS_socket, SYS_bind, SYS_listen, SYS_connect, SYS_accept, SYS_accept4, SYS_shutdown, SYS_sendfile, SYS_sendmsg,
     SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt,
     SYS_kill, SYS_tkill, SYS_tgkill, SYS_rt_sigqueueinfo, SYS_rt_tgsigqueueinfo, SYS_pidfd_send_signal,
     SYS_pause, SYS_rt_sigsuspend, SYS_rt_sigtimedwait, SYS_signalfd, SYS_signalfd4,
@@ -34,7 +35,6 @@ const CONDITIONAL: &[(i64, u32, Test)] = &[
     // The length of an address.
     (SYS_sendto, 5, Test::IsNot(0)),
     (SYS_sendto, 3, Test::HasAny(MSG_OOB)),
-    (SYS_sendmsg, 2, Test::HasAny(MSG_OOB)),
     (SYS_ioctl, 1, Test::Is(TIOCOUTQ as i32)),
     (SYS_ioctl, 1, Test::Is(SIOCGIFADDR as i32)),
     (SYS_ioctl, 1, Test::Is(SIOCGIFBRDADDR as i32)),

@@ -37,6 +37,9 @@ impl Tracer<'_> {
     /// Whether a new call takes virtual time and can end a turn. File calls do not, so an execution does not depend
     /// on the length of a file such as `/etc/hosts`. Nor does `execve`, which is tried in each folder of `PATH`.
     pub(super) fn is_scheduling_point(&mut self, thread: &mut Thread) -> bool {
+        if is_plain_sendmsg(thread) {
+            return false;
+        }
         self.identify_descriptor(thread);
         let is_about_files = !thread.call.file.is_empty()
             || matches!(thread.number(), SYS_execve | SYS_mmap)
@@ -181,6 +184,12 @@ impl Tracer<'_> {
             _ => machine::answer(thread, self.now),
         }
     }
+}
+
+/// Whether a call is a `sendmsg` without an address or urgent data. Like any write, it is left to the kernel.
+fn is_plain_sendmsg(thread: &Thread) -> bool {
+    let [_, header, flags, ..] = thread.arguments();
+    thread.number() == SYS_sendmsg && flags as i32 & MSG_OOB == 0 && thread.words(header) == Ok([0])
 }
 
 /// Whether a call sets the flags of an open file, such as `O_NONBLOCK`.

@@ -46,6 +46,11 @@ impl Tracer<'_> {
         let (socket, option) = (self.network.socket(id), (second as i32, third as i32));
         let (theirs, is_v6) = (|| thread.process.duplicate(descriptor), socket.options.is_v6);
         Ok(Step::from_result(match thread.number() {
+            // Linux would succeed, so no error would be fair to the program.
+            SYS_connect if thread.read(second, 2)? == [AF_UNSPEC as u8, 0] => {
+                let what = "disconnected a TCP socket with AF_UNSPEC";
+                return Err(self.uncontrolled(&thread.process, what));
+            }
             SYS_connect if socket.is_disconnecting => Err(Errno::EINVAL),
             SYS_connect => return self.connect(thread, id),
             SYS_accept | SYS_accept4 if socket.state != State::Listening => Err(Errno::EINVAL),
@@ -86,6 +91,7 @@ impl Tracer<'_> {
             SYS_ioctl => return self.ask_about_interface(thread),
             // TCP ignores the address, but a Unix socket would reject it.
             SYS_sendto if fourth as i32 & MSG_OOB == 0 => return self.take_over_write(thread, 0),
+            SYS_sendmsg if third as i32 & MSG_OOB == 0 => return self.take_over_write(thread, 0),
             _ => {
                 return Err(self.uncontrolled(&thread.process, "sent urgent TCP data with MSG_OOB"));
             }

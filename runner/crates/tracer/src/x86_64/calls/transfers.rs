@@ -197,15 +197,17 @@ impl Tracer<'_> {
 
     /// Makes a write fail with its socket's pending error. While a process has one, it stops at all its calls.
     pub(in crate::x86_64) fn on_any_call(&mut self, thread: &Thread) -> Result<(), Error> {
-        let (descriptor, is_entry) =
-            (thread.arguments()[0], thread.registers.rax as i64 == -i64::from(ENOSYS));
+        let is_entry = thread.registers.rax as i64 == -i64::from(ENOSYS);
         if is_entry
-            && (WRITES.contains(&thread.number()) || thread.number() == SYS_sendfile)
+            && let Some(descriptor) = written_descriptor(thread)
             && let Some(id) = self.network.find(&thread.process.describe(descriptor))
             && let Some(errno) = self.take_error(id, thread.process.duplicate(descriptor)?)
             // The kernel reports that one itself, with SIGPIPE.
             && errno != EPIPE
         {
+            // Seccomp filters run after this stop. They would take a skipped call, whose number is -1, for an invalid
+            // one, and answer it themselves. So the call keeps its number, and fails on a bad descriptor.
+            self.execute_instead(thread, thread.number(), &[u64::MAX])?;
             thread.set_result((-errno).into())?;
         }
         Ok(())
@@ -243,10 +245,13 @@ impl Tracer<'_> {
             || !is_blocking(&ours)?;
         thread.call.done += result.unwrap_or(0);
         match self.continue_transfer(thread, is_over) {
-            // It is a `sendto` whose address the kernel must not see.
+            // It is a `sendto` or `sendmsg` whose address the kernel must not see.
             Step::Execute if thread.call.socket.is_some() && !is_over => self.interrupt(thread),
             Step::Execute if thread.call.socket.is_some() => {
-                let arguments = [&thread.arguments()[..4], &[0, 0]].concat();
+                // Nothing was sent, so any part of the data gives the error.
+                let part = buffers(thread)?.into_iter().find(|(_, length)| *length > 0);
+                let ((address, length), flags) = (part.unwrap_or_default(), options(thread) as u64);
+                let arguments = [thread.arguments()[0], address, length, flags, 0, 0];
                 self.execute_instead(thread, SYS_sendto, &arguments).map(Step::Return)
             }
             step => Ok(step),
@@ -268,9 +273,24 @@ impl Tracer<'_> {
                 self.execute_before(thread, SYS_sendfile, &arguments)
             })?? {
                 sent @ 1.. => thread.call.done += sent as usize,
+                // A second attempt would be interrupted by the SIGPIPE of this one, again and again.
+                result if result == -i64::from(EPIPE) && thread.call.done == 0 => {
+                    return Ok(Step::Return(result));
+                }
                 result => return Ok(self.continue_transfer(thread, result != -i64::from(EAGAIN))),
             }
         }
+    }
+}
+
+/// The descriptor to which a call sends data, if that can be a socket.
+fn written_descriptor(thread: &Thread) -> Option<u64> {
+    let [first, _, third, offset, ..] = thread.arguments();
+    match thread.number() {
+        SYS_sendfile | SYS_sendmmsg => Some(first),
+        SYS_pwritev2 if offset == u64::MAX => Some(first),
+        SYS_splice => Some(third),
+        number => WRITES.contains(&number).then_some(first),
     }
 }
 
