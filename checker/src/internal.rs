@@ -34,7 +34,9 @@ pub use crate::store::statistics::stale_reads::StaleRead;
 
 /// Redaction of secrets.
 pub mod secrets {
-    pub use crate::store::secrets::{Secret, find, redact, redact_fields, register, registered};
+    pub use crate::secrets::{
+        Secret, find, head, redact, redact_fields, register, registered, tail,
+    };
 }
 
 /// Watches and leases.

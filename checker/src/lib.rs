@@ -30,6 +30,7 @@ mod compat;
 pub mod internal;
 pub mod recording;
 pub mod run;
+mod secrets;
 pub mod store;
 
 pub use compat::paths::*;

@@ -5,5 +5,4 @@ pub mod comparison;
 pub mod objectives;
 pub mod rate;
 pub mod run_folder;
-pub(crate) mod secrets;
 pub mod statistics;

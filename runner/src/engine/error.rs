@@ -90,7 +90,8 @@ pub(crate) fn reason(cause: &io::Error) -> String {
 
 /// Rewords any system errors in `text` and puts it on one line.
 pub(crate) fn reword(text: &str) -> String {
-    let mut plain = without_numbers(text);
+    // A secret would not be recognized once its blanks have changed.
+    let mut plain = without_numbers(&redact(text));
     for (theirs, ours) in REASONS {
         plain = plain.replace(theirs, ours);
     }
@@ -208,5 +209,13 @@ mod tests {
         for (theirs, ours) in cases {
             assert_eq!(reword(theirs), ours);
         }
+    }
+
+    #[test]
+    fn a_secret_is_hidden_before_its_blanks_are_changed() {
+        use whitewater_checker::internal::secrets;
+        let (placeholder, labels) = ("{X}".to_owned(), Default::default());
+        secrets::register([secrets::Secret { placeholder, value: "two  blanks".into(), labels }]);
+        assert_eq!(format_error(&anyhow::anyhow!("bad  two  blanks")), "bad {X}");
     }
 }

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::secrets;
+
 /// Longer texts are cut, so that a server cannot fill the run folder or a report.
 const TEXT_CHARS_MAX: usize = 500;
 
@@ -105,10 +107,31 @@ impl Assertion {
     }
 }
 
-/// Cuts a server's text to a bounded length, and replaces its control characters.
+/// Redacts a server's text, cuts it to a bounded length, and replaces its control characters.
 pub(super) fn shortened(text: &str) -> String {
-    let mut chars = text.chars().map(|it| if it.is_control() { ' ' } else { it });
-    let mut short: String = chars.by_ref().take(TEXT_CHARS_MAX).collect();
-    short.extend(chars.next().map(|_| '…'));
-    short
+    secrets::head(text, TEXT_CHARS_MAX).replace(char::is_control, " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_assertion_is_redacted_before_it_is_cut_or_cleaned() {
+        let (value, labels) = ("ZZZZ\tZZZZ", Default::default());
+        secrets::register([secrets::Secret {
+            placeholder: "{X}".into(),
+            value: value.into(),
+            labels,
+        }]);
+        let line = serde_json::json!({"antithesis_assert": {
+            "assert_type": "always", "hit": true, "must_hit": true, "condition": false,
+            "message": "x".repeat(TEXT_CHARS_MAX - 3) + value, "location": {"file": value},
+        }});
+        let assertion = SdkLine::deserialize(line).unwrap().into_assertion().unwrap();
+        assert!(
+            assertion.message.ends_with("x{X}") && assertion.location == "{X}",
+            "{assertion:?}"
+        );
+    }
 }

@@ -239,7 +239,7 @@ impl<T: Serialize> Lines<T> {
     pub fn write(&mut self, line: &T) -> io::Result<()> {
         self.text.clear();
         encode(line, &mut self.text)?;
-        crate::store::secrets::redact_json(&mut self.text);
+        crate::secrets::redact_json(&mut self.text);
         self.file.write_all(&self.text).map_err(|error| named("write", &self.path, &error))
     }
 

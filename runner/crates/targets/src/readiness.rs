@@ -9,13 +9,16 @@ use regex::Regex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use whitewater_checker::internal::secrets::head;
 
 use super::{NodeSetup, Readiness};
 
 /// The time limit for one check.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
-/// Enough of an HTTP response to include the status code.
-const STATUS_LINE_BYTES: u64 = 64;
+/// The most that is read of a status line. A secret in it must stay whole to be recognized.
+const STATUS_LINE_BYTES: u64 = 64 << 10;
+/// How much of a status line is quoted.
+const SHOWN_CHARS: usize = 64;
 
 /// Why a node is not ready.
 #[derive(Debug, thiserror::Error)]
@@ -87,7 +90,7 @@ async fn answers(path: &str, status: u16, node: &NodeSetup) -> Result<(), NotRea
     };
     match line.split_whitespace().nth(1) == Some(status.to_string().as_str()) {
         true => Ok(()),
-        false => Err(NotReady::Status { path, line, expected: status }),
+        false => Err(NotReady::Status { path, line: head(&line, SHOWN_CHARS), expected: status }),
     }
 }
 
@@ -119,15 +122,17 @@ mod tests {
                 let mut request = [0; 512];
                 let length = stream.read(&mut request).await.unwrap_or(0);
                 let is_health = request[..length].starts_with(b"GET /health ");
-                let line = if is_health { "HTTP/1.1 200 OK" } else { "HTTP/1.1 503 Busy" };
+                let busy = format!("HTTP/1.1 503 Busy {}", "ready-token-".repeat(9));
+                let line = if is_health { "HTTP/1.1 200 OK" } else { &busy };
                 let _ = stream.write_all(format!("{line}\r\n\r\n").as_bytes()).await;
             }
         });
         Readiness::Listens.check(&node).await.unwrap();
         let answers = |path: &str| Readiness::Answers { path: path.into(), status: 200 };
         answers("/health").check(&node).await.unwrap();
+        crate::template::secrets::hide("env.READY", &"ready-token-".repeat(9));
         let error = answers("/other").check(&node).await.unwrap_err();
-        assert!(error.contains("HTTP/1.1 503 Busy"), "{error}");
+        assert!(error.contains("HTTP/1.1 503 Busy {env.READY}"), "{error}");
         let logs = Readiness::Logs("^ready on [0-9]+$".into());
         assert!(logs.check(&node).await.unwrap_err().contains("no line of"));
         std::fs::write(&log, "starting\nready on 7\n").unwrap();

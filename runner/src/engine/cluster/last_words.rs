@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
-use whitewater_checker::internal::Exit;
+use whitewater_checker::internal::{Exit, secrets};
 
 /// How much of the end of a log is searched for last words. This is enough for a panic with its
 /// backtrace.
@@ -205,12 +205,14 @@ fn read_end(log: &Path, range: Range<u64>) -> String {
     let read = || {
         let mut file = File::open(log)?;
         let end = file.metadata()?.len().min(range.end);
-        let start = file.seek(SeekFrom::Start(range.start.max(end.saturating_sub(SCAN_BYTES))))?;
+        // More is read, so that a secret across the cut is still whole.
+        let start = range.start.max(end.saturating_sub(2 * SCAN_BYTES));
+        file.seek(SeekFrom::Start(start))?;
         let mut bytes = Vec::new();
         file.take(end.saturating_sub(start)).read_to_end(&mut bytes)?;
         Ok::<_, std::io::Error>(bytes)
     };
-    String::from_utf8_lossy(&read().unwrap_or_default()).into_owned()
+    secrets::tail(&String::from_utf8_lossy(&read().unwrap_or_default()), SCAN_BYTES as usize)
 }
 
 #[cfg(test)]
@@ -310,5 +312,19 @@ bye"#,
         std::fs::write(&log, "started\ngiving up: no disk\n\n").unwrap();
         assert_eq!(last_words(&log, 0..u64::MAX, false), ["giving up: no disk"]);
         assert!(last_words(&log, 0..u64::MAX, true).is_empty());
+    }
+
+    #[test]
+    fn a_long_line_does_not_begin_inside_a_secret() {
+        let (placeholder, labels) = ("{X}".to_owned(), Default::default());
+        secrets::register([secrets::Secret {
+            placeholder,
+            value: "last-words-token".into(),
+            labels,
+        }]);
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let rest = ".".repeat(SCAN_BYTES as usize - 5);
+        std::fs::write(&log, format!("last-words-token{rest}")).unwrap();
+        assert_eq!(last_line(log.path()).unwrap().trim_end_matches('.'), "{X}");
     }
 }

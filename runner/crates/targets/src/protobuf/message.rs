@@ -8,6 +8,7 @@ use prost_reflect::{
 };
 use serde_json::json;
 use toml::Spanned;
+use whitewater_checker::internal::secrets::head;
 
 use super::{Misfit, names};
 use crate::description::suggest_names;
@@ -169,7 +170,7 @@ fn scalar(field: &FieldDescriptor, text: &str, body: &Spanned<Body>) -> Result<V
         Kind::Message(_) => None,
     };
     value.ok_or_else(|| {
-        let shown: String = text.chars().take(40).collect();
+        let shown = head(text, 40);
         let values = Vec::from_iter(kind.as_enum().into_iter().flat_map(|it| it.values()));
         let help = match values.is_empty() {
             true => "change the value".to_owned(),

@@ -37,18 +37,31 @@ pub(crate) fn hide(name: &str, value: &str) {
     let labels = LABELS.lock().unwrap_or_else(PoisonError::into_inner);
     let labels: BTreeSet<String> =
         labels.iter().filter(|it| it.0 == name).map(|it| it.1.clone()).collect();
-    let (base64, json) = (STANDARD.encode(value), serde_json::Value::from(value).to_string());
-    let embedded = [0, 1, 2].map(|offset| within_base64(value, offset));
-    let forms = [value, &base64, &json[1..json.len() - 1]]
-        .into_iter()
-        .chain(embedded.iter().flatten().map(String::as_str));
-    // Logs are quoted line by line.
-    let forms = forms.chain(value.lines().map(str::trim));
-    register(forms.map(|form| Secret {
+    register(spellings(value).into_iter().map(|value| Secret {
         placeholder: format!("{{{name}}}"),
-        value: form.to_owned(),
+        value,
         labels: labels.clone(),
     }));
+}
+
+/// The value in each encoding that we apply to requests and responses. Those are data and cannot be redacted first, but
+/// a message may quote them. [`Secret`] itself recognizes URL and backslash escapes.
+fn spellings(value: &str) -> BTreeSet<String> {
+    let json = serde_json::Value::from(value).to_string();
+    let mut all = BTreeSet::new();
+    for text in [value, &json[1..json.len() - 1]] {
+        all.extend([text.to_owned(), STANDARD.encode(text)]);
+        all.extend((0..3).filter_map(|offset| within_base64(text, offset)));
+    }
+    // In a JSON pointer.
+    all.insert(value.replace('~', "~0").replace('/', "~1"));
+    // In a binary field of a gRPC response. A short value could be part of any hash.
+    if value.len() >= 8 {
+        all.insert(value.bytes().map(|byte| format!("{byte:02x}")).collect());
+    }
+    // Logs are quoted line by line.
+    all.extend(value.lines().map(|line| line.trim().to_owned()));
+    all
 }
 
 /// The characters that depend only on `value`, in the Base64 of a text that has it at `offset`. An example is the
@@ -70,6 +83,10 @@ mod tests {
         hide("env.LONG", "open \"sesame\"");
         let text = r#"open%20%22sesame%22 b3BlbiAic2VzYW1lIg== open \"sesame\""#;
         assert_eq!(redact(text), "{env.LONG} {env.LONG} {env.LONG}");
+        hide("env.PATH", "a/b~\"cdefgh");
+        let filtered = STANDARD.encode(r#""a/b~\"cdefgh""#);
+        let text = format!("/a~1b~0\"cdefgh ff612f627e22636465666768 {filtered}");
+        assert_eq!(redact(&text), "/{env.PATH} ff{env.PATH} Im{env.PATH}CI=");
     }
 
     #[test]

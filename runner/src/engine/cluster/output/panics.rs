@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use regex::bytes::RegexSet;
+use whitewater_checker::internal::secrets;
 
 use super::super::lines::Line;
 use crate::engine::cluster::excuses::Excuses;
@@ -13,7 +14,7 @@ pub(super) const COMPLAINTS_MAX: usize = 5;
 /// The most lines that wait for a decision. Only a flood of matching lines reaches it.
 const PENDING_MAX: usize = 10_000;
 /// A line is quoted up to this length.
-const QUOTED_BYTES_MAX: usize = 8 << 10;
+const QUOTED_CHARS_MAX: usize = 8 << 10;
 
 #[derive(Debug)]
 pub(super) struct PanicScanner {
@@ -38,9 +39,8 @@ impl PanicScanner {
             return;
         }
         if is_match || !self.pending.is_empty() {
-            let text =
-                String::from_utf8_lossy(&line.bytes[..line.bytes.len().min(QUOTED_BYTES_MAX)]);
-            self.pending.push_back((is_match, line.end, text.into_owned()));
+            let text = secrets::head(&String::from_utf8_lossy(line.bytes), QUOTED_CHARS_MAX);
+            self.pending.push_back((is_match, line.end, text));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Parses and builds Maelstrom messages, which are JSON objects, one per line.
 
 use serde_json::{Value, json};
+use whitewater_checker::internal::secrets;
 
 use super::super::Endpoint;
 
@@ -102,9 +103,7 @@ fn line(from: &str, to: &str, id: u64, body: &Value) -> Vec<u8> {
 
 /// Quotes the beginning of a line.
 pub(super) fn quote(line: &[u8]) -> String {
-    let text = String::from_utf8_lossy(&line[..line.len().min(4 * SHOWN_CHARS)]).into_owned();
-    let start: String = text.trim_end().chars().take(SHOWN_CHARS).collect();
-    format!("“{start}{}”", if start.len() < text.trim_end().len() { "…" } else { "" })
+    format!("“{}”", secrets::head(String::from_utf8_lossy(line).trim_end(), SHOWN_CHARS))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Evaluates the responses to the smoke test's requests. This file does no I/O.
 
 use bytes::Bytes;
+use whitewater_checker::internal::secrets;
 use whitewater_target::{Answer, Answered, ClientError, Next};
 
 use super::results::{Suspect, TestResults};
@@ -57,9 +58,7 @@ pub(super) fn is_foreign_value(
 
 fn shown(value: &Bytes) -> String {
     const SHOWN_MAX: usize = 60;
-    let text = String::from_utf8_lossy(value);
-    let more = if text.chars().count() > SHOWN_MAX { "…" } else { "" };
-    format!("`{}{more}`", text.chars().take(SHOWN_MAX).collect::<String>())
+    format!("`{}`", secrets::head(&String::from_utf8_lossy(value), SHOWN_MAX))
 }
 
 pub(super) fn check_read(

@@ -3,6 +3,9 @@
 //! A target [registers](register) each value that it reads from the environment or captures. The list belongs to the
 //! process, like the environment, so that no writer can forget to be given it. Every stream of a run passes through
 //! [`redact_json`], and verdicts and reports are computed from those streams.
+//!
+//! A part of a secret is not recognized. Text from a server or a target file is therefore only cut by [`head`] and
+//! [`tail`], which redact it first.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -94,7 +97,8 @@ pub fn registered() -> RwLockReadGuard<'static, BTreeSet<Secret>> {
 /// The position and the placeholder of each secret in a text, in order. Overlapping ones are merged.
 pub fn find(text: &[u8]) -> Vec<(Range<usize>, String)> {
     let mut found = Vec::new();
-    for secret in registered().iter() {
+    // Preparing the search for a long token costs more than searching a short message.
+    for secret in registered().iter().filter(|it| it.value.len() <= text.len()) {
         let meant = secret.occurrences(text).filter(|range| secret.is_meant(text, range));
         found.extend(meant.map(|range| (range, secret.placeholder.clone())));
     }
@@ -109,14 +113,29 @@ pub fn find(text: &[u8]) -> Vec<(Range<usize>, String)> {
     found
 }
 
-/// Replaces each secret in a message with its placeholder. Call this before shortening a text, because a part of a
-/// secret is not recognized.
+/// Replaces each secret in a message with its placeholder. Call this before changing any of its characters.
 pub fn redact(message: &str) -> Cow<'_, str> {
     let mut redacted = Cow::Borrowed(message);
     for (range, placeholder) in find(message.as_bytes()).into_iter().rev() {
         redacted.to_mut().replace_range(range, &placeholder);
     }
     redacted
+}
+
+/// Redacts a text, and then keeps its first `chars_max` characters. A cut is marked with `…`.
+pub fn head(text: &str, chars_max: usize) -> String {
+    let text = redact(text);
+    match text.char_indices().nth(chars_max) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.into_owned(),
+    }
+}
+
+/// Redacts a text, and then keeps at most its last `bytes_max` bytes. If the caller has only the end of a stream, it
+/// must pass much more than that, because its text may begin inside a secret.
+pub fn tail(text: &str, bytes_max: usize) -> String {
+    let text = redact(text);
+    text[text.ceil_char_boundary(text.len().saturating_sub(bytes_max))..].to_owned()
 }
 
 /// Redacts the messages in compact JSON. A string with a space counts as a message, so a new field is covered without
@@ -202,5 +221,16 @@ mod tests {
             assert_eq!(redact(&format!("a {spelling} z")), "a {env.X} z");
         }
         assert_eq!(redact("p%C3%A8/s w+rd% p%C"), "p%C3%A8/s w+rd% p%C");
+    }
+
+    #[test]
+    fn no_cut_leaves_a_part_of_a_secret() {
+        hide(&["QQQQ-QQQQ-QQQQ"]);
+        let text = "äö QQQQ-QQQQ-QQQQ üß";
+        for limit in 0..=text.len() {
+            let kept = head(text, limit) + &tail(text, limit);
+            assert!(!kept.contains('Q'), "{kept}");
+        }
+        assert_eq!([head(text, 2), head(text, 13), tail(text, 3)], ["äö…", "äö {env.X} üß", "ß"]);
     }
 }
