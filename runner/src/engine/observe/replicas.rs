@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
+use whitewater_checker::internal::secrets::head;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_target::{NodeStatus, Probe};
 
@@ -96,9 +97,7 @@ impl Replicas {
         let differing = self.keys.iter().filter(|(_, copies)| !are_equal(copies));
         let count = differing.clone().count();
         for (key, copies) in differing.take(KEYS_SHOWN_MAX) {
-            let shown = |bytes: &Vec<u8>| {
-                String::from_utf8_lossy(bytes).chars().take(VALUE_CHARS_MAX).collect::<String>()
-            };
+            let shown = |bytes: &Vec<u8>| head(&String::from_utf8_lossy(bytes), VALUE_CHARS_MAX);
             let values =
                 copies.iter().map(|(node, it)| (node_name(*node), json!(it.as_ref().map(shown))));
             history.nemesis(

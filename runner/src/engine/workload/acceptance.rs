@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
+use whitewater_checker::internal::secrets::head;
 use whitewater_target::choices::{COLD_KEYS, VALUE_BYTES};
 use whitewater_target::{Answered, Change, Client, ClientError, Next, Request};
 
@@ -187,7 +188,7 @@ impl DataProbe {
                     sleep(RETRY_PAUSE).await
                 }
                 // The reason may quote the value.
-                Err(error) => return Err(Refusal::Error(error.reason.chars().take(200).collect())),
+                Err(error) => return Err(Refusal::Error(head(&error.reason, 200))),
             }
         }
     }
