@@ -278,7 +278,11 @@ fn lock_name(port: u16) -> io::Result<net::SocketAddr> {
     net::SocketAddr::from_abstract_name(format!("whitewater-port-{port}"))
 }
 
-fn lock_port(port: u16) -> io::Result<UnixDatagram> {
+/// Keeps other runs in this network namespace away from a port, until the result is dropped.
+///
+/// # Errors
+/// Fails with [`ErrorKind::AddrInUse`] if another run has the port.
+pub fn lock_port(port: u16) -> io::Result<UnixDatagram> {
     UnixDatagram::bind_addr(&lock_name(port)?).map_err(|error| match error.kind() {
         ErrorKind::AddrInUse => port_is_reserved(port),
         kind => io::Error::new(kind, format!("reserve port {port}: {error}")),

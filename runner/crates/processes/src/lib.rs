@@ -39,8 +39,9 @@ pub use time::monotonic_ns;
 /// Items for Whitewater's own crates. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::addresses::lock_port;
     pub use crate::file_limit::{raise_file_limit, restore_file_limit};
-    pub use crate::process::replace_environment;
+    pub use crate::process::{replace_environment, survivor};
     #[cfg(target_arch = "x86_64")]
     pub use crate::vdso::{jump, mapped as mapped_vdso};
     pub use whitewater_redirect::traced::is_traced;

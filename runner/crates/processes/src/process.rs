@@ -6,7 +6,7 @@
 //! never reach a reused process ID.
 //!
 //! Signals go to all descendants of a child. When the child exits, its remaining descendants are
-//! killed, and only then does it count as exited. If the runner is killed, the parent-death signal
+//! killed, and only once they are gone does it count as exited. If the runner is killed, the parent-death signal
 //! kills the children, and a separate guard process kills their descendants.
 //!
 //! Output goes to files, because a full pipe would block the server. The exception is a node that
@@ -34,13 +34,16 @@ use whitewater_redirect::{Answers, traced, wait_event};
 
 use crate::clock::{ClockChange, ClockReading};
 use crate::network::enter;
-use crate::process_tree::{self, MARK, ProcessTree, pid_of};
+use crate::process_tree::{self, Killed, MARK, ProcessTree, pid_of};
 
 /// The path of the running executable. It stays valid if a new build replaces the file.
 pub const OWN_PROGRAM: &str = "/proc/self/exe";
 
 /// A wrapper script may exit before its server has finished shutting down.
 const STOP_GRACE: Duration = Duration::from_secs(3);
+
+/// The pause between two attempts to kill descendants that have outlived SIGKILL.
+const SURVIVOR_PAUSE: Duration = Duration::from_millis(500);
 
 /// How long the waiter thread backs off while a traced child is stopped.
 const TRACER_TURN: Duration = Duration::from_millis(1);
@@ -228,7 +231,8 @@ impl Spawner {
             let _ = ended.send(how.to_owned());
         })?;
         end.recv_timeout(within).or_else(|_| {
-            child.signal(Signal::SIGKILL)?;
+            let killed = child.signal(Signal::SIGKILL);
+            survivor(&child).map_or(killed, |it| Err(io::Error::other(it)))?;
             Ok(format!("a timeout after {} s", within.as_secs_f32()))
         })
     }
@@ -329,6 +333,29 @@ struct Shared {
     exit: watch::Sender<Option<String>>,
     /// Started at the first clock change.
     clocks: OnceLock<ClockControl>,
+    /// The first process that we were not allowed to kill.
+    survivor: OnceLock<String>,
+}
+
+impl Shared {
+    fn note_survivors(&self, pids: &[u32]) {
+        // In a deterministic run, no process can gain privileges.
+        if !traced::is_traced()
+            && let Some(it) = pids.iter().find_map(|pid| process_tree::describe_if_protected(*pid))
+        {
+            self.survivor.get_or_init(|| it);
+        }
+    }
+}
+
+/// Describes a process of `child` that could not be killed for lack of permission, and says what to do. The child does
+/// not count as exited while that runs.
+pub fn survivor(child: &Child) -> Option<String> {
+    Some(format!(
+        "{} belongs to another user, so it could not be killed and is still running; end it yourself, and \
+         start it without sudo, or log in as that user",
+        child.shared.survivor.get()?
+    ))
 }
 
 #[derive(Debug, Default)]
@@ -346,6 +373,7 @@ impl Child {
             exit_state: Mutex::default(),
             exit: watch::Sender::new(None),
             clocks: OnceLock::new(),
+            survivor: OnceLock::new(),
         });
         let child = Self { tree: tree.clone(), shared: shared.clone() };
         thread::Builder::new().name(format!("waiter-{}", tree.first)).spawn(move || {
@@ -353,7 +381,14 @@ impl Child {
             let is_stopping =
                 is_expected && !matches!(status, Ok(WaitStatus::Signaled(_, Signal::SIGKILL, _)));
             let mut how = describe_exit(status);
-            let left = tree.kill_survivors(if is_stopping { STOP_GRACE } else { Duration::ZERO });
+            let grace = if is_stopping { STOP_GRACE } else { Duration::ZERO };
+            let Killed { count: left, mut alive } = tree.kill_survivors(grace);
+            // A restart would otherwise run beside the old server, on the same data and ports.
+            while !alive.is_empty() {
+                shared.note_survivors(&alive);
+                thread::sleep(SURVIVOR_PAUSE);
+                alive = tree.kill_survivors(Duration::ZERO).alive;
+            }
             if left > 0 && !is_expected {
                 how += &format!(", and {left} leftover process(es) were killed");
             }
@@ -389,8 +424,12 @@ impl Child {
         if exit_state.is_reaped {
             return Ok(false);
         }
-        self.tree.signal(signal)?;
-        Ok(true)
+        let sent = self.tree.signal(signal);
+        // The waiter thread examines the descendants, but only after the child itself has died.
+        if signal == Signal::SIGKILL {
+            self.shared.note_survivors(&[self.tree.first]);
+        }
+        sent.map(|()| true)
     }
 
     /// Makes the kernel kill the child's process group as soon as `descriptor` has new input.
@@ -730,6 +769,16 @@ mod tests {
         let how = "exit code 0, and 1 leftover process(es) were killed";
         assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some(how));
         assert_eq!(exits.recv_timeout(DEADLINE).unwrap(), (how.into(), false));
+    }
+
+    #[tokio::test]
+    async fn a_leftover_without_markers_is_found_by_its_group() {
+        let script = "mkfifo $0; env -i sh -c 'echo >$0; exec sleep 60' $0 & read x <$0";
+        let folder = tempfile::tempdir().unwrap();
+        let fifo = folder.path().join("started");
+        let (child, _exits, _folder) = spawn(&["sh", "-c", script, fifo.to_str().unwrap()]);
+        let how = "exit code 0, and 1 leftover process(es) were killed";
+        assert_eq!(child.wait_exit(DEADLINE).await.as_deref(), Some(how));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
@@ -28,6 +29,8 @@ const EMPTY_SCANS: u32 = 2;
 const SCAN_EVERY: Duration = Duration::from_millis(2);
 /// Killed processes exit within milliseconds, unless they are in uninterruptible sleep.
 const KILL_WITHIN: Duration = Duration::from_secs(5);
+/// A process that we may not signal gets this long to end by itself. It may be a short command under `sudo`.
+const REFUSED_FOR: Duration = Duration::from_secs(1);
 /// The number of scans for processes that start while others are being signalled.
 const ROUNDS_MAX: u32 = 4;
 
@@ -102,14 +105,16 @@ pub(crate) struct ProcessTree {
 
 impl ProcessTree {
     /// The live processes and their state letters. If `is_reaped`, the child's ID may have been
-    /// reused and is ignored.
+    /// reused.
     pub(crate) fn living(&self, is_reaped: bool) -> BTreeMap<u32, char> {
         let all = processes();
         let first = all.get(&self.first).filter(|_| !is_reaped);
         let since = first.map_or(0, |first| first.started);
         let mut members: BTreeMap<u32, char> = BTreeMap::new();
+        // Linux does not reuse the ID while the group has members. A process under `sudo` has lost both markers.
+        let has_group = !is_reaped || !all.contains_key(&self.first);
         let is_member = |pid: u32, stat: &Stat| {
-            !is_reaped && (pid == self.first || stat.group == self.first)
+            has_group && (pid == self.first || stat.group == self.first)
                 || stat.started >= since
                     && (carries(pid, |mark| mark == self.mark.as_bytes())
                         || lock_limit(pid) == Some(mark_as_limit(&self.mark)))
@@ -153,8 +158,7 @@ impl ProcessTree {
     }
 
     /// Waits up to `grace` for the descendants of an exited child to exit, then kills the rest.
-    /// Returns the number killed.
-    pub(crate) fn kill_survivors(&self, grace: Duration) -> usize {
+    pub(crate) fn kill_survivors(&self, grace: Duration) -> Killed {
         let end = Instant::now() + grace;
         while Instant::now() < end && !self.living(true).is_empty() {
             thread::sleep(SCAN_EVERY);
@@ -177,23 +181,39 @@ pub fn guard(marks: &str) {
     kill_all(|| processes().into_keys().filter(is_marked).collect());
 }
 
-/// Kills the processes that `find` returns until it returns none. Returns the number killed.
-fn kill_all(find: impl Fn() -> Vec<u32>) -> usize {
-    let end = Instant::now() + KILL_WITHIN;
-    let mut killed = BTreeSet::new();
-    let mut empty = 0;
-    while empty < EMPTY_SCANS && Instant::now() < end {
-        let found = find();
-        empty = if found.is_empty() { empty + 1 } else { 0 };
-        for pid in found {
-            let _ = kill(pid_of(pid), Signal::SIGKILL);
-            killed.insert(pid);
+/// The result of killing processes.
+#[derive(Debug)]
+pub(crate) struct Killed {
+    /// How many were found.
+    pub(crate) count: usize,
+    /// Those that were still alive in the end.
+    pub(crate) alive: Vec<u32>,
+}
+
+/// Kills the processes that `find` returns until it returns none, or until waiting is pointless.
+fn kill_all(find: impl Fn() -> Vec<u32>) -> Killed {
+    let start = Instant::now();
+    let (mut seen, mut empty) = (BTreeSet::new(), 0);
+    loop {
+        let alive = find();
+        empty = if alive.is_empty() { empty + 1 } else { 0 };
+        seen.extend(alive.iter().copied());
+        let results = alive.iter().map(|pid| kill(pid_of(*pid), Signal::SIGKILL));
+        let refused = results.filter(|it| *it == Err(Errno::EPERM)).count();
+        let within = if refused > 0 && refused == alive.len() { REFUSED_FOR } else { KILL_WITHIN };
+        if empty >= EMPTY_SCANS || start.elapsed() >= within {
+            return Killed { count: seen.len(), alive };
         }
-        if empty < EMPTY_SCANS {
-            thread::sleep(SCAN_EVERY);
-        }
+        thread::sleep(SCAN_EVERY);
     }
-    killed.len()
+}
+
+/// Describes a process if we may not signal it, as in `process 4711 (etcd)`.
+pub(crate) fn describe_if_protected(pid: u32) -> Option<String> {
+    (kill(pid_of(pid), None) == Err(Errno::EPERM)).then_some(())?;
+    Stat::read(pid).filter(Stat::is_alive)?;
+    let name = fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;
+    Some(format!("process {pid} ({})", name.trim()))
 }
 
 fn processes() -> BTreeMap<u32, Stat> {
@@ -254,8 +274,9 @@ mod tests {
         command.args(["-c", &script]).stdin(std::process::Stdio::piped());
         let mut child = command.stdout(std::process::Stdio::piped()).spawn().unwrap();
         child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
-        let found =
-            |mark: String| ProcessTree { first: 0, mark }.living(true).contains_key(&child.id());
+        let found = |mark: String| {
+            ProcessTree { first: u32::MAX, mark }.living(true).contains_key(&child.id())
+        };
         assert!(found(mark.clone()) && !found(mark + "0"));
         child.wait().unwrap();
     }
