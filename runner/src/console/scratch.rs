@@ -7,12 +7,13 @@ use std::thread;
 
 use anyhow::Context;
 use nix::sys::signal::Signal;
-use tempfile::TempDir;
 use tokio::runtime;
 use tokio::signal::unix::{Signal as Hangups, SignalKind, signal};
 
 use crate::console::exit::Exit;
+use crate::console::progress::print_error;
 use crate::console::signals::Signals;
+use crate::engine::store::removal::remove_tree;
 
 /// A process that is still writing can recreate files during removal, so removal is tried this many
 /// times.
@@ -20,7 +21,10 @@ const REMOVALS_MAX: usize = 10;
 
 /// A folder in the system's temporary directory.
 #[derive(Debug)]
-pub(crate) struct Scratch(TempDir);
+pub(crate) struct Scratch {
+    path: PathBuf,
+    is_kept: bool,
+}
 
 impl Scratch {
     /// Creates a folder with `purpose` (such as `try`) in its name. From then on, SIGINT, SIGTERM
@@ -38,8 +42,9 @@ impl Scratch {
         let mut hangups = hangups.transpose().context("listen for SIGHUP")?;
         drop(context);
         let folder = tempfile::Builder::new().prefix(&format!("whitewater-{purpose}-")).tempdir();
-        let folder = folder.context("create a temporary folder")?;
-        let path = folder.path().to_owned();
+        // `TempDir` would also delete what a target file has mounted in the folder.
+        let path = folder.context("create a temporary folder")?.keep();
+        let scratch = Self { path: path.clone(), is_kept: false };
         thread::spawn(move || {
             let exit = runtime.block_on(async {
                 tokio::select! {
@@ -48,18 +53,29 @@ impl Scratch {
                 }
             });
             let _ = file.map(fs::remove_file);
-            let _ = (0..REMOVALS_MAX).find(|_| fs::remove_dir_all(&path).is_ok() || !path.exists());
+            let _ = (0..REMOVALS_MAX).find(|_| remove_tree(&path).is_ok());
             process::exit(exit.code().into());
         });
-        Ok(Self(folder))
+        Ok(scratch)
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.0.path()
+        &self.path
     }
 
-    pub(crate) fn keep(self) -> PathBuf {
-        self.0.keep()
+    pub(crate) fn keep(mut self) -> PathBuf {
+        self.is_kept = true;
+        self.path.clone()
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        if !self.is_kept
+            && let Err(error) = remove_tree(&self.path)
+        {
+            print_error(&format!("warning: {} was not deleted: {error}", self.path.display()));
+        }
     }
 }
 

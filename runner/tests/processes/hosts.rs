@@ -189,3 +189,30 @@ fn hosts_that_cannot_be_used_are_explained() {
         assert!(!names.any(|it| it.to_string_lossy().starts_with("whitewater-")), "{outcome:?}");
     }
 }
+
+#[test]
+fn a_second_runner_moves_to_other_ports_and_gets_no_terminal() {
+    let Some(site) = Site::start() else { return };
+    let text = fs::read_to_string(site.bench.path("t.toml")).unwrap();
+    let (before, after) = text.split_once("\ncommand = ").unwrap();
+    let after = after.split_once('\n').unwrap().1;
+    for (name, script) in [("first", "exec sleep 600"), ("second", "echo port {grpc}")] {
+        let text = format!("{before}\ncommand = ['sh', '-c', '{script}']\n{after}");
+        fs::write(site.bench.path(&format!("{name}.toml")), text).unwrap();
+    }
+    // The first runner is the third host. Its node never listens, so only a lock can keep the second run away.
+    let folder = site.bench.path("").display().to_string();
+    let line =
+        format!("cd {folder} && {WHITEWATER} run --target first.toml --nodes 1 --faults none");
+    let mut first = site.spawn(&["ssh", "-F", "ssh_config", "192.0.2.3", &line]);
+    until("the first node", || {
+        site.on_host(1, "ls -d /var/tmp/*/data/n1; true").contains("data").then_some(())
+    });
+    let config = fs::read_to_string(site.bench.path("ssh_config")).unwrap();
+    let shared = "RequestTTY force\nControlMaster auto\nControlPath master\nControlPersist 60\n";
+    fs::write(site.bench.path("ssh_config"), config + shared).unwrap();
+    let second = site.call("run --target second.toml --nodes 1 --faults none --runs-dir other");
+    first.kill().and_then(|()| first.wait()).unwrap();
+    assert!((second.stdout.clone() + &second.stderr).contains("port 7116"), "{second:?}");
+    assert!(!site.bench.path("master").exists());
+}

@@ -7,6 +7,7 @@ mod builtin_targets;
 mod campaign;
 mod catalogue;
 mod ci_jobs;
+mod cleanup;
 mod cli;
 mod comparison;
 mod coordination;

@@ -157,6 +157,32 @@ fn the_engine_does_not_print_exit_or_handle_signals() {
 }
 
 #[test]
+fn text_that_may_hold_a_secret_is_cut_in_one_place() {
+    const UNREDACTED: [&str; 3] =
+        ["checker/src/recording/", "runner/crates/targets/src/", "runner/src/engine/"];
+    assert_no_source("use `secrets::head`, which redacts before it cuts", |path, text| {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let code: String = code.split_whitespace().collect();
+        // A fault program has no placeholders.
+        UNREDACTED.iter().any(|it| path.starts_with(it))
+            && !path.starts_with("runner/src/engine/program/")
+            && [".chars().take(", ".char_indices().nth("].iter().any(|it| code.contains(it))
+    });
+}
+
+#[test]
+fn no_removal_crosses_a_mount_point() {
+    assert_no_source("use `remove_tree`, which stops at mount points", |path, text| {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        // The simulator runs no commands of a target file.
+        path.starts_with("runner/src/")
+            && !path.starts_with("runner/src/sim/")
+            && !path.ends_with("tests.rs")
+            && ["remove_dir_all", "rm -r"].iter().any(|it| code.contains(it))
+    });
+}
+
+#[test]
 fn the_engine_does_not_ask_for_a_targets_name() {
     assert_no_source("use a field of `Capabilities` instead of the name", |path, text| {
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();

@@ -18,6 +18,7 @@ use crate::console::progress::Verbosity;
 use crate::console::run_options::{absolute_path, check_executable};
 use crate::console::task_progress::TaskProgress;
 use crate::engine::machine::environment::{GitError, git};
+use crate::engine::store::removal::remove_tree;
 
 /// Enough for a cold build of the bundled server on a small machine.
 const BUILD_WITHIN: Duration = Duration::from_secs(3600);
@@ -198,7 +199,7 @@ impl BuildCache {
         let source = folder.join(SOURCE);
         let shown = source.display().to_string();
         // Remove the remains of an interrupted build.
-        let _ = fs::remove_dir_all(folder);
+        let _ = remove_tree(folder);
         git(&self.here, &["worktree", "prune"])?;
         git(&self.here, &["worktree", "add", "--quiet", "--detach", "--force", &shown, revision])?;
         if self.target != BUNDLED {

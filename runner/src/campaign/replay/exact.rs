@@ -22,6 +22,7 @@ use crate::console::stored_runs::record_or_reconstruction;
 use crate::engine::plan::Plan;
 use crate::engine::run::deterministic::{CORE, Execution, REPLAY, STOP_AT};
 use crate::engine::run::{Recipe, relative_to_cwd};
+use crate::engine::store::removal::remove_tree;
 use crate::engine::timing::LONGEST;
 
 /// Executes a deterministic run again, and reports whether it was identical.
@@ -181,7 +182,7 @@ pub(super) async fn search(
             (Reproduction::Other(signature), Some(found)) => {
                 result.others.entry(signature).or_insert(found);
             }
-            (_, folder) => drop(folder.map(fs::remove_dir_all)),
+            (_, folder) => drop(folder.as_deref().map(remove_tree)),
         }
     }
     result.missing = (rate.hits == 0).then(|| {

@@ -26,6 +26,7 @@ use crate::console::progress::Verbosity;
 use crate::engine::machine::environment::cores;
 use crate::engine::plan::Plan;
 use crate::engine::store::RunFolder;
+use crate::engine::store::removal::remove_tree;
 use crate::sim;
 
 /// A person can read a plan with this many faults at a glance.
@@ -244,7 +245,7 @@ impl<'a> Driver<'a> {
             }
         }
         // A folder that cannot be removed only wastes space.
-        let _ = folder.map(fs::remove_dir_all);
+        let _ = folder.as_deref().map(remove_tree);
         Ok(has_changed)
     }
 

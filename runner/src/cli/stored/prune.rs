@@ -24,6 +24,7 @@ use crate::console::flags::StoreArguments;
 use crate::console::progress::{print, print_error};
 use crate::console::stored_runs::read_record;
 use crate::engine::store::RunFolder;
+use crate::engine::store::removal::MountPoints;
 
 #[derive(Debug, Args)]
 #[command(after_help = RULES)]
@@ -96,6 +97,11 @@ pub(crate) fn run(arguments: &PruneArguments) -> anyhow::Result<Exit> {
                 print(&format!("keep    {}  {verdict}: {reason}\n", folder.id));
             }
             Decision::Remove => {
+                if let Err(reason) = MountPoints::find(&folder.path)?.ensure_none() {
+                    protected += 1;
+                    print(&format!("keep    {}  {verdict}: {reason}\n", folder.id));
+                    continue;
+                }
                 let own = disk_bytes(&folder.path);
                 // Another process may have started to use this run while the others were being
                 // deleted.

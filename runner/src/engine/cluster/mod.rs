@@ -4,6 +4,7 @@
 //! signal has taken effect. The nemesis decides which node gets a fault, and when.
 
 mod control_error;
+mod control_loss;
 mod crash_point;
 mod disk;
 pub(crate) mod durability;
@@ -585,7 +586,8 @@ impl Cluster {
         self.is_aborted.store(true, Ordering::SeqCst);
         self.numbers().for_each(|number| drop(self.kill_at_once(number)));
         let start = std::time::Instant::now();
-        while self.numbers().any(|it| self.running(it).is_ok()) && start.elapsed() < WITHIN {
+        let is_dying = |number| self.child(number).is_some_and(|it| it.can_be_killed());
+        while self.numbers().any(is_dying) && start.elapsed() < WITHIN {
             std::thread::sleep(Duration::from_millis(2));
         }
         self.stop_services();
@@ -765,7 +767,7 @@ impl Cluster {
         let running: Vec<(u32, Process)> = self
             .numbers()
             .filter_map(|number| Some((number, self.child(number)?)))
-            .filter(|(_, child)| child.is_alive())
+            .filter(|(_, child)| child.can_be_killed())
             .collect();
         for (_, child) in &running {
             child.expect_exit();

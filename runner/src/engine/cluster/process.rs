@@ -7,9 +7,11 @@ use std::time::Duration;
 use std::{fs, io};
 
 use nix::sys::signal::Signal;
+use whitewater_processes::internal::survivor;
 use whitewater_processes::{Child, Launch, Spawner, listening_in};
 
 use super::hosts::{Host, RemoteProcess};
+use crate::engine::store::removal::empty_folder;
 
 /// Its methods mean the same as those of [`Child`].
 #[derive(Clone)]
@@ -61,6 +63,19 @@ impl Process {
         }
     }
 
+    /// Describes one of its processes that could not be killed.
+    pub(super) fn survivor(&self) -> Option<String> {
+        match self {
+            Process::Local(child) => survivor(child),
+            Process::Remote(process) => process.status().survivor,
+        }
+    }
+
+    /// Whether it is alive, and a kill may still end it.
+    pub(super) fn can_be_killed(&self) -> bool {
+        self.is_alive() && self.survivor().is_none()
+    }
+
     pub(super) fn signal(&self, signal: Signal) -> io::Result<bool> {
         match self {
             Process::Local(child) => child.signal(signal),
@@ -97,7 +112,8 @@ impl Site {
             Site::Remote(host) => {
                 let process = RemoteProcess::spawn(host, launch, Vec::new(), |_, _| {})?;
                 let how = process.wait_exit(within);
-                process.signal(Signal::SIGKILL)?;
+                let killed = process.signal(Signal::SIGKILL);
+                process.status().survivor.map_or(killed, |it| Err(io::Error::other(it)))?;
                 Ok(how.unwrap_or_else(|| format!("a timeout after {} s", within.as_secs())))
             }
         }
@@ -112,7 +128,7 @@ impl Site {
 
     pub(super) fn empty_folder(&self, path: &Path) -> io::Result<()> {
         match self {
-            Site::Local(_) => super::power::empty(path),
+            Site::Local(_) => empty_folder(path),
             Site::Remote(host) => host.empty_folder(path),
         }
     }

@@ -13,6 +13,7 @@
 //!   after SIGKILL.
 //! - `mount` mounts the emulated disks, and passes them to the parent over stdin.
 //! - `host-agent` runs a node on another host, for the runner at the other end of stdin and stdout.
+//! - `host-cleanup` deletes the agent's folder afterwards.
 //! - `trace` is the tracer of a deterministic run.
 //! - `test-sync` and `test-connect` each make one system call, for the self-tests of the machine.
 
@@ -62,6 +63,9 @@ fn perform_role() {
             mounted.map_err(|error| anyhow::anyhow!("{error}"))
         }
         (b"host-agent", [folder]) => host_agent(Path::new(folder)),
+        (b"host-cleanup", [folder]) => {
+            agent::clean_up(Path::new(folder), io::stdout()).context("report to the runner")
+        }
         (b"trace", []) => crate::engine::machine::tracer::serve(),
         (b"test-sync", [path]) => {
             File::create(path).and_then(|file| file.sync_all()).context("sync a file")

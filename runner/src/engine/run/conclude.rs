@@ -4,7 +4,6 @@
 //! failed.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -31,7 +30,7 @@ use crate::engine::nemesis::{
 use crate::engine::phases::{Ending, PhaseLog};
 use crate::engine::plan::Plan;
 use crate::engine::run::record_builder::RecordInputs;
-use crate::engine::store::{RunFolder, Store, masking, retention};
+use crate::engine::store::{RunFolder, Store, masking, removal, retention};
 
 /// A run that was executed and checked.
 pub(crate) struct FinishedRun {
@@ -170,7 +169,9 @@ pub(super) async fn conclude(
     let store = Store::new(config.options.runs_dir.clone());
     store.complete(&folder, &record)?;
     if !keeps_data(config, record.verdict) {
-        let _ = fs::remove_dir_all(folder.join(DATA));
+        if let Err(error) = removal::remove_tree(&folder.join(DATA)) {
+            warn(&format!("warning: some of the nodes' data was not deleted: {error}"));
+        }
     } else if let Err(error) = save_data() {
         warn(&format!("warning: the nodes' data could not be saved: {error}"));
     }

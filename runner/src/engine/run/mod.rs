@@ -177,14 +177,14 @@ async fn drive(
         ending = live::live(config, context, certain, &mut phases) => ending,
         reason = cancellation.wait() => Ending::Interrupted(reason),
         failure = context.recorder.failed() => Ending::Environment(failure),
-        reason = context.cluster.hosts().lost() => Ending::Environment(reason),
+        reason = context.cluster.lost_control() => Ending::Environment(reason),
     };
     let mut log = phases.log;
     if let Some(measured) = context.measured.get() {
         config.plan = measured.plan.clone();
     }
     live::tear_down(context, &mut log).await;
-    let ending = hosts::finish(context.cluster.hosts(), context.recorder.clone()).unwrap_or(ending);
+    let ending = hosts::finish(&context.cluster, context.recorder.clone()).unwrap_or(ending);
     let watched = context.starvation_monitor.stop();
     context.environment.pace_ns = watched.pace_ns;
     let starvation = Starvation::from_events(&watched.events);

@@ -13,8 +13,9 @@ use whitewater_checker::store::run_folder::{
     Environment, JOURNALS, PLAN, SCHEMA_VERSION, data, log, trace,
 };
 
+use super::hosts::{Placement, place_nodes};
 use super::options::RunConfig;
-use super::progress::{Progress, ProgressSink};
+use super::progress::{Progress, ProgressSink, RunEvent};
 use crate::engine::cluster::hosts::Hosts;
 use crate::engine::cluster::{Cluster, FileCalls, mount_disks, trace_link};
 use crate::engine::machine::environment;
@@ -322,6 +323,9 @@ pub(super) fn create_folder(
 impl Drop for RunContext {
     fn drop(&mut self) {
         self.cluster.abort();
+        for warning in self.cluster.hosts().cleanup_warnings() {
+            self.progress.report(RunEvent::Notice(&warning));
+        }
     }
 }
 
@@ -345,10 +349,8 @@ impl RunContext {
         let origin_ns = monotonic_ns();
         let target = config.target.clone();
         let profile = target.profile();
-        let reservation = reserve(config, &profile)?;
-        let mut places =
-            (1..=plan.nodes).map(|it| (it, profile.node_address(&reservation, it))).collect();
-        let hosts = super::hosts::connect(config, &mut places)?;
+        let Placement { reservation, nodes: places, hosts } =
+            place_nodes(config, || reserve(config, &profile))?;
         let (held, folder) = match folder {
             Some(folder) => (None, folder),
             None => create_folder(config, started)?,

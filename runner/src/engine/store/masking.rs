@@ -14,6 +14,7 @@ use whitewater_checker::internal::secrets;
 use whitewater_checker::store::run_folder::{DATA, LOGS, SERVER_OUTPUT};
 
 use super::RunFolder;
+use super::removal::MountPoints;
 use crate::engine::node::open_log;
 
 const PIECE_BYTES: u64 = 1 << 20;
@@ -41,20 +42,32 @@ pub(crate) fn mask_data(folder: &RunFolder, warn: impl Fn(&str)) {
     mask_tree(&folder.join(DATA), Content::Data, &warn);
 }
 
-fn mask_tree(path: &Path, content: Content, warn: &dyn Fn(&str)) {
-    // A symbolic link may lead to a user's own file, so it is not followed.
+fn mask_tree(top: &Path, content: Content, warn: &dyn Fn(&str)) {
+    match MountPoints::find(top) {
+        Ok(mounts) => mask_path(top, content, &mounts, warn),
+        Err(error) => warn(&warning(top, &error)),
+    }
+}
+
+fn mask_path(path: &Path, content: Content, mounts: &MountPoints, warn: &dyn Fn(&str)) {
+    // A symbolic link or a mount point may lead to a user's own file, so it is not followed.
     let result = path.symlink_metadata().and_then(|metadata| match metadata.file_type() {
+        _ if mounts.contains(path) => Err(io::Error::other("it is a mount point")),
         kind if kind.is_dir() => fs::read_dir(path)?
-            .try_for_each(|entry| entry.map(|it| mask_tree(&it.path(), content, warn))),
+            .try_for_each(|entry| entry.map(|it| mask_path(&it.path(), content, mounts, warn))),
         kind if kind.is_file() => mask_file(path, &metadata, content),
         _ => Ok(()),
     });
     if let Some(error) = result.err().filter(|it| it.kind() != io::ErrorKind::NotFound) {
-        warn(&format!(
-            "warning: could not remove secrets from {}: {error}; check it before you share this run",
-            path.display()
-        ));
+        warn(&warning(path, &error));
     }
+}
+
+fn warning(path: &Path, error: &io::Error) -> String {
+    let path = path.display();
+    format!(
+        "warning: could not remove secrets from {path}: {error}; check it before you share this run"
+    )
 }
 
 fn mask_file(path: &Path, metadata: &Metadata, content: Content) -> io::Result<()> {

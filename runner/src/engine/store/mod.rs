@@ -5,6 +5,7 @@
 //! `last-failed` point to the newest run and the newest violation.
 
 pub(crate) mod masking;
+pub(crate) mod removal;
 pub(crate) mod retention;
 
 use std::fs::{self, File, TryLockError};
@@ -25,6 +26,7 @@ use whitewater_checker::store::run_folder::{
 };
 
 use crate::engine::node::node_name;
+use removal::{MountPoints, remove_tree};
 use whitewater_processes::SetupError;
 
 /// The suffix of a run folder that is being removed.
@@ -168,8 +170,9 @@ impl Store {
         if matches!(claimed.try_lock(), Err(TryLockError::WouldBlock)) {
             return Ok(false);
         }
+        MountPoints::find(&folder.path).and_then(|it| it.ensure_none()).with_context(context)?;
         let gone = self.root.join(format!(".{}{REMOVED}", folder.id));
-        let removed = fs::rename(&folder.path, &gone).and_then(|()| fs::remove_dir_all(&gone));
+        let removed = fs::rename(&folder.path, &gone).and_then(|()| remove_tree(&gone));
         removed.with_context(context).map(|()| true)
     }
 
@@ -180,7 +183,7 @@ impl Store {
             let id = name.strip_prefix('.').and_then(|name| name.strip_suffix(REMOVED));
             let was_run = id.map(|id| RunFolder { id: id.to_owned(), path: entry.path() });
             if was_run.is_some_and(|run| run.started().is_some()) {
-                let _ = fs::remove_dir_all(entry.path());
+                let _ = remove_tree(&entry.path());
             }
         }
     }
@@ -204,7 +207,7 @@ impl Store {
         }
         let moved =
             if is_run(link_path) && self.list()?.iter().any(|run| is_copy(link_path, &run.path)) {
-                fs::remove_dir_all(link_path)
+                remove_tree(link_path)
             } else if let Some(own) = self.proper_path(link_path).filter(|own| !own.exists()) {
                 fs::rename(link_path, own)
             } else {
@@ -539,5 +542,56 @@ mod tests {
         assert_eq!(failed().as_ref(), Some(&runs[0].id));
         check_as(&runs[0], Verdict::Undecided);
         assert_eq!(failed(), None);
+    }
+
+    /// Runs the calling test again in a mount namespace of its own, and returns whether this is that second run.
+    fn is_in_own_namespace() -> bool {
+        const INSIDE: &str = "WHITEWATER_TEST_HAS_MOUNT_NAMESPACE";
+        if std::env::var_os(INSIDE).is_some() {
+            return true;
+        }
+        let unshare = || {
+            let mut command = std::process::Command::new("unshare");
+            command.args(["--map-root-user", "--mount"]).env(INSIDE, "1");
+            command
+        };
+        if !unshare().arg("true").output().is_ok_and(|it| it.status.success()) {
+            eprintln!("skipped: the tests of mount points need user namespaces");
+            return false;
+        }
+        let (program, test) = (std::env::current_exe().unwrap(), std::thread::current());
+        let output =
+            unshare().arg(program).args(["--exact", test.name().unwrap()]).output().unwrap();
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(printed.contains("ok. 1 passed"), "{printed}");
+        false
+    }
+
+    #[test]
+    fn nothing_behind_a_mount_point_is_removed_or_changed() {
+        const KEY: &str = "-----BEGIN EC PRIVATE KEY-----\nAbc+\n-----END EC PRIVATE KEY-----\n";
+        if !is_in_own_namespace() {
+            return;
+        }
+        let (store, top) = store();
+        let run = store.create(Timestamp::UNIX_EPOCH, 1).unwrap();
+        let (volume, node) = (top.path().join("volume"), run.join("data/n1"));
+        let (disk, own) = (node.join("a disk"), node.join("own"));
+        [&volume, &disk, &own].iter().for_each(|it| fs::create_dir_all(it).unwrap());
+        // Masking would overwrite this file, and trimming would rename it.
+        fs::write(volume.join("a:key"), KEY).unwrap();
+        let (flags, none) = (nix::mount::MsFlags::MS_BIND, None::<&str>);
+        nix::mount::mount(Some(&volume), &disk, none, flags, none).unwrap();
+
+        masking::mask_data(&run, |_| {});
+        retention::trim_data(&run, |warning| panic!("{warning}"));
+        let refused = [removal::empty_folder(&node), removal::empty_folder(&disk)];
+        assert!(store.remove(&run).is_err() && own.exists());
+        for result in refused.into_iter().chain([removal::remove_tree(&run.path)]) {
+            assert!(result.unwrap_err().to_string().contains("data/n1/a disk, and"));
+        }
+        assert_eq!(fs::read_to_string(volume.join("a:key")).unwrap(), KEY);
+        assert!(!own.exists());
+        nix::mount::umount(&disk).unwrap();
     }
 }

@@ -16,6 +16,7 @@ use nix::fcntl::{FallocateFlags, fallocate};
 use whitewater_checker::store::run_folder::{DATA, DATA_LEFT_OUT, compress, write_whole};
 
 use crate::engine::store::RunFolder;
+use crate::engine::store::removal::MountPoints;
 
 const DATA_BYTES_MAX: u64 = 64 << 20;
 
@@ -46,7 +47,8 @@ type Kept = (SystemTime, PathBuf, u64);
 
 fn shrink_data(folder: &RunFolder, bytes_max: u64) -> io::Result<()> {
     let mut files: Vec<Kept> = Vec::new();
-    collect(&folder.join(DATA), &mut files)?;
+    let data = folder.join(DATA);
+    collect(&data, &MountPoints::find(&data)?, &mut files)?;
     files.sort();
     let mut all: u64 = files.iter().map(|(.., bytes)| bytes).sum();
     let is_too_much = |(.., bytes): &Kept| {
@@ -72,8 +74,11 @@ fn shrink_data(folder: &RunFolder, bytes_max: u64) -> io::Result<()> {
     left_out.iter().try_for_each(|(_, path, _)| fs::remove_file(path))
 }
 
-/// Collects the files under a folder and makes them sparse. Does not follow links.
-fn collect(folder: &Path, files: &mut Vec<Kept>) -> io::Result<()> {
+/// Collects the files under a folder and makes them sparse. Does not follow links or cross mount points.
+fn collect(folder: &Path, mounts: &MountPoints, files: &mut Vec<Kept>) -> io::Result<()> {
+    if mounts.contains(folder) {
+        return Ok(());
+    }
     // Read all entries first, or a renamed one could be visited twice.
     let entries: Vec<_> = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -81,9 +86,10 @@ fn collect(folder: &Path, files: &mut Vec<Kept>) -> io::Result<()> {
     };
     for entry in entries {
         let (path, kind) = entry.and_then(|entry| Ok((entry.path(), entry.file_type()?)))?;
-        let path = renamed(path)?;
-        if kind.is_dir() {
-            collect(&path, files)?;
+        // A new name would hide the mount points below a folder.
+        let path = if mounts.has_any_in(&path) { path } else { renamed(path)? };
+        if kind.is_dir() || mounts.contains(&path) {
+            collect(&path, mounts, files)?;
         } else if !kind.is_file() && !kind.is_symlink() {
             // A leftover socket or pipe has no content and cannot be archived.
             fs::remove_file(&path)?;

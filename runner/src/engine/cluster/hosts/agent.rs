@@ -8,6 +8,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
@@ -15,19 +16,23 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use tokio::runtime::Runtime;
+use whitewater_processes::internal::lock_port;
 use whitewater_processes::{Spawner, listeners};
 use whitewater_target::internal::run_command;
 
-use super::super::{locked, power};
+use super::super::locked;
 use super::copy::{files_below, is_below};
 use super::firewall::Firewall;
 use super::followed::Followed;
 use super::protocol::{
-    self, Command, GREETING, Outcome, PIECE_BYTES, REQUEST_WITHIN, Reply, Request,
+    self, Command, GREETING, LEFT_BEHIND, Outcome, PIECE_BYTES, REQUEST_WITHIN, Reply, Request,
 };
+use crate::engine::store::removal::{MountPoints, empty_folder, remove_tree};
 
 /// The time for the commands that end custom faults. With [`REQUEST_WITHIN`], it leaves time to clean up within 30 s.
 const UNDO_WITHIN: Duration = Duration::from_secs(5);
+/// The time in which the processes of an agent that has ended are normally gone.
+const KILLED_WITHIN: Duration = Duration::from_secs(2);
 
 /// Serves the runner until it is gone. All files are in `folder`, and `waited_us` reads the host's CPU pressure.
 pub(crate) fn serve(
@@ -48,6 +53,7 @@ pub(crate) fn serve(
         processes: BTreeMap::new(),
         firewall: None,
         address: None,
+        port_locks: Vec::new(),
         listeners: Vec::new(),
     };
     let (heartbeat, heartbeats) = mpsc::channel();
@@ -68,6 +74,17 @@ pub(crate) fn serve(
         Some(mpsc::RecvTimeoutError::Disconnected) => worker.join().unwrap_or(Ok(())),
         _ => Err(io::Error::other("the runner has stopped sending requests")),
     }
+}
+
+/// Deletes the folder of an agent that has ended, and reports to the runner if something remains.
+pub(crate) fn clean_up(folder: &Path, mut output: impl Write) -> io::Result<()> {
+    let removed = remove_tree(folder).or_else(|_| {
+        MountPoints::find(folder)?.ensure_none()?;
+        // A node that is still being killed may have created another file.
+        thread::sleep(KILLED_WITHIN);
+        remove_tree(folder)
+    });
+    removed.or_else(|error| writeln!(output, "{LEFT_BEHIND}{error}"))
 }
 
 /// The commands of admin requests, custom faults and polls.
@@ -103,6 +120,8 @@ struct Agent {
     firewall: Option<Firewall>,
     /// The node's address for clients.
     address: Option<SocketAddr>,
+    /// A check alone would let another run take the ports while the node is down.
+    port_locks: Vec<UnixDatagram>,
     /// All listeners of the host, as of the last reply.
     listeners: Vec<SocketAddr>,
 }
@@ -142,19 +161,18 @@ impl Agent {
     ) -> io::Result<()> {
         match request {
             Request::Poll => {}
-            Request::Claim(addresses) => {
-                self.address = addresses.first().copied();
-                for address in addresses {
-                    TcpListener::bind(address)
-                        .map_err(|it| io::Error::other(format!("{address}: {it}")))?;
-                }
+            Request::Claim { addresses, needs_locks } => {
+                let claimed = self.claim(&addresses, needs_locks);
+                claimed.inspect_err(|it| {
+                    reply.is_port_taken = it.kind() == io::ErrorKind::AddrInUse
+                })?;
             }
             Request::CreateTable(table) => self.firewall = Some(Firewall::create(table)?),
             Request::Filter(filter) => {
                 self.firewall.as_mut().ok_or(io::ErrorKind::NotFound)?.set(filter)?
             }
             Request::CreateFolder(path) => fs::create_dir_all(self.own(&path)?)?,
-            Request::EmptyFolder(path) => power::empty(self.own(&path)?)?,
+            Request::EmptyFolder(path) => empty_folder(self.own(&path)?)?,
             Request::Append { path, mode } => {
                 let file =
                     OpenOptions::new().append(true).create(true).mode(mode).open(self.own(&path)?);
@@ -183,6 +201,19 @@ impl Agent {
                 drop(locked(&self.commands.undo).insert(fault, command))
             }
             Request::SetUndo(fault, None) => drop(locked(&self.commands.undo).remove(&fault)),
+        }
+        Ok(())
+    }
+
+    fn claim(&mut self, addresses: &[SocketAddr], needs_locks: bool) -> io::Result<()> {
+        self.address = addresses.first().copied();
+        self.port_locks.clear();
+        for address in addresses {
+            let named = |it: io::Error| io::Error::new(it.kind(), format!("{address}: {it}"));
+            if needs_locks {
+                self.port_locks.push(lock_port(address.port()).map_err(named)?);
+            }
+            TcpListener::bind(address).map_err(named)?;
         }
         Ok(())
     }

@@ -6,16 +6,20 @@
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
-use std::process::{Child, ChildStdin, ChildStdout, Stdio};
+use std::path::{self, PathBuf};
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use whitewater_processes::{HELPER_NAME, OWN_PROGRAM, helper_command};
+use whitewater_processes::{HELPER_NAME, OWN_PROGRAM};
 
-use super::protocol::{self, GREETING, REQUEST_WITHIN, Reply, Request, Table};
+use super::protocol::{self, GREETING, LEFT_BEHIND, REQUEST_WITHIN, Reply, Request, Table};
 
 /// The line with which the shell asks for the next piece of the executable. It may read ahead in its input, so
 /// nothing can be sent before that.
 const NEXT: &str = "whitewater: next piece";
+/// The shell's only line if it finds itself on a terminal.
+const TERMINAL: &str = "whitewater: terminal";
+/// The shell's last line. The command may keep its output open for longer.
+const DONE: &str = "whitewater: done";
 const PIECE_BYTES: u64 = 4 << 20;
 /// The most that a login script may print before the agent starts.
 const BANNER_BYTES_MAX: u64 = 1 << 20;
@@ -38,14 +42,20 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Starts the command, which gets SIGTERM when the calling thread ends.
+    /// Starts the command. It is not tied to this process, because it may carry other sessions than ours. If this
+    /// process dies, the command's input closes, and that ends our session.
     pub(super) fn open(login: &Login, errors: File) -> io::Result<(Self, Child)> {
-        let mut command = helper_command("exec-node");
-        command.args(["--parent", &std::process::id().to_string(), "--gently", "--"]);
+        let (program, arguments) =
+            login.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+        let mut command = match program.contains('/') {
+            true => Command::new(path::absolute(login.here.join(program))?),
+            false => Command::new(program),
+        };
+        command.args(own_options(program)).args(arguments).arg("sh");
         // In its own group it does not get a Ctrl-C, after which the run still needs it.
-        command.args(&login.command).arg("sh").current_dir(&login.here).process_group(0);
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn()?;
+        command.current_dir(&login.here).process_group(0);
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn();
+        let mut child = child.map_err(|error| io::Error::other(format!("`{program}`: {error}")))?;
         let (input, output) = child.stdin.take().zip(child.stdout.take()).expect("both are pipes");
         Ok((Self { input, output: BufReader::new(output) }, child))
     }
@@ -60,6 +70,12 @@ impl Connection {
                 NEXT => {
                     on_progress();
                     io::copy(&mut (&executable).take(PIECE_BYTES), &mut self.input)?;
+                }
+                other if shows_terminal(other) => {
+                    return Err(io::Error::other(
+                        "the session has a terminal, which would change the data; remove -t from \
+                         `command`, or pass -T to ssh",
+                    ));
                 }
                 other if other.starts_with("whitewater agent ") => {
                     return Err(io::Error::other(format!(
@@ -81,14 +97,35 @@ impl Connection {
         protocol::receive(&mut self.output)
     }
 
-    /// Asks the agent to end, and waits until the host has cleaned up.
-    pub(super) fn close(mut self) {
+    /// Asks the agent to end, and waits until the host has cleaned up. Returns why something remains there.
+    pub(super) fn close(self) -> Option<String> {
         drop(self.input);
-        let _ = io::copy(&mut self.output, &mut io::sink());
+        let lines = self.output.split(b'\n').map_while(Result::ok);
+        let lines = lines.map(|it| String::from_utf8_lossy(&it).into_owned());
+        let left = lines.take_while(|it| it != DONE);
+        left.filter_map(|it| it.strip_prefix(LEFT_BEHIND).map(str::to_owned)).last()
     }
 }
 
+/// The options that override the user's configuration of `ssh`: no terminal, and never the master of a shared
+/// connection, whose other sessions would depend on this run. An existing master is still used. A script may expect the
+/// host as its first argument, so it gets none.
+fn own_options(program: &str) -> &'static [&'static str] {
+    match program {
+        "ssh" | "/usr/bin/ssh" => &["-T", "-o", "ControlMaster=no"],
+        _ => &[],
+    }
+}
+
+/// A terminal on the way to the host, which the shell cannot see, ends each line with a carriage return.
+fn shows_terminal(line: &str) -> bool {
+    line == TERMINAL
+        || line.ends_with('\r') && [TERMINAL, NEXT, GREETING].contains(&line.trim_end())
+}
+
 /// The shell outlives the agent, so it cleans up even after a crash. It deletes the folder only if it has created it.
+/// Only our own executable deletes recursively, because `rm` would cross mount points. If that cannot run, neither did
+/// the agent, and the folder holds nothing else.
 /// The braces make it read the whole script before it runs any of it. The agent inherits that SIGPIPE is
 /// ignored, so it can still end the faults after a write to a closed connection.
 fn script(login: &Login, bytes: u64) -> String {
@@ -112,10 +149,12 @@ fn script(login: &Login, bytes: u64) -> String {
     };
     format!(
         "{{ trap : HUP INT TERM; trap '' PIPE; PATH=$PATH:/usr/sbin:/sbin; echo\n\
+         if [ -t 0 ] || [ -t 1 ]; then echo '{TERMINAL}'; exit; fi\n\
          mkdir -m 700 {folder} || exit\n\
          (cd {folder} || exit\n{install} && exec ./{HELPER_NAME} host-agent {folder})\n\
          {nft} delete table inet {table} >/dev/null 2>&1\n\
-         rm -rf {folder} 2>/dev/null || {{ sleep 2; chmod -R u+rwX {folder}; rm -rf {folder}; }}\n\
+         {{ {folder}/{HELPER_NAME} host-cleanup {folder} </dev/null\n\
+         rm -f {folder}/{HELPER_NAME}; rmdir {folder}; echo '{DONE}'; }} 2>/dev/null\n\
          exit; }}\n",
         table = login.table.name
     )
@@ -130,11 +169,15 @@ fn quote(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn start_and_close(folder: PathBuf) -> io::Result<()> {
+    fn login(folder: PathBuf) -> Login {
         let table = Table { nft: vec!["true".into()], name: "t".into(), node: 1, peers: [].into() };
-        let installed_agent = Some(std::env::current_exe()?.display().to_string());
+        let installed_agent = Some(std::env::current_exe().unwrap().display().to_string());
         let here = folder.parent().unwrap().to_owned();
-        let login = Login { command: vec!["env".into()], here, folder, installed_agent, table };
+        Login { command: vec!["env".into()], here, folder, installed_agent, table }
+    }
+
+    fn start_and_close(folder: PathBuf) -> io::Result<()> {
+        let login = login(folder);
         let (mut connection, mut child) = Connection::open(&login, tempfile::tempfile()?)?;
         let started = connection.start_agent(&login, || {});
         if started.is_ok() {
@@ -143,7 +186,7 @@ mod tests {
                 assert!(connection.exchange(&Request::EmptyFolder(path), &[])?.0.error.is_some());
             }
         }
-        connection.close();
+        assert_eq!(connection.close(), None);
         child.wait().and(started)
     }
 
@@ -156,5 +199,33 @@ mod tests {
         start_and_close(existing.clone()).unwrap_err();
         let left = Vec::from_iter(fs::read_dir(top.path()).unwrap().map(|it| it.unwrap().path()));
         assert_eq!(left, [existing]);
+    }
+
+    #[test]
+    fn a_port_belongs_to_one_agent_until_that_ends() {
+        let top = tempfile::tempdir().unwrap();
+        let [mut first, mut second] = ["first", "second"].map(|name| {
+            let login = login(top.path().join(name));
+            let mut opened = Connection::open(&login, tempfile::tempfile().unwrap()).unwrap();
+            opened.0.start_agent(&login, || {}).unwrap();
+            opened
+        });
+        // No node listens, as while it starts or is killed.
+        let address = std::net::TcpListener::bind("127.0.9.9:0").unwrap().local_addr().unwrap();
+        let is_taken = |connection: &mut Connection| {
+            let claim = Request::Claim { addresses: vec![address], needs_locks: true };
+            connection.exchange(&claim, &[]).unwrap().0.is_port_taken
+        };
+        assert!(!is_taken(&mut first.0) && is_taken(&mut second.0));
+        first.0.close();
+        assert!(!is_taken(&mut second.0));
+        second.0.close();
+        assert!(first.1.wait().unwrap().success() && second.1.wait().unwrap().success());
+    }
+
+    #[test]
+    fn a_terminal_is_not_taken_for_another_version() {
+        assert!(shows_terminal(&format!("{GREETING}\r")) && shows_terminal(TERMINAL));
+        assert!(!shows_terminal("Welcome\r") && !shows_terminal(GREETING));
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use nix::sys::signal::Signal;
+use whitewater_processes::internal::survivor;
 use whitewater_processes::{Child, Launch, Spawner, listening_in};
 
 use super::super::lines::{FILE_BYTES_MAX, Jump, LineReader, bound};
@@ -59,6 +60,7 @@ impl Followed {
             self.status.state = self.child.state();
             self.stopped_at = (self.status.state == Some('T')).then(Instant::now);
         }
+        self.status.survivor = survivor(&self.child);
         if have_listeners_changed {
             self.status.listening = listening_in(self.child.pid()).unwrap_or_default();
         }

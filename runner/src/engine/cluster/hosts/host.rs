@@ -32,7 +32,7 @@ type Call = Option<(Request, Vec<u8>, mpsc::Sender<Response>)>;
 pub(super) type ReplyObserver = Box<dyn FnMut(&Reply) + Send>;
 
 pub(in crate::engine::cluster) struct Host {
-    pub(super) name: String,
+    pub(in crate::engine::cluster) name: String,
     pub(super) login: Login,
     calls: mpsc::Sender<Call>,
     /// The user's command, and its stderr.
@@ -41,6 +41,8 @@ pub(in crate::engine::cluster) struct Host {
     /// The host is lost if it has not replied by then.
     deadline: Mutex<Instant>,
     loss: OnceLock<String>,
+    /// Why the cleanup has left something on the host.
+    pub(super) left_behind: Mutex<Option<String>>,
     ids: AtomicU64,
     pub(super) processes: Mutex<BTreeMap<u64, Arc<Mirror>>>,
     pub(super) commands: Mutex<BTreeMap<u64, oneshot::Sender<Outcome>>>,
@@ -63,6 +65,7 @@ impl Host {
             errors: NamedTempFile::new()?,
             deadline: Mutex::new(Instant::now() + LOGIN_WITHIN),
             loss: OnceLock::new(),
+            left_behind: Mutex::default(),
             ids: AtomicU64::default(),
             processes: Mutex::default(),
             commands: Mutex::default(),
@@ -101,7 +104,7 @@ impl Host {
                 let _ = caller.send((reply, rest));
             }
         }
-        connection.close();
+        *locked(&self.left_behind) = connection.close();
         Ok(())
     }
 
@@ -125,6 +128,14 @@ impl Host {
 
     /// Blocks until the host has executed a request, or is lost.
     pub(super) fn call(&self, request: Request, payload: Vec<u8>) -> io::Result<Response> {
+        match self.exchange(request, payload)? {
+            (Reply { error: Some(error), .. }, _) => Err(io::Error::other(error)),
+            response => Ok(response),
+        }
+    }
+
+    /// Like [`Self::call`], but also returns the reply to a request that has failed.
+    pub(super) fn exchange(&self, request: Request, payload: Vec<u8>) -> io::Result<Response> {
         let (caller, response) = mpsc::channel();
         let _ = self.calls.send(Some((request, payload, caller.clone())));
         block_in_place(|| {
@@ -132,12 +143,8 @@ impl Host {
                 if let Some(reason) = self.loss() {
                     return Err(io::Error::other(reason));
                 }
-                match response.recv_timeout(POLL) {
-                    Ok((Reply { error: Some(error), .. }, _)) => {
-                        return Err(io::Error::other(error));
-                    }
-                    Ok(response) => return Ok(response),
-                    Err(_) => {}
+                if let Ok(response) = response.recv_timeout(POLL) {
+                    return Ok(response);
                 }
             }
         })
@@ -170,23 +177,19 @@ impl Host {
     /// Why the host can no longer be controlled. Its own thread may be blocked, so the callers watch the deadline.
     pub(super) fn loss(&self) -> Option<&str> {
         if self.loss.get().is_none() && Instant::now() > *locked(&self.deadline) {
+            let command = locked(&self.command).take();
             self.give_up(format!("it did not respond in time{}", self.last_error()));
+            command.into_iter().for_each(terminate);
         }
         self.loss.get().map(String::as_str)
     }
 
-    /// Ends the connection for good. The host then cleans up by itself.
+    /// Ends the session for good. The host then cleans up by itself. The command gets no signal, because it may carry
+    /// other sessions. It ends once the host's thread has closed its input.
     pub(super) fn give_up(&self, reason: String) {
         let _ = self.loss.set(reason);
         locked(&self.commands).clear();
-        let Some(mut command) = locked(&self.command).take() else { return };
-        if matches!(command.try_wait(), Ok(None)) {
-            // A command that asks for a password is stopped, because it is not in the terminal's foreground.
-            for signal in [Signal::SIGTERM, Signal::SIGCONT] {
-                let _ = kill(Pid::from_raw(command.id().cast_signed()), signal);
-            }
-            let _ = thread::Builder::new().spawn(move || command.wait());
-        }
+        locked(&self.command).take().into_iter().for_each(reap);
     }
 
     /// Asks the host to clean up. It counts as lost once it has done so.
@@ -212,4 +215,21 @@ impl Host {
         let line = last_words::last_line(self.errors.path());
         line.map(|line| format!(" and printed “{}”", line.trim())).unwrap_or_default()
     }
+}
+
+/// Ends a command that hangs, which releases the host's thread.
+fn terminate(mut command: Child) {
+    // The id of a command that has been reaped may belong to another process by now.
+    if !matches!(command.try_wait(), Ok(None)) {
+        return;
+    }
+    // A command that asks for a password is stopped, because it is not in the terminal's foreground.
+    for signal in [Signal::SIGTERM, Signal::SIGCONT] {
+        let _ = kill(Pid::from_raw(command.id().cast_signed()), signal);
+    }
+    reap(command);
+}
+
+fn reap(mut command: Child) {
+    let _ = thread::Builder::new().spawn(move || command.wait());
 }

@@ -52,7 +52,7 @@ pub(crate) enum HostError {
     #[error(
         "{name} cannot listen on {error}; check that this is its own address, or choose another --port"
     )]
-    Address { name: String, error: io::Error },
+    Address { name: String, error: String, is_port_taken: bool },
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -61,6 +61,7 @@ pub(crate) enum HostError {
 #[derive(Default)]
 pub(crate) struct Hosts {
     hosts: BTreeMap<u32, Arc<Host>>,
+    addresses: BTreeMap<u32, IpAddr>,
     /// The declared ports of each node.
     ports: BTreeMap<u32, BTreeSet<u16>>,
     /// The rules that each host has.
@@ -70,24 +71,24 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Connects to one host for each node, and gives the node that host's address. `here` is the target file's folder.
+    /// Connects to one host for each node. `here` is the target file's folder.
     pub(crate) fn connect(
         section: &HostsSection,
         here: &Path,
-        nodes: &mut BTreeMap<u32, NodeAddress>,
+        nodes: u32,
     ) -> Result<Self, HostError> {
         let mut addresses = BTreeMap::new();
-        for ((number, node), entry) in nodes.iter_mut().zip(&section.list) {
-            node.host = resolve(entry)?;
-            if addresses.values().any(|it| *it == node.host) {
-                return Err(HostError::Repeated(node.host));
+        for (node, entry) in (1..=nodes).zip(&section.list) {
+            let address = resolve(entry)?;
+            if addresses.values().any(|it| *it == address) {
+                return Err(HostError::Repeated(address));
             }
-            addresses.insert(*number, node.host);
+            addresses.insert(node, address);
         }
         // Several runs, also from other machines, may share a host.
         let run = RandomState::new().hash_one(std::process::id()) as u32;
         let mut all = Self::default();
-        for ((&node, address), entry) in nodes.iter().zip(&section.list) {
+        for (node, entry) in (1..=nodes).zip(&section.list) {
             let name = format!("whitewater-{run:08x}-{}", node_name(node));
             let mut peers = addresses.clone();
             peers.remove(&node);
@@ -99,17 +100,40 @@ impl Hosts {
                 table: Table { nft: section.nft.clone(), name, node, peers },
             };
             all.hosts.insert(node, Host::connect(&entry.name, login)?);
-            all.ports.insert(node, address.ports.iter().map(|(_, port)| *port).collect());
         }
-        all.on_each(|node, host| prepare(host, section, &nodes[&node]))
-            .into_iter()
-            .collect::<Result<(), _>>()?;
+        all.on_each(|_, host| prepare(host, section)).into_iter().collect::<Result<(), _>>()?;
         all.partition_error = all
             .on_each(|node, host| create_table(host, addresses[&node]))
             .into_iter()
             .flatten()
             .next();
+        all.addresses = addresses;
         Ok(all)
+    }
+
+    /// Gives each node its host's address, and reserves its ports there. With a wrong address or a port that is in
+    /// use, the run's writes would go to someone else's server. After a failure, it can be called with other ports.
+    pub(crate) fn claim(
+        &mut self,
+        nodes: &mut BTreeMap<u32, NodeAddress>,
+    ) -> Result<(), HostError> {
+        // One after the other, so that two runs do not each get a part of the same ports.
+        for (number, node) in nodes {
+            node.host = self.addresses[number];
+            let ports = node.ports.iter().map(|(_, port)| *port);
+            self.ports.insert(*number, ports.clone().collect());
+            let addresses = ports.map(|port| (node.host, port).into()).collect();
+            // On its own machine, the runner holds these locks already.
+            let claim = Request::Claim { addresses, needs_locks: !is_own_address(node.host) };
+            let host = &self.hosts[number];
+            let name = host.name.clone();
+            let (reply, _) = (host.exchange(claim, Vec::new()))
+                .map_err(|error| HostError::Connect { name: name.clone(), error })?;
+            if let Some(error) = reply.error {
+                return Err(HostError::Address { name, error, is_port_taken: reply.is_port_taken });
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -216,17 +240,6 @@ impl Hosts {
         })
     }
 
-    /// Waits for a [`Self::loss`].
-    pub(crate) async fn lost(&self) -> String {
-        while !self.is_empty() {
-            match self.loss() {
-                Some(reason) => return reason,
-                None => tokio::time::sleep(host::POLL).await,
-            }
-        }
-        std::future::pending().await
-    }
-
     /// Copies the nodes' data into a run folder.
     pub(crate) fn fetch_data(&self, folder: &Path) -> io::Result<()> {
         let fetch = |node, host: &Host| {
@@ -242,6 +255,15 @@ impl Hosts {
         while self.hosts.values().any(|it| it.loss().is_none()) {
             thread::sleep(host::POLL);
         }
+    }
+
+    /// A warning for each host that could not delete the run's folder. Call this after the cluster was aborted.
+    pub(crate) fn cleanup_warnings(&self) -> Vec<String> {
+        let warning = |host: &Arc<Host>| {
+            let (folder, reason) = (host.login.folder.display(), locked(&host.left_behind).take()?);
+            Some(format!("warning: {folder} remains on {}: {reason}", host.name))
+        };
+        self.hosts.values().filter_map(warning).collect()
     }
 
     /// Works on all hosts at the same time.
@@ -324,22 +346,22 @@ fn resolve(entry: &HostEntry) -> Result<IpAddr, HostError> {
     first.map(|it| it.ip()).map_err(|error| HostError::Resolve { host: entry.host.clone(), error })
 }
 
-fn prepare(host: &Host, section: &HostsSection, node: &NodeAddress) -> Result<(), HostError> {
+fn prepare(host: &Host, section: &HostsSection) -> Result<(), HostError> {
     let (name, here) = (&host.name, &host.login.here);
     host.request(Request::Poll)
         .map_err(|error| HostError::Connect { name: name.clone(), error })?;
-    // With a wrong address or a port that is in use, the run's writes would go to someone else's server.
-    let addresses = node.ports.iter().map(|(_, port)| (node.host, *port).into()).collect();
-    host.request(Request::Claim(addresses))
-        .map_err(|error| HostError::Address { name: name.clone(), error })?;
     host.create_folder(&host.copy_path(here))?;
     Ok(section.copy.iter().try_for_each(|path| host.copy(&here.join(path)))?)
+}
+
+fn is_own_address(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_ok()
 }
 
 /// Returns the reason if the host cannot take part in partitions.
 fn create_table(host: &Host, address: IpAddr) -> Option<String> {
     let name = &host.name;
-    if UdpSocket::bind((address, 0)).is_ok() {
+    if is_own_address(address) {
         return Some(format!(
             "{name} is the runner's own machine, so a partition would also cut off the clients; run Whitewater on \
              another machine"

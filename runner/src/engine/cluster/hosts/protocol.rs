@@ -16,6 +16,8 @@ use serde::{Deserialize, Serialize};
 /// An agent's first line. Both sides must be the same version, so the messages need no compatibility.
 pub(super) const GREETING: &str =
     concat!("whitewater agent ", env!("CARGO_PKG_VERSION"), " ", env!("WHITEWATER_COMMIT"));
+/// Starts the line that says why the cleanup has left something on the host.
+pub(super) const LEFT_BEHIND: &str = "whitewater: left behind: ";
 /// The runner gives a host up after this time without a reply.
 pub(super) const REPLY_WITHIN: Duration = Duration::from_secs(10);
 /// An agent cleans up after this time without a request. By then, the runner no longer relies on it.
@@ -28,8 +30,13 @@ const PART_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     Poll,
-    /// Checks that the node can listen on these addresses. The first is the one for clients.
-    Claim(Vec<SocketAddr>),
+    /// Checks that the node can listen on these addresses, and gives up those of an earlier claim.
+    Claim {
+        /// The first is the one for clients.
+        addresses: Vec<SocketAddr>,
+        /// Whether to keep other runs away from the ports until the agent ends.
+        needs_locks: bool,
+    },
     CreateTable(Table),
     Filter(Filter),
     CreateFolder(PathBuf),
@@ -95,6 +102,8 @@ pub(super) type Outcome = Result<(i64, String), (bool, String)>;
 pub(super) struct Reply {
     /// Why the request failed.
     pub(super) error: Option<String>,
+    /// Whether a [`Request::Claim`] failed because another run or program has one of the ports.
+    pub(super) is_port_taken: bool,
     /// The size and the relative path of each file, for [`Request::ListFiles`].
     pub(super) files: Vec<(u64, PathBuf)>,
     pub(super) processes: Vec<ProcessReport>,
@@ -123,6 +132,8 @@ pub(in crate::engine::cluster) struct ProcessStatus {
     pub(in crate::engine::cluster) pid: u32,
     pub(in crate::engine::cluster) state: Option<char>,
     pub(in crate::engine::cluster) listening: Vec<SocketAddr>,
+    /// Describes a process that could not be killed.
+    pub(in crate::engine::cluster) survivor: Option<String>,
 }
 
 /// What has happened to a followed file.

@@ -66,10 +66,12 @@ impl RemoteProcess {
         self.host.request(Request::Signal(self.id, signal as i32)).map(|()| true)
     }
 
+    /// Gives up early if one of its processes could not be killed.
     pub(in crate::engine::cluster) fn wait_exit(&self, within: Duration) -> Option<String> {
         let end = Instant::now() + within;
         block_in_place(|| {
-            while self.exit().is_none() && Instant::now() < end {
+            while self.exit().is_none() && self.status().survivor.is_none() && Instant::now() < end
+            {
                 thread::sleep(POLL);
             }
         });

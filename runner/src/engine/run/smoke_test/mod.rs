@@ -48,7 +48,7 @@ pub(crate) enum SmokeTestError {
     #[error("{0}")]
     Restart(io::Error),
     #[error("{0}")]
-    HostLost(String),
+    ControlLost(String),
     #[error("n{node} did not react to a signal within {} s", within.as_secs())]
     SignalIgnored { node: u32, within: Duration },
 }
@@ -70,7 +70,7 @@ pub(crate) async fn smoke_test(
     let hosts = context.cluster.hosts();
     let tried = tokio::select! {
         biased;
-        reason = hosts.lost() => Err(SmokeTestError::HostLost(reason)),
+        reason = context.cluster.lost_control() => Err(SmokeTestError::ControlLost(reason)),
         tried = test.run() => tried,
     };
     let mut facts = test.facts;
@@ -80,6 +80,9 @@ pub(crate) async fn smoke_test(
     let wait =
         Wait::new(&context, "the nodes to stop".to_owned(), context.profile.manner.stop_within);
     let complaints = wait.during(tear_down(&context, &mut log)).await;
+    // A process that cannot be killed may only show when the nodes are stopped.
+    let tried =
+        context.cluster.control_loss().map_or(tried, |it| Err(SmokeTestError::ControlLost(it)));
     if tried.is_ok() {
         report_shutdown(&mut facts, &log.notes, &pids);
         report_panics(&mut facts, &complaints);
