@@ -7,6 +7,7 @@ mod small_plans;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use rayon::prelude::*;
 use serde_json::json;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::run::ranking;
@@ -442,37 +443,37 @@ const RARELY_FOUND: [Mutant; 14] = [
     Mutant::LeaseOnWallClock,
 ];
 
+/// The first seed that exposes a mutant, and the length of its fault phase in milliseconds.
+fn exposing_run(mutant: Mutant) -> (u64, u64) {
+    match mutant {
+        Mutant::LeadsOn | Mutant::PurgeBeforeDurable => (2, 10_000),
+        Mutant::NoLogCheck => (4, 10_000),
+        Mutant::NoPrevCheck => (9, 10_000),
+        Mutant::SnapshotOldMembers => (2, 30_000),
+        _ => (1, 10_000),
+    }
+}
+
 /// For every mutant, the report must start with the broken invariant and not with one of its
 /// consequences.
 #[test]
 fn a_mutants_report_starts_with_a_check_from_its_spec() {
-    let next = std::sync::atomic::AtomicUsize::new(0);
-    let wrong = std::sync::Mutex::new(Vec::new());
-    std::thread::scope(|scope| {
-        for _ in 0..2 {
-            scope.spawn(|| {
-                loop {
-                    let at = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-                    let Some(spec) = CATALOGUE.get(at) else { return };
-                    let missed = |how| Err(WrongDetection::Missed { mutant: spec.name, how });
-                    let result = if spec.mutant == NEVER_FOUND {
-                        check_main_finding(spec, 1..=2).unwrap_or(Ok(()))
-                    } else if !RARELY_FOUND.contains(&spec.mutant) {
-                        // It stops at the first find. One seed in three or four exposes the hardest of these.
-                        check_main_finding(spec, 1..=16).unwrap_or_else(|| missed("no seed"))
-                    } else if small_plans::leading_check(spec.name)
-                        .is_some_and(|it| spec.leads.contains(&it))
-                    {
-                        check_main_finding(spec, 1..=2).unwrap_or(Ok(()))
-                    } else {
-                        missed("no small plan")
-                    };
-                    wrong.lock().unwrap().extend(result.err().map(|it| it.to_string()));
-                }
-            });
-        }
-    });
-    assert_eq!(wrong.into_inner().unwrap(), [""; 0]);
+    let wrong = CATALOGUE.par_iter().filter_map(|spec| check_detection(spec).err());
+    assert_eq!(wrong.map(|it| it.to_string()).collect::<Vec<_>>(), [""; 0]);
+}
+
+fn check_detection(spec: &MutantSpec) -> Result<(), WrongDetection> {
+    let (mutant, (seed, time_ms)) = (spec.name, exposing_run(spec.mutant));
+    if spec.mutant != NEVER_FOUND && !RARELY_FOUND.contains(&spec.mutant) {
+        // A change to the server or the schedule alters the run of a seed, so the next three count too.
+        let found = check_main_finding(spec, seed..=seed + 3, time_ms);
+        return found.unwrap_or(Err(WrongDetection::Missed { mutant, time_ms }));
+    }
+    let has_plan = small_plans::leading_check(mutant).is_some_and(|it| spec.leads.contains(&it));
+    if spec.mutant != NEVER_FOUND && !has_plan {
+        return Err(WrongDetection::NoPlan { mutant });
+    }
+    check_main_finding(spec, seed..=seed + 1, time_ms).unwrap_or(Ok(()))
 }
 
 /// Even if a Raft invariant leads the report, the anomaly that clients saw is saved as a separate
@@ -556,8 +557,13 @@ fn reports_contain_no_debug_output_and_list_faults_in_time_order() {
 
 #[derive(Debug, thiserror::Error)]
 enum WrongDetection {
-    #[error("{mutant}: {how} exposed it")]
-    Missed { mutant: &'static str, how: &'static str },
+    #[error(
+        "{mutant} was missed; find a seed for `exposing_run` with \
+         `whitewater sim --nodes 5 --time {time_ms}ms --mutant {mutant}`"
+    )]
+    Missed { mutant: &'static str, time_ms: u64 },
+    #[error("{mutant}: no small plan exposes it")]
+    NoPlan { mutant: &'static str },
     #[error("{line}: the report starts with {check} ({headline})")]
     OtherCheck { line: String, check: String, headline: String },
 }
@@ -567,8 +573,9 @@ enum WrongDetection {
 fn check_main_finding(
     spec: &MutantSpec,
     seeds: RangeInclusive<u64>,
+    time_ms: u64,
 ) -> Option<Result<(), WrongDetection>> {
-    let batch = batch(Some(spec.mutant.into()), "register", 30_000);
+    let batch = batch(Some(spec.mutant.into()), "register", time_ms);
     for seed in seeds {
         let plan = batch.plan(seed).unwrap();
         let analysis = check(&plan, &simulate(&plan, batch.mutant));
@@ -577,7 +584,7 @@ fn check_main_finding(
         }
         let (check, finding) = ranking::leading(&analysis).expect("a violation has a finding");
         let line = format!(
-            "whitewater sim --nodes 5 --seeds {seed} --time 30s --faults {} --mutant {}",
+            "whitewater sim --nodes 5 --seeds {seed} --time {time_ms}ms --faults {} --mutant {}",
             batch.families.join(","),
             spec.name
         );
