@@ -217,7 +217,7 @@ assert own.recv(1) == b"p" and own.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPA
 /// Repeats `connect` on a connection that never completes. A blocking call must still honour
 /// signals and its timeout.
 const STALLED: &str = r#"
-import errno, os, signal, socket, struct
+import errno, os, signal, socket, struct, threading, time
 host, port = os.environ["WHITEWATER_TEST_TO"].split(":")
 own = socket.socket()
 own.setblocking(False)
@@ -230,9 +230,17 @@ assert own.connect_ex((host, int(port))) in (errno.EINPROGRESS, errno.EALREADY)
 class Heard(Exception): pass
 def hear(*_): raise Heard
 signal.signal(signal.SIGALRM, hear)
+# An earlier signal would end the call before the supervisor has seen it.
+def interrupt(own, thread):
+    SYN_SENT, deadline = 2, time.monotonic() + 20
+    while own.getsockopt(socket.SOL_TCP, socket.TCP_INFO, 1)[0] != SYN_SENT:
+        if time.monotonic() > deadline: os._exit(1)
+        time.sleep(0.001)
+    signal.pthread_kill(thread, signal.SIGALRM)
+own = socket.socket()
 try:
-    signal.setitimer(signal.ITIMER_REAL, 0.01)
-    socket.socket().connect((host, int(port)))
+    threading.Thread(target=interrupt, args=(own, threading.get_ident())).start()
+    own.connect((host, int(port)))
     raise AssertionError("the connection succeeded")
 except Heard: pass
 "#;
@@ -337,8 +345,7 @@ fn connect_returns_its_usual_results() {
     let (real, (_listener, address, _filler)) = (server(b'r'), full_listener());
     let (status, seen) = Program::start("stalled", real, &[(real, address)]).end();
     assert!(status.success(), "{status}");
-    // The signal can end the third call before the supervisor has seen it.
-    assert!(matches!(seen.len(), 2 | 3), "each socket connects once: {seen:?}");
+    assert_eq!(seen.len(), 3, "each socket connects once: {seen:?}");
 }
 
 #[test]
