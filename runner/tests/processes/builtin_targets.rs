@@ -61,7 +61,6 @@ fn etcd_passes_a_run_with_faults_of_every_default_kind() {
 #[test]
 fn etcd_has_watches_and_leases() {
     let Some(etcd) = installed("WHITEWATER_TEST_ETCD", "etcd", &["--version"]) else { return };
-    let _slots = crate::harness::small_cluster();
     let tried = Bench::new().call(&format!("try etcd --nodes 1{etcd}")).expect(0).stdout;
     assert!(
         tried.contains("ok       --workload watch") && tried.contains("ok       --workload lease"),

@@ -1,9 +1,10 @@
 //! Runs the real binary in a temporary folder, with a deadline on every wait.
 //!
-//! A small cluster needs one core, and a large one two. More clusters than that saturate the cores,
-//! so runs become undecided and the tests end no sooner. File locks enforce this limit across all
-//! test processes.
+//! Clusters in real time mostly wait, so `.cargo/config.toml` runs more tests at once than a small
+//! machine has cores. Too many would saturate the cores, and runs would become undecided. Each
+//! command therefore reserves its share of the CPU, with file locks that all test processes see.
 
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
@@ -20,6 +21,10 @@ use serde_json::Value;
 pub(crate) const WHITEWATER: &str = env!("CARGO_BIN_EXE_whitewater");
 /// Longer than anything in these tests takes on a loaded machine.
 const DEADLINE: Duration = Duration::from_secs(300);
+
+/// A load for tests that are not about the workload. An operation costs milliseconds of CPU time in a
+/// development build, and a run lasts until each kind has succeeded often enough, which is slow for a cas.
+pub(crate) const LIGHT_LOAD: &str = "--workload append --rate 80 --clients 4";
 
 /// A temporary runs directory, removed on drop.
 pub(crate) struct Bench {
@@ -82,14 +87,14 @@ impl Bench {
         command
     }
 
-    /// Runs a command to completion.
+    /// Runs a command to completion, once the machine has room for it.
     pub(crate) fn call(&self, arguments: &str) -> Outcome {
+        let _slots = room_for(arguments);
         finish(self.command(arguments).spawn().unwrap(), arguments)
     }
 
-    /// Calls `whitewater run` once the machine has room for its cluster.
+    /// Calls `whitewater run --json`.
     pub(crate) fn run_decided(&self, arguments: &str) -> Outcome {
-        let _slots = if arguments.contains("--nodes") { small_cluster() } else { large_cluster() };
         self.call(&format!("run --json {arguments}"))
     }
 
@@ -111,6 +116,13 @@ impl Bench {
     /// Returns the process ids of the latest run's live servers.
     pub(crate) fn servers(&self) -> Vec<u32> {
         servers(self.latest().file_name().unwrap().to_str().unwrap())
+    }
+
+    /// Writes a fault program, and returns the flag that selects it.
+    pub(crate) fn faults(&self, program: &str) -> String {
+        let path = self.path("it.faults");
+        fs::write(&path, program).unwrap();
+        format!("--program {}", path.display())
     }
 
     /// Writes an executable shell script.
@@ -220,32 +232,66 @@ pub(crate) fn state(pid: u32) -> Option<char> {
     stat.rsplit_once(')')?.1.trim_start().chars().next()
 }
 
-/// One lock for each core that a test may use, released on drop.
-pub(crate) type Slots = Vec<File>;
+thread_local! {
+    static HAS_SLOTS: Cell<bool> = const { Cell::new(false) };
+}
 
-/// Waits until the machine has room for a cluster of up to three nodes at a low rate.
+/// One lock for each half of a core that a test may use, released on drop. While a thread has some, its
+/// further reservations are empty, so that it cannot wait for itself.
+pub(crate) struct Slots(Vec<File>);
+
+impl Drop for Slots {
+    fn drop(&mut self) {
+        if !self.0.is_empty() {
+            HAS_SLOTS.set(false);
+        }
+    }
+}
+
+/// Waits until the machine has room for up to three nodes in real time, at a low rate.
 pub(crate) fn small_cluster() -> Slots {
     take_slots(1)
 }
 
-/// Waits until the machine has room for five nodes, or for clients without a rate limit.
-pub(crate) fn large_cluster() -> Slots {
+/// Waits until the machine has room for work that never waits, such as a deterministic run.
+pub(crate) fn one_core() -> Slots {
     take_slots(2)
 }
 
+/// Waits until the machine has room for five nodes at a high rate, or for clients without a rate limit.
+pub(crate) fn large_cluster() -> Slots {
+    take_slots(3)
+}
+
+/// Waits until the machine has room for a command. A test that needs more reserves that first.
+pub(crate) fn room_for(arguments: &str) -> Slots {
+    match arguments.split_whitespace().next().unwrap_or_default() {
+        "run" if arguments.contains("--deterministic") => one_core(),
+        "run" | "try" | "doctor" => small_cluster(),
+        "compare" | "nightly" | "replay" | "shrink" | "sim" => one_core(),
+        _ => Slots(Vec::new()),
+    }
+}
+
 fn take_slots(wanted: usize) -> Slots {
-    let all = thread::available_parallelism().map_or(1, usize::from);
+    // A deterministic run starts its test again under the tracer, while the original has the slots.
+    if HAS_SLOTS.get() || whitewater_processes::internal::is_traced() {
+        return Slots(Vec::new());
+    }
+    // The extra slot makes up for those that are idle while the next test waits for more.
+    let all = 2 * thread::available_parallelism().map_or(1, usize::from) + 1;
     // Only one test at a time collects slots, so two cannot each hold a part of what they need.
     let queue = lock("queue");
     queue.lock().unwrap();
     let mut taken = Vec::new();
     within(Duration::from_secs(3_600), "room for a cluster", || {
-        let missing = wanted.min(all) - taken.len();
+        let missing = wanted - taken.len();
         let slots = (0..all).map(|number| lock(&format!("slot-{number}")));
         taken.extend(slots.filter(|slot| slot.try_lock().is_ok()).take(missing));
-        (taken.len() == wanted.min(all)).then_some(())
+        (taken.len() == wanted).then_some(())
     });
-    taken
+    HAS_SLOTS.set(true);
+    Slots(taken)
 }
 
 fn lock(name: &str) -> File {

@@ -77,7 +77,6 @@ fn it_needs_no_script_and_leaves_no_process() {
     }
     let bench = Bench::new();
     let file = target(&bench, ("", ""));
-    let slots = small_cluster();
     let tried = bench.call(&format!("try {file} --nodes 2")).expect(0).stdout;
     for line in
         ["ok       --workload queue", "n2 leader in term 1234567", "ok       a leadership transfer"]
@@ -86,8 +85,6 @@ fn it_needs_no_script_and_leaves_no_process() {
     }
     let run =
         format!("--target {file} --nodes 2 --time 3s --clients 4 --rate 100 --faults transfer");
-    // The run takes its own slot, and would wait forever behind a test that needs this one.
-    drop(slots);
     bench.run_decided(&run).expect(0);
     assert_eq!(bench.record()["settings"]["workload"], "queue");
     assert_eq!(processes(&bench.path("runs").display().to_string()), [0; 0]);
