@@ -44,7 +44,9 @@ fn a_correct_lock_passes_with_a_fault_and_a_check_of_its_own() {
 fn a_lock_that_forgets_its_tokens_fails_the_test_with_an_explanation() {
     let bench = Bench::new();
     let outcome = decided(&bench, || {
-        let test = lock_test(server().env("BUG", "forget-tokens")).time(TIME).faults(["kill"]);
+        // With concurrent clients, a witness could also end in a release or a read.
+        let test = lock_test(server().env("BUG", "forget-tokens")).clients(1).keys(4).rate(100);
+        let test = test.time(Duration::from_secs(1)).program("kill n1 for 100ms then 1s");
         test.seed(5).check("tokens are unique", |calls| {
             let is_same =
                 |a: &Call, b: &Call| a.line < b.line && (&a.key, &a.output) == (&b.key, &b.output);
@@ -63,7 +65,6 @@ fn a_lock_that_forgets_its_tokens_fails_the_test_with_an_explanation() {
     let message = panic.downcast_ref::<String>().unwrap();
     for part in [
         "VIOLATION",
-        // The witness can end in a grant or in a refusal.
         "Acquire { owner:",
         "A token was reused.",
         "report.html",
