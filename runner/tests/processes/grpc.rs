@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::harness::{Bench, WHITEWATER, small_cluster};
+use crate::harness::{Bench, WHITEWATER};
+use crate::mutants::{FEW_KEYS, STALE_LEADER};
 
 const NODES: &str = r#"
 ports = ["grpc"]
@@ -49,20 +50,13 @@ pub(crate) fn target(bench: &Bench, sections: &str) -> String {
 fn a_correct_server_passes_and_a_stale_read_is_found() {
     let bench = Bench::new();
     let target = target(&bench, CLIENT);
-    let slot = small_cluster();
     let tried = bench.call(&format!("try {target}")).expect(0);
     assert!(tried.stdout.contains("interpreted as “retry at n"), "{tried:?}");
-    drop(slot);
-    let flags =
-        format!("--target {target} --nodes 3 --seed 1 --time 10s --rate 200 --faults partition");
+    let flags = format!("--target {target} --nodes 3 {FEW_KEYS} {}", bench.faults(STALE_LEADER));
     bench.run_decided(&flags).expect(0);
     let found =
         bench.run_decided(&format!("{flags} --server-arg=--mutant=leader-local-read")).expect(1);
-    // If no other client has read the newer value, the same bug looks like a lost write.
-    assert!(
-        bench.record()["signature"].as_str().unwrap().starts_with("linearizability/"),
-        "{found:?}"
-    );
+    assert_eq!(bench.record()["signature"], "linearizability/stale-read", "{found:?}");
 }
 
 #[test]

@@ -7,9 +7,8 @@ use std::process::{Child, Command, Stdio};
 use nix::sys::signal::Signal;
 
 use crate::grpc::{CLIENT, target};
-use crate::harness::{
-    Bench, Outcome, Slots, WHITEWATER, finish, large_cluster, lines, signal, until,
-};
+use crate::harness::{Bench, Outcome, Slots, WHITEWATER, finish, lines, one_core, signal, until};
+use crate::mutants::{FEW_KEYS, STALE_LEADER};
 
 const HOSTS: &str = r#"
 [hosts]
@@ -36,7 +35,7 @@ impl Site {
             eprintln!("skipped: the tests of other hosts need root, ssh, sshd, ip and nft");
             return None;
         }
-        let (_slots, bench) = (large_cluster(), Bench::new());
+        let (_slots, bench) = (one_core(), Bench::new());
         let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hosts/up.sh"));
         command.arg(bench.path("")).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut site = Self { bench, script: command.spawn().unwrap(), _slots };
@@ -123,14 +122,10 @@ fn etcd_survives_every_family_that_works_on_hosts() {
 fn a_stale_read_behind_a_firewall_is_found_and_the_data_is_fetched() {
     let Some(site) = Site::start() else { return };
     site.call("try t.toml").expect(0);
-    let flags =
-        "--seed 1 --time 15s --rate 200 --faults partition --server-arg=--mutant=leader-local-read";
+    let faults = site.bench.faults(STALE_LEADER);
+    let flags = format!("{FEW_KEYS} {faults} --server-arg=--mutant=leader-local-read");
     let found = site.call(&format!("run --target t.toml {flags}")).expect(1);
-    // If no other client has read the newer value, the same bug looks like a lost write.
-    assert!(
-        site.bench.record()["signature"].as_str().unwrap().starts_with("linearizability/"),
-        "{found:?}"
-    );
+    assert_eq!(site.bench.record()["signature"], "linearizability/stale-read", "{found:?}");
     assert!(fs::read_dir(site.bench.latest().join("data/n3")).unwrap().next().is_some());
     assert_eq!(site.traces(), "");
 }

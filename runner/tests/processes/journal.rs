@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::harness::Bench;
+use crate::harness::{Bench, LIGHT_LOAD};
 use crate::run::{a_missed_objective_leaves_the_verdict, dials, tier};
 
 /// Returns the named check from the latest run's record.
@@ -19,10 +19,14 @@ fn check(bench: &Bench, name: &str) -> Value {
 /// Also covers the proxy tier, in which servers are given proxy addresses for their peers.
 #[test]
 fn clean_journals_replay_identically_and_a_missed_objective_exits_with_5() {
-    const RUN: &str = "--nodes 3 --time 6s --seed 11 --rate 300 --faults kill,partition --tier proxy \
-                       --journal --slo p99<1us --slo p99<9s";
     let bench = Bench::new();
-    let result = bench.run_decided(RUN).expect(5).json();
+    // No node is killed twice, so each boot includes the warm-up or the recovery.
+    let faults =
+        bench.faults("isolate leader until 250 writes within 200s\nkill leader+chosen for 300ms");
+    let run = format!(
+        "--nodes 3 --seed 11 {LIGHT_LOAD} {faults} --tier proxy --journal --slo p99<1us --slo p99<9s"
+    );
+    let result = bench.run_decided(&run).expect(5).json();
     assert!(result["faults_effective"]["partition"].as_u64().unwrap() >= 1, "{result}");
     assert_eq!(
         (tier(&bench).as_str(), dials(&bench)),
@@ -31,15 +35,13 @@ fn clean_journals_replay_identically_and_a_missed_objective_exits_with_5() {
     );
     assert_eq!(bench.servers(), [0; 0]);
     let conformance = check(&bench, "conformance");
-    assert_eq!(conformance["state"], "holds", "{conformance:#}: whitewater run {RUN}");
+    assert_eq!(conformance["state"], "holds", "{conformance:#}: whitewater run {run}");
     let replayed = bench.call("replay-journal latest --json").expect(0);
     let journals: Vec<Value> =
         replayed.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(journals.len() > 3, "no node was restarted: {}", replayed.stdout);
-    // A node may be killed again right after its start. Of four long boots, at least one is a restart.
-    let long = journals.iter().filter(|it| it["steps"].as_u64().unwrap() > 50);
-    assert!(long.count() > 3, "{}", replayed.stdout);
     for journal in &journals {
+        assert!(journal["steps"].as_u64().unwrap() > 50, "{journal}");
         assert_eq!(journal["divergence"], Value::Null, "{journal}");
     }
     let entries = |journal: &Value| journal["entries"].as_u64().unwrap();
@@ -73,13 +75,14 @@ fn files_that_cannot_be_replayed_are_refused(bench: &Bench) {
 
 #[test]
 fn a_mutants_journals_show_where_it_diverged() {
-    const RUN: &str =
-        "--nodes 3 --time 4s --seed 1 --rate 300 --faults none --mutant ack-on-append --journal";
+    let run = format!(
+        "--nodes 3 --time 2s --seed 1 {LIGHT_LOAD} --faults none --mutant ack-on-append --journal"
+    );
     let bench = Bench::new();
-    bench.run_decided(RUN).expect(1);
+    bench.run_decided(&run).expect(1);
     let conformance = check(&bench, "conformance");
     let finding = &conformance["findings"][0];
-    assert_eq!(finding["anomaly"], "nonconformance", "{conformance:#}: whitewater run {RUN}");
+    assert_eq!(finding["anomaly"], "nonconformance", "{conformance:#}: whitewater run {run}");
     let explanation = finding["explanation"].as_str().unwrap();
     assert!(explanation.contains("acknowledges it; the replayed core does not"), "{explanation}");
     let again = bench.call("check latest").expect(1);

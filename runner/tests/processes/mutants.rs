@@ -1,16 +1,26 @@
 //! Mutants running as real processes must be detected and correctly explained.
 
-use crate::harness::{Bench, small_cluster};
+use crate::harness::{Bench, one_core};
 
-/// Clients only see this bug when the leader is isolated, so the run injects partitions. It ends at
-/// the first stale read, which usually comes within seconds.
-const RUN: &str = "--nodes 3 --time 90s --seed 1 --rate 400 --faults partition --mutant leader-local-read \
-                   --workload register --fail-fast=linearizability/stale-read";
+/// Makes a deposed leader serve reads. It is paused until the writes have ended and the other nodes have
+/// served the new values. Otherwise the same bug could look like a lost write.
+pub(crate) const STALE_LEADER: &str = "
+    start asleep: pause leader
+    start cut: isolate leader until 10 writes within 60s
+    load read-only
+    wait for 1s
+    stop asleep
+    wait for 2s";
+/// Every key is written before the faults, and none is retired.
+pub(crate) const FEW_KEYS: &str =
+    "--seed 1 --rate 100 --keys 6 --choice cold_keys=0 --choice value_bytes=0";
 
 #[test]
 fn leader_local_read_is_a_stale_read() {
     let bench = Bench::new();
-    let outcome = bench.run_decided(RUN);
+    let faults = bench.faults(STALE_LEADER);
+    let outcome =
+        bench.run_decided(&format!("--nodes 3 {FEW_KEYS} {faults} --mutant leader-local-read"));
     assert_eq!(outcome.expect(1).json()["verdict"], "violation");
     let record = bench.record();
     assert_eq!(record["settings"]["mutant"], "leader-local-read");
@@ -18,31 +28,29 @@ fn leader_local_read_is_a_stale_read() {
     let mut findings = checks.iter().flat_map(|check| check["findings"].as_array().unwrap());
     let stale = findings.find(|finding| finding["anomaly"] == "stale-read").expect("a stale read");
     let witness = &stale["witness"];
-    assert!(witness["operations"].as_array().unwrap().len() >= 2, "{stale}");
+    assert!(witness["operations"].as_array().unwrap().len() >= 3, "{stale}");
     assert!(witness["gap"]["gap_ns"].as_u64().unwrap() > 0, "{stale}");
     let explanation = stale["explanation"].as_str().unwrap();
     // The explanation gives the read, both values and how late the read was.
     assert!(explanation.contains("ms") || explanation.contains(" s later"), "{explanation}");
     assert!(explanation.contains("read → "), "{explanation}");
     // It also says why the value is stale.
-    let reasons = ["which is older: ", " had replaced", "the key's initial value"];
+    let reasons = ["which is older: ", " had replaced"];
     assert!(reasons.iter().any(|reason| explanation.contains(reason)), "{explanation}");
+    // This seed disables pre-vote, and the setting must reach the servers.
+    assert!(bench.read("plan.json").contains(r#""elections": "check-quorum""#));
+    for node in 1..=3 {
+        assert!(!bench.read(&format!("trace/n{node}.jsonl")).contains(r#""pre_vote":true"#));
+    }
 }
 
-/// The mutant's plan disables pre-vote, so this also checks that the setting reaches the servers.
+/// Every write exposes this mutant.
 #[test]
-fn a_targeted_run_finds_a_stale_vote_and_the_page_links_to_its_report() {
-    let bench = Bench::new();
-    let _slots = small_cluster();
-    // The mutant needs a race, which a run can miss. Each call resumes the series and adds a seed.
-    let measured = |runs| {
-        let line = format!("power --aimed --mutants stale-vote-counted --json --runs {runs}");
-        bench.call(&line).expect(0).json()
-    };
-    let row = (1..=6).map(measured).find(|row| row["real_found"] == 1).expect("a find");
-    let found = row["real"].as_array().unwrap().last().unwrap();
-    assert_eq!(found["check"], "vote-once");
-    let report = format!("{}/report.html", found["run"].as_str().unwrap());
+fn a_mutation_test_finds_a_mutant_in_one_run_and_the_page_links_to_its_report() {
+    let (_slots, bench) = (one_core(), Bench::new());
+    let row = bench.call("power --aimed --mutants ack-on-append --json --runs 1").expect(0).json();
+    assert_eq!(row["real_found"], 1, "{row}");
+    assert_eq!(row["real"][0]["check"], "answered-after-commit");
+    let report = format!("{}/report.html", row["real"][0]["run"].as_str().unwrap());
     assert!(bench.read("../power.html").contains(&report));
-    assert!(!bench.read("trace/n1.jsonl").contains(r#""pre_vote":true"#));
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::deterministic;
-use crate::harness::{Bench, Outcome, finish, small_cluster, text};
+use crate::harness::{Bench, Outcome, finish, room_for, text};
 use crate::misbehaviour::has_python;
 
 const RUN: &str = "run --target leaky.toml --nodes 1 --faults none --time 3s --rate 100 --clients 4 --keys 3 --seed 1 --keep-data always";
@@ -17,7 +17,7 @@ fn token() -> String {
 }
 
 fn call(bench: &Bench, line: &str, token: Option<&str>) -> Outcome {
-    let _slots = small_cluster();
+    let _slots = room_for(line);
     let mut command = bench.command(line);
     command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/targets"));
     // The PIN is also the name of a key.
@@ -46,8 +46,7 @@ fn a_run_stores_placeholders_and_keeps_its_data() {
         return;
     }
     let bench = Bench::new();
-    let outcome = call(&bench, RUN, Some(&token()));
-    assert!([0, 3].contains(&outcome.exit), "{outcome:?}");
+    call(&bench, RUN, Some(&token())).expect(0);
     assert_no_secret(&bench.path("runs"));
     let history = bench.read("history.jsonl");
     assert!(history.contains("for {env.TOKEN}") && history.contains(r#""key":"k1""#));
