@@ -28,15 +28,18 @@ fn execute(sequences: &[Vec<Value>], nodes: u32, flags: &str) {
         .iter()
         .filter_map(|it| it["fault"].as_str()?.split('-').next())
         .partition(|it| *it == "corruption");
+    // On a busy machine a short fault may have no effect. The run then repeats a required one for longer.
+    let names: BTreeSet<_> = faults.iter().filter_map(|it| it["fault"].as_str()).collect();
+    let required_faults: Vec<_> = names.iter().map(|name| json!({"fault": name})).collect();
     let plan = json!({
         "schema_version": 2, "seed": 1, "nodes": nodes, "snapshot_entries": 40,
-        "time_ms": (sequences.len() as u64 + 10) * FAULT_MS,
+        "time_ms": (sequences.len() as u64 + 2) * FAULT_MS,
         "workload": {
-            "name": "append", "clients": 6, "keys": 4, "rate": 100, "operation_deadline_ms": 1_000,
+            "name": "append", "clients": 6, "keys": 4, "rate": 50, "operation_deadline_ms": 1_000,
             "operations_per_key": 300, "unknown_per_key": 20, "scrutiny": {"burst_clients": 4},
         },
         "families": required, "extras": extras, "faults": faults,
-        "requirements": {"operations_ok_min": {}, "fault_kinds": []},
+        "requirements": {"operations_ok_min": {}, "fault_kinds": [], "faults": required_faults},
     });
     let bench = Bench::new();
     let path = bench.path("plan.json");
@@ -47,8 +50,9 @@ fn execute(sequences: &[Vec<Value>], nodes: u32, flags: &str) {
         let tries = faults
             .iter()
             .filter(|it| (&it["fault"], &it["trigger"]) == (&fault["fault"], &fault["trigger"]));
-        let own: Vec<_> =
-            tries.filter_map(|it| records.iter().find(|record| record["id"] == it["id"])).collect();
+        let ids: Vec<_> = tries.map(|it| &it["id"]).collect();
+        let is_own = |it: &&Value| ids.contains(&&it["id"]) || ids.contains(&&it["repeats"]);
+        let own: Vec<_> = records.iter().filter(is_own).collect();
         assert!(own.iter().any(|it| it["effective"] == true), "{fault}: {own:?}");
     }
 }
@@ -57,13 +61,13 @@ fn fault(name: &str, duration_ms: u64) -> Value {
     json!({"fault": name, "duration_ms": duration_ms, "stage": {"number": 0}})
 }
 
-/// Leaves out the families that the bundled server or the machine cannot have.
-fn inject_every_fault(mode: &str) {
+/// Injects the faults of the chosen families, except those that the bundled server or the machine cannot have.
+fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
     let listed = Bench::new().call("faults --json").expect(0).stdout;
     let families = listed.lines().map(|it| serde_json::from_str::<Value>(it).unwrap());
     let families: Vec<_> = families.filter(|it| it["lacking"].is_null()).collect();
     assert!(families.len() >= 8, "{listed}");
-    for family in families {
+    for family in families.iter().filter(|it| is_chosen(it["family"].as_str().unwrap())) {
         let names =
             family["faults"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
         // No Raft server promises to survive the silent loss of its synced data.
@@ -109,11 +113,52 @@ fn fire_every_trigger(mode: &str) {
     }
 }
 
+fn is_of_network(family: &str) -> bool {
+    ["partition", "link", "loss"].contains(&family)
+}
+
+fn is_of_storage(family: &str) -> bool {
+    ["disk", "power", "corruption"].contains(&family)
+}
+
+fn is_other(family: &str) -> bool {
+    !is_of_network(family) && !is_of_storage(family)
+}
+
 #[test]
-fn every_fault_has_an_effect_in_deterministic_mode() {
+fn every_network_fault_has_an_effect_in_deterministic_mode() {
     if deterministic::bench().is_some() {
-        inject_every_fault("--deterministic");
+        inject_every_fault("--deterministic", is_of_network);
     }
+}
+
+#[test]
+fn every_network_fault_has_an_effect_in_real_time() {
+    inject_every_fault("", is_of_network);
+}
+
+#[test]
+fn every_storage_fault_has_an_effect_in_deterministic_mode() {
+    if deterministic::bench().is_some() {
+        inject_every_fault("--deterministic", is_of_storage);
+    }
+}
+
+#[test]
+fn every_storage_fault_has_an_effect_in_real_time() {
+    inject_every_fault("", is_of_storage);
+}
+
+#[test]
+fn every_other_fault_has_an_effect_in_deterministic_mode() {
+    if deterministic::bench().is_some() {
+        inject_every_fault("--deterministic", is_other);
+    }
+}
+
+#[test]
+fn every_other_fault_has_an_effect_in_real_time() {
+    inject_every_fault("", is_other);
 }
 
 #[test]
@@ -124,8 +169,6 @@ fn every_trigger_fires_in_deterministic_mode() {
 }
 
 #[test]
-#[ignore = "a short fault may have no effect on a busy machine, so .ci/acceptance runs this"]
-fn every_fault_and_trigger_works_in_real_time() {
-    inject_every_fault("");
+fn every_trigger_fires_in_real_time() {
     fire_every_trigger("");
 }
