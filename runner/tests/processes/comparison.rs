@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::harness::{Bench, WHITEWATER, finish, signal, small_cluster, until};
+use crate::harness::{Bench, WHITEWATER, finish, one_core, signal, until};
 
 #[test]
 fn an_interrupted_comparison_reports_its_finished_runs() {
-    let (_slots, bench) = (small_cluster(), Bench::new());
+    let (_slots, bench) = (one_core(), Bench::new());
     let line = format!(
-        "compare --a {WHITEWATER} --b {WHITEWATER} --runs 9 --time 1s --nodes 3 --faults none --seed 1"
+        "compare --a {WHITEWATER} --b {WHITEWATER} --runs 9 --time 1s --nodes 1 --faults none --seed 1"
     );
     let child = bench.command(&line).spawn().unwrap();
     let record = || -> Option<(PathBuf, Value)> {

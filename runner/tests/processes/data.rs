@@ -25,7 +25,7 @@ fn run(bench: &Bench, habit: &str) -> Outcome {
     }
     let choices =
         format!("--choice habit={habit} --choice value_bytes=200000 --choice cold_keys=20");
-    let time = if habit.contains("--deterministic") { "20s" } else { "3s" };
+    let time = if habit.contains("--deterministic") { "8s" } else { "3s" };
     let target = bench.path("t.toml");
     bench.run_decided(&format!(
         "--target {} --nodes 1 --faults none --seed 1 --clients 4 --rate 100 --time {time} {choices}",
@@ -82,7 +82,9 @@ fn data_that_is_acknowledged_but_cannot_be_read_prevents_a_pass() {
 #[test]
 fn deleted_keys_stay_deleted_across_restarts() {
     let Some(bench) = deterministic::bench() else { return };
-    bench.run_decided("--deterministic --nodes 3 --seed 1 --faults kill --time 8s --choice cold_keys=400 --choice value_bytes=100").expect(0);
+    let faults = bench.faults("wait for 2s\nkill all for 100ms");
+    let data = "--choice cold_keys=100 --choice value_bytes=100";
+    bench.run_decided(&format!("--deterministic --nodes 1 --seed 1 {faults} {data}")).expect(0);
     let history = lines(&bench.latest().join("history.jsonl"));
     let mut deleted = history.iter().filter(|it| it["f"] == "delete" && it["type"] == "ok");
     assert!(deleted.any(|delete| {

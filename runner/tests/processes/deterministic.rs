@@ -4,18 +4,29 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use whitewater::{ChaosTest, Server, Verdict};
 
-use crate::harness::{Bench, WHITEWATER, finish, lines, signal, small_cluster, state, text, until};
+use crate::harness::{
+    Bench, LIGHT_LOAD, WHITEWATER, finish, lines, one_core, signal, state, text, until,
+};
 
 const RUN: &str = "run --deterministic --nodes 3 --seed 1";
-/// A run that fails at its first fault.
-const FAILING: &str =
-    "--nodes 3 --rate 200 --seed 1 --time 5s --faults kill --mutant term-volatile --fail-fast";
+
+/// The flags of a run that fails at its first write. Its fault is not needed for that.
+fn failing(bench: &Bench) -> String {
+    let faults = bench.faults("kill n1 for 50ms");
+    let load = "--workload append --rate 100 --clients 1 --keys 1";
+    format!("--nodes 1 --seed 1 {load} {faults} --mutant ack-on-append --fail-fast")
+}
+
+/// A short run of one node that this script starts.
+fn run_of_script(bench: &Bench, script: &Path) -> String {
+    let (faults, script) = (bench.faults("wait for 100ms"), script.display());
+    format!("run --deterministic --nodes 1 --seed 1 {LIGHT_LOAD} {faults} --server {script}")
+}
 
 pub(crate) fn bench() -> Option<Bench> {
     let works = Command::new("unshare").args(["-Urpfn", "--mount-proc", "true"]).status();
@@ -55,10 +66,15 @@ fn a_seed_repeats_every_kind_of_fault_in_another_folder_and_environment() {
     let Some((one, other)) = bench().zip(bench()) else { return };
     let mut families = vec!["kill", "pause", "partition", "link", "disk", "clock"];
     families.extend(fs::File::options().write(true).open("/dev/fuse").map(|_| "power"));
-    let line =
-        format!("{RUN} --target black-box --rate 100 --time 17s --faults {}", families.join(","));
+    let mut program = "kill leader until write\npause chosen for 300ms\nisolate current-leader until write\n\
+                       delay chosen for 300ms\nfail-sync chosen for 300ms\nclock-jump chosen for 300ms\n"
+        .to_owned();
+    if families.contains(&"power") {
+        program += "power chosen for 100ms";
+    }
+    let line = format!("{RUN} --target black-box {LIGHT_LOAD} {}", one.faults(&program));
+    let _slots = one_core();
     one.call(&line).expect(0);
-    let _slots = small_cluster();
     finish(
         other.command(&line).env("A_SECRET", "hunter2").current_dir("/").spawn().unwrap(),
         &line,
@@ -80,7 +96,8 @@ fn a_seed_repeats_every_kind_of_fault_in_another_folder_and_environment() {
 #[test]
 fn a_failure_is_replayed_from_its_export_and_shrunk_to_a_plan_that_always_fails() {
     let Some((bench, elsewhere)) = bench().zip(bench()) else { return };
-    let failed = bench.call(&format!("run --deterministic {FAILING}")).expect(1);
+    let _slots = one_core();
+    let failed = bench.call(&format!("run --deterministic {}", failing(&bench))).expect(1);
     assert!(failed.stdout.contains("  replay  "), "{failed:?}");
     assert!(bench.read("report.html").contains("--stop-at violation"));
     assert!(fs::read_dir(bench.latest().join("data/n1")).unwrap().count() > 0);
@@ -93,20 +110,17 @@ fn a_failure_is_replayed_from_its_export_and_shrunk_to_a_plan_that_always_fails(
     let replayed = elsewhere.call(&format!("replay {archive} --json")).expect(1);
     assert!(replayed.stdout.contains(r#""is_identical":true"#), "{replayed:?}");
     assert_same(&bench.latest(), &elsewhere.latest());
-    // A short budget would depend on the machine's speed, so the search is stopped at its first result.
-    let mut search = bench.command("shrink --json").spawn().unwrap();
-    let mut events = BufReader::new(search.stdout.as_mut().unwrap()).lines();
-    assert!(events.any(|it| it.unwrap().contains(r#""fails":true"#)));
-    signal(&search, Signal::SIGINT);
-    finish(search, "shrink");
-    let plan = bench.latest().join("shrunk/plan.json").display().to_string();
-    bench.call(&format!("run --deterministic --mutant term-volatile --plan {plan}")).expect(1);
+    let shrunk = bench.call("shrink --json").expect(0).json();
+    assert_eq!(shrunk["ended_by"], "exhausted", "{shrunk}");
+    assert_eq!([&shrunk["before"]["faults"], &shrunk["after"]["faults"]], [1, 0], "{shrunk}");
+    let plan = shrunk["plan"].as_str().unwrap();
+    bench.call(&format!("run --deterministic --mutant ack-on-append --plan {plan}")).expect(1);
 }
 
 #[test]
 fn a_failure_in_real_time_leads_to_an_exact_replay() {
     let Some(bench) = bench() else { return };
-    bench.run_decided(FAILING).expect(1);
+    bench.run_decided(&failing(&bench)).expect(1);
     let refused = bench.call("replay --stop-at 1s").expect(2);
     assert!(refused.stderr.contains("--deterministic"), "{refused:?}");
     bench.call("replay --deterministic").expect(1);
@@ -118,15 +132,9 @@ fn a_failure_in_real_time_leads_to_an_exact_replay() {
 fn a_replay_says_where_and_why_it_diverged() {
     let Some(bench) = bench() else { return };
     let script = |first: &str| bench.script(&format!("{first}\nexec {WHITEWATER} \"$@\""));
-    bench.call(&format!(
-        "{RUN} --time 3s --faults none --server {}",
-        script("echo hallo").display()
-    ));
+    bench.call(&run_of_script(&bench, &script("echo hallo"))).expect(0);
     bench.call("replay latest").expect(0);
-    let cases = [
-        ("echo hallo; case $3 in 2) sleep 0.1; esac", " s in "),
-        ("echo hello", "but logs/n1.log differs"),
-    ];
+    let cases = [("echo hallo; sleep 0.1", " s in "), ("echo hello", "but logs/n1.log differs")];
     for (change, expected) in cases {
         let cause = format!("{} has changed", script(change).display());
         let replayed = bench.call("replay latest").expect(3);
@@ -142,11 +150,10 @@ fn a_replay_says_where_and_why_it_diverged() {
 fn a_replay_stops_before_a_crash_and_leaves_nothing_behind() {
     let Some(bench) = bench() else { return };
     let server =
-        bench.script(&format!("{WHITEWATER} \"$@\" &\ncase $3 in 2) sleep 4; exit 7; esac\nwait"));
-    bench
-        .call(&format!("{RUN} --time 5s --faults pause --fail-fast --server {}", server.display()))
-        .expect(1);
-    let _slots = small_cluster();
+        bench.script(&format!("{WHITEWATER} \"$@\" &\ncase $3 in 2) sleep 1; exit 7; esac\nwait"));
+    let (_slots, faults) = (one_core(), bench.faults("wait for 2s"));
+    let line = format!("{RUN} {LIGHT_LOAD} {faults} --fail-fast --server {}", server.display());
+    bench.call(&line).expect(1);
     let mut replay = bench.command("replay --stop-at violation").spawn().unwrap();
     let output = BufReader::new(replay.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
     let output: Vec<String> = output.take_while(|line| !line.contains("Ctrl-C")).collect();
@@ -168,7 +175,7 @@ fn a_replay_stops_before_a_crash_and_leaves_nothing_behind() {
 #[test]
 fn nothing_survives_a_killed_runner() {
     let Some(bench) = bench() else { return };
-    let (_slots, mark) = (small_cluster(), bench.path("stubborn").display().to_string());
+    let (_slots, mark) = (one_core(), bench.path("stubborn").display().to_string());
     let server = bench
         .script(&format!("env -i setsid sh -c 'sleep 1d; :' {mark} &\nexec {WHITEWATER} \"$@\""));
     let mut run = bench
@@ -208,7 +215,7 @@ fn writes_to_the_home_folder_are_private_so_that_a_first_run_replays() {
     let home = tempfile::tempdir().unwrap();
     let first_start = "test -e ~/.cache || { mkdir -p ~/.cache && echo first start; }";
     let server = bench.script(&format!("{first_start}\nexec {WHITEWATER} \"$@\""));
-    let line = format!("{RUN} --time 3s --faults none --server {}", server.display());
+    let (_slots, line) = (one_core(), run_of_script(&bench, &server));
     let run = finish(bench.command(&line).env("HOME", home.path()).spawn().unwrap(), &line);
     if home.path().join(".cache").exists() {
         // The kernel allows no overlay here, so the divergence must name the file.
@@ -224,7 +231,7 @@ fn writes_to_the_home_folder_are_private_so_that_a_first_run_replays() {
 fn a_replay_has_the_date_of_its_original() {
     let Some(bench) = bench() else { return };
     let server = bench.script(&format!("date -u +%F\nexec {WHITEWATER} \"$@\""));
-    let line = format!("{RUN} --time 3s --faults none --server {}", server.display());
+    let (_slots, line) = (one_core(), run_of_script(&bench, &server));
     let run = bench.command(&line).env("WHITEWATER_DATE", "2041-05-06T12:00:00Z").spawn();
     finish(run.unwrap(), &line).expect(0);
     assert!(bench.read("logs/n1.log").contains("2041-05-06"));
@@ -238,12 +245,13 @@ fn a_test_can_have_several_runs() {
     {
         return;
     }
-    let (_slots, bench) = (small_cluster(), Bench::new());
+    let (_slots, bench) = (one_core(), Bench::new());
     let run = |seed| -> PathBuf {
         let test = ChaosTest::new(Server::from_file("minimal"))
             .nodes(1)
-            .faults(["kill"])
-            .time(Duration::from_secs(5));
+            .workload("append")
+            .clients(4)
+            .program("kill n1 for 100ms");
         let outcome = test.seed(seed).runs_dir(bench.path("runs")).deterministic().run().unwrap();
         assert_ne!(outcome.verdict(), Verdict::Error, "{outcome}");
         outcome.folder().into()

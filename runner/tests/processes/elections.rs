@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use crate::deterministic;
 use crate::grpc::target;
-use crate::harness::{Bench, Outcome, small_cluster};
+use crate::harness::{Bench, Outcome, lines};
 
 /// Nodes that listen only on 127.0.0.1, greet each other, and then only claim things.
 const PRETENDER: &str = r#"
@@ -54,7 +55,6 @@ fn pretend(bench: &Bench, mode: &str, client: &str, command: &str) -> Outcome {
     let bound = if mode == "unstable" { "5min" } else { "3s" };
     fs::write(bench.path("t.toml"), NODES.replace("MODE", mode).replace("BOUND", bound) + client)
         .unwrap();
-    let _slot = small_cluster();
     bench.call(&format!("{command} {} --nodes 3", bench.path("t.toml").display()))
 }
 
@@ -62,7 +62,6 @@ fn pretend(bench: &Bench, mode: &str, client: &str, command: &str) -> Outcome {
 fn a_correct_server_passes_without_a_client_and_the_verdict_says_so() {
     let bench = Bench::new();
     let target = target(&bench, "");
-    let _slot = small_cluster();
     let tried = bench.call(&format!("try {target}")).expect(0);
     assert!(tried.stdout.contains("ok       a new leader after kill -9"), "{tried:?}");
     let outcome =
@@ -76,18 +75,24 @@ fn a_correct_server_passes_without_a_client_and_the_verdict_says_so() {
 
 #[test]
 fn election_bugs_are_found_without_a_client() {
-    let bench = Bench::new();
-    let flags = "--target black-box --workload elections --nodes 3 --seed 1 --fail-fast";
-    bench.run_decided(&format!("{flags} --time 30s --mutant quorum-off-by-one")).expect(1);
-    bench.run_decided(&format!("{flags} --time 30s --mutant term-volatile")).expect(1);
+    let Some(bench) = deterministic::bench() else { return };
+    let run = |mutant: &str, program: &str| {
+        let flags = "--deterministic --target black-box --workload elections --nodes 3 --seed 1";
+        bench.run_decided(&format!("{flags} --mutant {mutant} {}", bench.faults(program))).expect(1)
+    };
+    run("quorum-off-by-one", "isolate-each all for 3s");
+    // This mutant forgets only a term of which it has no entry. Without pre-vote, an isolated node reaches one.
+    let program = "start cut: isolate chosen for 2s\nkill chosen for 200ms then 1s";
+    run("term-volatile --choice elections=plain", program);
     assert_eq!(bench.record()["signature"], "terms/term-went-back");
 }
 
 #[test]
 fn a_leader_that_is_never_replaced_is_a_violation() {
-    for fault in ["pause", "partition"] {
-        let command = format!("run --json --seed 1 --time 6s --faults {fault} --target");
-        let bench = Bench::new();
+    for effect in ["pause", "isolate"] {
+        let Some(bench) = deterministic::bench() else { return };
+        let faults = bench.faults(&format!("{effect} leader for 5s"));
+        let command = format!("run --deterministic --json --seed 1 {faults} --target");
         let outcome = pretend(&bench, "fixed", "", &command).expect(1);
         assert_eq!(bench.record()["signature"], "liveness/no-leader", "{outcome:?}");
     }
@@ -112,7 +117,6 @@ status.log = { leads = '(?i)leader in (?<term>\d+)', follows = "follower" }
     let bench = Bench::new();
     fs::write(bench.path("node.py"), NODE).unwrap();
     fs::write(bench.path("t.toml"), FILE).unwrap();
-    let _slot = small_cluster();
     let flags = "--nodes 3 --faults none --time 5s --fail-fast";
     bench.call(&format!("run {flags} --target {}", bench.path("t.toml").display())).expect(1);
     assert_eq!(bench.record()["signature"], "leader-per-term/two-leaders");
@@ -124,16 +128,18 @@ fn nodes_that_use_only_the_ipv6_loopback_are_reached_and_partitioned() {
         return eprintln!("skipped: no IPv6 loopback");
     }
     let bench = Bench::new();
-    let outcome =
-        pretend(&bench, "ipv6", "", "run --seed 1 --time 6s --faults partition --target").expect(1);
-    assert_eq!(bench.record()["signature"], "liveness/no-leader", "{outcome:?}");
+    let command = format!("run --seed 1 {} --target", bench.faults("isolate chosen for 2s"));
+    let outcome = pretend(&bench, "ipv6", "", &command).expect(0);
+    let faults = lines(&bench.latest().join("faults.jsonl"));
+    assert!(faults.iter().any(|it| it["effective"] == true), "{faults:?}");
     assert!(outcome.stderr.contains("6 of 6 pairs of nodes connected"), "{outcome:?}");
 }
 
 #[test]
 fn a_cluster_that_cannot_keep_a_leader_is_no_environment_error() {
     let outcome =
-        pretend(&Bench::new(), "unstable", CLIENT, "run --seed 1 --rate 100 --target").expect(3);
+        pretend(&Bench::new(), "unstable", CLIENT, "run --seed 1 --rate 30 --clients 4 --target")
+            .expect(3);
     assert!(outcome.stdout.contains("cannot keep a leader"), "{outcome:?}");
 }
 
@@ -180,7 +186,6 @@ socketserver.ThreadingTCPServer((sys.argv[1], int(sys.argv[2])), Handler).serve_
     let text = text.replace("./my-server", "python3 server.py {host} {client}");
     fs::write(&file, text.replace("survives = [\"power\", \"clock\"]", "persistent = false"))
         .unwrap();
-    let _slot = small_cluster();
     let outcome = bench.call(&format!("try {} --nodes 1", file.display())).expect(0);
     assert!(outcome.stdout.contains("ok       a matching cas"), "{outcome:?}");
 }

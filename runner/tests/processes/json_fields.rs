@@ -7,7 +7,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use crate::harness::{Bench, Outcome, finish, small_cluster};
+use crate::harness::{Bench, Outcome, finish};
 
 /// One `COMMAND EVENT path` per line. EVENT is `-` for output without an event.
 const GOLDEN: &str = include_str!("../json_fields.txt");
@@ -77,16 +77,18 @@ fn printed(command: &str, outcome: &Outcome) -> BTreeSet<String> {
 
 /// Runs each command briefly and collects all the fields they print.
 fn all_printed() -> BTreeSet<String> {
-    let (slots, bench) = (small_cluster(), Bench::new());
+    let bench = Bench::new();
     let file = bench.path("lost.jsonl");
     fs::write(&file, LOST).unwrap();
     let printed = |line: &str| {
         let command = line.split(' ').next().unwrap();
         printed(command, &bench.call(&format!("{line} --json")))
     };
-    let real = ["run --quiet --nodes 3 --time 3s --faults kill --rate 200 --seed 1", "doctor"];
+    let real = [
+        "run --quiet --nodes 3 --time 3s --faults kill --workload append --rate 80 --seed 1",
+        "doctor",
+    ];
     let real = real.map(printed);
-    drop(slots);
     let judged = format!("check {}", file.display());
     let others = [
         "ls",

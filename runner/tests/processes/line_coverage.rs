@@ -3,10 +3,10 @@
 use std::fs;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::deterministic;
-use crate::harness::{Bench, Outcome, finish};
+use crate::harness::{Bench, Outcome, finish, room_for};
 use crate::misbehaviour::FILES;
 
 /// A node that notes its start, and then becomes the Python server.
@@ -37,17 +37,29 @@ read = { get = "/keys/{key}", value = "/value" }
 write = { put = "/keys/{key}", body = "{value}" }
 "#;
 const FLAGS: &str = "--target t.toml --deterministic --nodes 1 --faults kill --seed 1 --clients 2 --rate 100 --time 4s";
+/// A much shorter run, for the tests that need no generated faults.
+const BRIEF: &str = "--target t.toml --deterministic --plan brief.json";
 
 pub(crate) fn bench() -> Option<Bench> {
     let bench = deterministic::bench()?;
     for (name, text) in FILES.into_iter().chain([("t.toml", TARGET), ("node.c", NODE)]) {
         fs::write(bench.path(name), text).unwrap();
     }
+    let plan = json!({
+        "schema_version": 2, "seed": 1, "nodes": 1, "time_ms": 500, "families": [], "extras": ["kill"],
+        "faults": [{"id": 1, "fault": "kill-random", "at_ms": 200, "duration_ms": 50, "pick": 1}],
+        "workload": {
+            "name": "register", "clients": 2, "keys": 2, "rate": 100, "operation_deadline_ms": 1_000,
+            "operations_per_key": 300, "unknown_per_key": 20, "without": ["cas"],
+        },
+        "requirements": {"operations_ok_min": {}, "fault_kinds": []},
+    });
+    fs::write(bench.path("brief.json"), plan.to_string()).unwrap();
     Some(bench)
 }
 
 pub(crate) fn call(bench: &Bench, line: &str) -> Outcome {
-    let mut command = bench.command(line);
+    let (_slots, mut command) = (room_for(line), bench.command(line));
     command.current_dir(bench.path("")).env("XDG_CACHE_HOME", bench.path("cache"));
     finish(command.spawn().unwrap(), line)
 }
@@ -60,9 +72,9 @@ fn shell(bench: &Bench, script: &str) {
 #[test]
 fn a_run_records_its_lines_and_is_the_same_as_without_them() {
     let Some(bench) = bench() else { return };
-    call(&bench, &format!("run {FLAGS}")).expect(0);
+    call(&bench, &format!("run {BRIEF}")).expect(0);
     let without = ["history.jsonl", "turns.txt"].map(|it| bench.read(it));
-    call(&bench, &format!("run {FLAGS} --line-coverage")).expect(0);
+    call(&bench, &format!("run {BRIEF} --line-coverage")).expect(0);
     assert!(without == ["history.jsonl", "turns.txt"].map(|it| bench.read(it)));
     let lcov = bench.read("lines.lcov");
     assert!(lcov.contains("DA:5,1\nDA:8,1\nDA:9,0\nDA:11,1\n"), "{lcov}");
@@ -90,7 +102,7 @@ fn a_breakpoint_does_not_remove_the_handler_of_a_blocked_signal() {
         }";
     fs::write(bench.path("first.c"), first).unwrap();
     shell(&bench, "cc -g -o traps node.c first.c");
-    call(&bench, &format!("run {FLAGS} --server ./traps --line-coverage")).expect(0);
+    call(&bench, &format!("run {BRIEF} --server ./traps --line-coverage")).expect(0);
     assert!(bench.read("lines.lcov").contains("first.c"));
 }
 
@@ -99,7 +111,7 @@ fn a_server_without_lines_runs_and_says_what_to_do() {
     let Some(bench) = bench() else { return };
     shell(&bench, "cc -s -o stripped node.c");
     let outcome =
-        call(&bench, &format!("run {FLAGS} --server ./stripped --line-coverage")).expect(0);
+        call(&bench, &format!("run {BRIEF} --server ./stripped --line-coverage")).expect(0);
     assert!(outcome.stderr.contains("is an interpreter; use the coverage tool"), "{outcome:?}");
     assert!(bench.read("report.html").contains("There is no line coverage"));
     let outcome = call(&bench, "run --line-coverage").expect(2);
@@ -137,7 +149,7 @@ fn a_diff_is_matched_through_links_and_refused_if_it_is_of_another_version() {
         let diff = format!("+++ b/{file}\n@@ -1,0 +{number} @@\n+{line}\n");
         fs::write(bench.path("diff"), diff).unwrap();
         let sides = "--a ./linked --b ./linked --diff diff --runs 1 --json";
-        call(&bench, &format!("compare {sides} {FLAGS}")).expect(0).json()["changed_lines"].take()
+        call(&bench, &format!("compare {sides} {BRIEF}")).expect(0).json()["changed_lines"].take()
     };
     assert_eq!(compare("real/node.c", 9)["files"]["real/node.c"][0]["runs"], 0);
     assert!(compare("real/node.c", 8)["missing"].as_str().unwrap().contains("real/node.c:8"));

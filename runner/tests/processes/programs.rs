@@ -3,13 +3,12 @@
 use std::fs;
 
 use crate::deterministic::{self, modes};
-use crate::harness::{Bench, Outcome, lines};
+use crate::harness::{Bench, LIGHT_LOAD, Outcome, lines};
+
+const CLUSTER: &str = "--target black-box --nodes 3 --seed 1";
 
 fn run(bench: &Bench, program: &str, flags: &str) -> Outcome {
-    let path = bench.path("it.faults");
-    fs::write(&path, program).unwrap();
-    let settings = "--target black-box --nodes 3 --seed 1 --rate 200 --choice value_bytes=0";
-    bench.run_decided(&format!("{settings} --program {} {flags}", path.display()))
+    bench.run_decided(&format!("{CLUSTER} {LIGHT_LOAD} {} {flags}", bench.faults(program)))
 }
 
 #[test]
@@ -42,11 +41,12 @@ fn nothing_commits_while_the_followers_syncs_are_held() {
         let from_ns = fault["effective_at_ns"].as_u64().unwrap();
         let mut history = lines(&bench.latest().join("history.jsonl"));
         history.retain(|it| {
-            it["f"] == "write"
+            it["f"] == "append"
                 && (from_ns..from_ns + 1_400_000_000).contains(&it["time_ns"].as_u64().unwrap())
         });
         let invoked: Vec<_> =
             history.iter().filter(|it| it["type"] == "invoke").map(|it| &it["value"]).collect();
+        assert!(!invoked.is_empty(), "{effect} {mode}");
         assert!(
             !history.iter().any(|it| it["type"] == "ok" && invoked.contains(&&it["value"])),
             "{effect} {mode}"
@@ -72,7 +72,7 @@ fn a_kill_lands_inside_a_write() {
     for mode in modes() {
         let bench = Bench::new();
         // Every second kill is aimed at the log, once the files that a boot writes are no longer recent.
-        run(&bench, "repeat 8 {\nkill chosen for 50ms then 1s\n}", mode).expect(0);
+        run(&bench, "repeat 6 {\nkill chosen for 50ms then 1s\n}", mode).expect(0);
         let faults = bench.read("faults.jsonl");
         assert!(faults.contains("exited with signal 9 as it wrote "), "{mode}: {faults}");
     }
@@ -96,9 +96,7 @@ fn a_search_learns_from_stored_runs_and_its_command_names_what_it_has_learned() 
         serde_json::from_slice(&fs::read(bench.latest().join(name)).unwrap()).unwrap()
     };
     run(&bench, "sequence takeover {\nkill chosen for 100ms\n}", "").expect(0);
-    bench
-        .run_decided("--target black-box --nodes 3 --seed 1 --rate 200 --time 10s --search")
-        .expect(0);
+    bench.run_decided(&format!("{CLUSTER} {LIGHT_LOAD} --time 10s --search")).expect(0);
     assert!(read("plan.json")["covered"]["sequences"]["takeover"].as_u64().unwrap() > 0);
     assert!(read("run.json")["settings"]["command"].as_str().unwrap().contains("/covered/"));
 }

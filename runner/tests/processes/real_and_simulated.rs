@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Bench, lines};
+use crate::harness::{Bench, lines, one_core};
 use crate::run::{all_states_are_equal_at_the_end, every_fault_is_recorded_with_its_effect};
 
 /// A seed whose background faults do not interfere with the planned ones.
@@ -36,7 +36,7 @@ fn plan() -> Value {
     json!({
         "schema_version": 1, "seed": CALM_SEED, "nodes": 5, "time_ms": 17_500, "snapshot_entries": 100,
         "workload": {
-            "name": "register", "clients": 6, "keys": 10, "rate": 200, "operation_deadline_ms": 1_000,
+            "name": "register", "clients": 6, "keys": 10, "rate": 80, "operation_deadline_ms": 1_000,
             "operations_per_key": 300, "unknown_per_key": 20,
         },
         "families": FAMILIES, "faults": faults,
@@ -107,7 +107,7 @@ fn all_nodes_recover(bench: &Bench) {
 
 #[test]
 fn a_plan_injects_the_same_faults_on_real_processes_and_in_the_simulator() {
-    let bench = Bench::new();
+    let (_slots, bench) = (one_core(), Bench::new());
     let path = bench.path("plan.json");
     fs::write(&path, plan().to_string()).unwrap();
     bench.run_decided(&format!("--plan {}", path.display())).expect(0);

@@ -9,11 +9,14 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::harness::{Bench, WHITEWATER, finish, lines, signal, small_cluster, state, until};
+use crate::harness::{
+    Bench, LIGHT_LOAD, WHITEWATER, finish, large_cluster, lines, signal, small_cluster, state,
+    until,
+};
 
 #[test]
 fn a_clean_server_passes_under_every_fault_family() {
-    let bench = Bench::new();
+    let (_slots, bench) = (large_cluster(), Bench::new());
     let outcome = bench.run_decided("--time 8s --seed 11 --rate 500 --nodes 5").expect(0);
     let verdict = outcome.json();
     assert_eq!(verdict["event"], "verdict");
@@ -72,8 +75,8 @@ fn packets_of_unmodified_servers_are_blocked_lost_and_duplicated() {
     if tried.exit != 0 {
         return eprintln!("skipped: {}", tried.stderr.trim());
     }
-    let line = "--time 5s --seed 5 --rate 300 --nodes 3 --faults partition,loss --tier namespaces";
-    bench.run_decided(line).expect(0);
+    let line = "--time 5s --seed 5 --nodes 3 --faults partition,loss --tier namespaces";
+    bench.run_decided(&format!("{line} {LIGHT_LOAD}")).expect(0);
     assert_eq!(tier(&bench), "namespaces");
     let faults = lines(&bench.latest().join("faults.jsonl"));
     for (kind, effects) in
@@ -152,7 +155,8 @@ pub(crate) fn a_missed_objective_leaves_the_verdict(bench: &Bench, result: &Valu
 
 /// Starts a one-minute run with three nodes and waits until one server is paused.
 fn with_a_paused_server(bench: &Bench, server: &str) -> (Child, Vec<u32>) {
-    let line = "run --time 60s --seed 3 --nodes 3 --faults pause --rate 100 --json";
+    let line =
+        "run --time 60s --seed 3 --nodes 3 --faults pause --workload append --rate 80 --json";
     let child = bench.command(&format!("{line} {server}")).spawn().unwrap();
     let pids = until("a paused server", || {
         bench.path("runs/latest").canonicalize().ok()?;
@@ -207,8 +211,9 @@ fn a_signal_ends_the_run_cleanly() {
 #[test]
 fn a_run_with_an_externally_stopped_majority_never_passes() {
     let (_slots, bench) = (small_cluster(), Bench::new());
-    let line = "run --time 8s --seed 23 --nodes 3 --faults kill --rate 200 --json";
-    let child = bench.command(line).spawn().unwrap();
+    let faults = bench.faults("wait for 5s");
+    let line = format!("run --seed 23 --nodes 3 {LIGHT_LOAD} {faults} --json");
+    let child = bench.command(&line).spawn().unwrap();
     let pids = until("the fault phase", || {
         let history = fs::read_to_string(bench.path("runs/latest/history.jsonl")).ok()?;
         let pids = bench.servers();
@@ -246,7 +251,8 @@ fn a_server_that_a_loop_keeps_alive_answers_while_it_is_down() {
          sh -c 'echo $$ >> {0}; while :; do {WHITEWATER} \"$@\"; sleep 0.1; done' loop \"$@\" &)\nsleep 600",
         loops.0.display(),
     ));
-    let line = "run --nodes 3 --time 3s --seed 1 --faults kill --rate 200 --json --server";
+    let faults = bench.faults("kill n1 for 1s");
+    let line = format!("run --nodes 3 --seed 1 {LIGHT_LOAD} {faults} --json --server");
     let outcome = bench.call(&format!("{line} {}", script.display())).expect(3);
     assert!(
         bench.read("run.json").contains("responded while it should have been down"),

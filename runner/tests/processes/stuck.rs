@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::deterministic;
-use crate::harness::{Bench, Outcome, finish, lines, small_cluster};
+use crate::harness::{Bench, Outcome, finish, lines, room_for};
 use crate::misbehaviour::has_python;
 
 const TARGET: &str = r#"
@@ -20,16 +20,17 @@ leads = "/leads"
 "#;
 
 fn run(bench: &Bench, more_of_target: &str, flags: &str) -> Outcome {
-    let _slots = small_cluster();
     fs::write(bench.path("file_lock.py"), include_str!("../targets/file_lock.py")).unwrap();
     fs::write(bench.path("t.toml"), format!("{TARGET}{more_of_target}")).unwrap();
     let line = format!("run --target t.toml {flags}");
+    let _slots = room_for(&line);
     finish(bench.command(&line).current_dir(bench.path("")).spawn().unwrap(), &line)
 }
 
-/// Runs one pause in real time, and returns the exit code and the fault records.
+/// Runs one pause, and returns the exit code and the fault records.
 fn run_pause(
     bench: &Bench,
+    mode: &str,
     more_of_target: &str,
     mut fault: Value,
     writes: u32,
@@ -47,7 +48,7 @@ fn run_pause(
         },
     });
     fs::write(bench.path("plan.json"), plan.to_string()).unwrap();
-    let outcome = run(bench, more_of_target, "--plan plan.json");
+    let outcome = run(bench, more_of_target, &format!("--plan plan.json {mode}"));
     eprintln!("{outcome:?}");
     (outcome.exit, lines(&bench.latest().join("faults.jsonl")))
 }
@@ -64,20 +65,36 @@ fn a_leader_that_is_never_replaced_is_a_violation_with_the_default_bound() {
     assert_eq!(certain["value"]["signature"], "liveness/no-service");
 }
 
+/// Pauses the leader for less than the liveness bound, checks that the run kept it paused, and returns the exit code.
+fn pause_briefly(bench: &Bench, mode: &str) -> i32 {
+    let pause = json!({"fault": "pause-leader", "duration_ms": 2_500});
+    let times = "[times]\nelection = '300ms'\nliveness = '4s'";
+    let (exit, faults) = run_pause(bench, mode, times, pause, 0);
+    let [from_ns, to_ns] = ["started_at_ns", "healed_at_ns"].map(|it| faults[0][it].as_u64());
+    assert!(to_ns.unwrap() - from_ns.unwrap() > 4_000_000_000, "{faults:?}");
+    exit
+}
+
+#[test]
+fn a_short_pause_is_kept_until_it_is_a_violation() {
+    let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
+    assert_eq!(pause_briefly(&bench, "--deterministic"), 1);
+}
+
+/// The verdict depends on whether the machine stalled, but the wait does not.
 #[test]
 fn a_short_pause_is_kept_beyond_the_bound_in_real_time() {
     let Some(bench) = has_python().then(Bench::new) else { return };
-    let pause = json!({"fault": "pause-leader", "duration_ms": 2_500});
-    let (exit, _) = run_pause(&bench, "[times]\nelection = '300ms'\nliveness = '4s'", pause, 0);
-    // Only a measured overload may leave it undecided.
-    assert!(exit == 1 || exit == 3 && bench.read("run.json").contains(r#""held-up""#));
+    let exit = pause_briefly(&bench, "");
+    let has_stalled = bench.read("run.json").contains(r#""held-up""#);
+    assert!(exit == 1 || exit == 3 && has_stalled, "exit code {exit}");
 }
 
 #[test]
 fn the_fault_phase_lasts_until_enough_writes_have_succeeded() {
     let Some(bench) = has_python().then(Bench::new) else { return };
     let pause = json!({"fault": "pause-follower", "duration_ms": 50});
-    assert_eq!(run_pause(&bench, "", pause, 50).0, 0);
+    assert_eq!(run_pause(&bench, "", "", pause, 50).0, 0);
 }
 
 #[test]
@@ -85,7 +102,7 @@ fn a_fault_that_never_works_is_repeated_three_times() {
     let Some(bench) = has_python().then(Bench::new) else { return };
     let trigger = json!({"on": "restart", "within_ms": 50});
     let pause = json!({"fault": "pause-follower", "duration_ms": 50, "trigger": trigger});
-    let (exit, faults) = run_pause(&bench, "", pause, 0);
+    let (exit, faults) = run_pause(&bench, "", "", pause, 0);
     let repeats: Vec<_> = faults.iter().map(|it| it["repeats"].as_u64()).collect();
     assert_eq!((exit, &repeats[..]), (3, &[None, Some(1), Some(1), Some(1)][..]));
     assert_eq!(faults[0]["skip"]["cause"], "no-trigger");

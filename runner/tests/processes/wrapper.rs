@@ -11,7 +11,7 @@ fn servers_behind_a_wrapper_are_killed_paused_cut_off_and_swapped_like_any_other
     let script = bench.script(&format!("{WHITEWATER} \"$@\"\ntrue"));
     let other = bench.path("other-build");
     std::fs::copy(&script, &other).unwrap();
-    let line = "--nodes 3 --time 10s --seed 11 --rate 300 --workload append --faults kill,pause,partition,swap";
+    let line = "--nodes 3 --time 10s --seed 11 --rate 100 --workload append --faults kill,pause,partition,swap";
     let (script, other) = (script.display(), other.display());
     let line = format!("{line} --server {script} --other-server {other}");
     let verdict = bench.run_decided(&line).expect(0).json();

@@ -71,7 +71,9 @@ fn a_correct_server_passes_and_a_mutant_does_not() {
         (ChaosTest::leases::<Grpc>, "lease-token-reused", "lease-fencing"),
     ] {
         let run = |arguments: &str| {
-            decided(&bench, || with(test(arguments)).faults(["none"]).time(Duration::from_secs(3)))
+            decided(&bench, || {
+                with(test(arguments)).nodes(1).faults(["none"]).time(Duration::from_secs(3))
+            })
         };
         run("").assert_passed();
         assert_eq!(run(&format!("--mutant {mutant}")).verdict(), whitewater::Verdict::Violation);
