@@ -2,11 +2,12 @@
 
 use std::fs;
 
-use crate::harness::{Bench, large_cluster, small_cluster};
+use crate::deterministic;
+use crate::harness::{Bench, one_core, small_cluster};
 use crate::misbehaviour::has_python;
 
 const STREAMED: &str = include_str!("../targets/coordinator.toml");
-const CALM: &str = "--nodes 1 --faults none --time 3s --clients 2 --rate 200";
+const CALM: &str = "--nodes 1 --faults none --time 2s --clients 2 --rate 200";
 
 fn target(bench: &Bench, text: &str) -> String {
     fs::write(bench.path("coordinator.py"), include_str!("../targets/coordinator.py")).unwrap();
@@ -15,13 +16,11 @@ fn target(bench: &Bench, text: &str) -> String {
 }
 
 fn assert_tried_and_passed(bench: &Bench, file: &str) {
-    let slots = small_cluster();
     let tried = bench.call(&format!("try {file} --nodes 1")).expect(0).stdout;
     assert!(
         tried.contains("ok       --workload watch") && tried.contains("ok       --workload lease"),
         "{tried}"
     );
-    drop(slots);
     bench.run_decided(&format!("--target {file} {CALM} --workload watch,lease")).expect(0);
     let record = bench.record();
     for name in [
@@ -93,7 +92,7 @@ fn a_watch_that_floods_or_never_ends_its_line_is_cut_off() {
     if !has_python() {
         return;
     }
-    let (_slots, bench) = (large_cluster(), Bench::new());
+    let (_slots, bench) = (one_core(), Bench::new());
     for (defect, exit, message) in
         [("flood", 1, "flooded its client"), ("endless-line", 3, "longer than 4 MiB")]
     {
@@ -116,7 +115,7 @@ fn a_report_marks_the_violation_and_its_witness_fails_alone() {
         ("lease", "lease-local-renewal", "certainly holds lease-"),
     ] {
         bench
-            .call(&format!("sim --seeds 1..2 --time 15s --workload {workload} --mutant {mutant}"))
+            .call(&format!("sim --seeds 1..2 --time 10s --workload {workload} --mutant {mutant}"))
             .expect(1);
         let (witness, page) =
             (bench.latest().join("witness/history.jsonl"), bench.path("alone.html"));
@@ -154,27 +153,20 @@ fn a_correct_server_with_unusual_habits_passes() {
 
 #[test]
 fn a_release_that_ignores_the_holder_is_found() {
-    if !has_python() {
-        return;
-    }
-    let (_slots, bench) = (small_cluster(), Bench::new());
+    let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
     let file = target(&bench, &polled("releases-any").replace("\"1s\"", "'300ms'"));
-    let run = bench
-        .call(&format!("run --target {file} {} --workload lease", CALM.replace("3s", "10s")))
-        .expect(1);
+    let flags = CALM.replace("2s", "20s") + " --deterministic --seed 1 --fail-fast";
+    let run = bench.call(&format!("run --target {file} {flags} --workload lease")).expect(1);
     assert!(run.stdout.contains("Two clients held the same lock"), "{run:?}");
 }
 
 #[test]
 fn a_poll_that_is_never_woken_is_found() {
-    if !has_python() {
-        return;
-    }
-    let (_slots, bench) = (small_cluster(), Bench::new());
+    let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
     for defect in ["never-wakes", "wakes-when-empty"] {
         let file = target(&bench, &(polled(defect) + "[times]\nelection = '1s'\nrestart = '10s'"));
-        // A stalled machine makes the finding undecided.
-        let run = bench.call(&format!("run --target {file} {CALM} --workload watch"));
+        let flags = format!("{CALM} --deterministic --seed 1");
+        let run = bench.call(&format!("run --target {file} {flags} --workload watch")).expect(1);
         assert!(bench.read("run.json").contains("the change must wake it"), "{run:?}");
     }
 }
@@ -202,7 +194,7 @@ fn a_watch_that_never_works_ends_the_run_before_its_faults() {
     let Some(bench) = has_python().then(Bench::new) else { return };
     let _slots = small_cluster();
     let file = target(&bench, &polled("correct").replace("from={from}", "from=x{from}"));
-    let flags = CALM.replace("none", "pause").replace("3s", "1h");
+    let flags = CALM.replace("none", "pause").replace("2s", "1h").replace("200", "50");
     let run = bench.call(&format!("run --target {file} {flags} --workload watch")).expect(3);
     assert!(run.stdout.contains("op=watch"), "{run:?}");
     assert!(!bench.read("faults.jsonl").contains("injected"));

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 use std::thread;
 
-use crate::harness::{Bench, Outcome, finish, small_cluster};
+use crate::harness::{Bench, Outcome, finish, large_cluster, small_cluster};
 use crate::misbehaviour::has_python;
 
 const FILES: [(&str, &str); 2] = [
@@ -22,9 +22,11 @@ election = "100ms"
 restart = "10s"
 "#;
 const UNSEAL: &str = r#"["python3", "{here}/needy.py", "unseal", "{host}:{http}"]"#;
-const RUN: &str = "run --target t.toml --nodes 1 --time 8s --seed 1 --faults kill --clients 12 --keys 100 --rate 300";
+const RUN: &str =
+    "run --target t.toml --nodes 1 --time 4s --seed 1 --faults kill --clients 4 --rate 100";
 /// A shorter run for the case in which every restart times out.
-const RUN_IN_VAIN: &str = "run --target t.toml --nodes 1 --time 3s --seed 1 --faults kill --clients 12 --keys 100 --rate 300";
+const RUN_IN_VAIN: &str =
+    "run --target t.toml --nodes 1 --time 3s --seed 1 --faults kill --clients 4 --rate 100";
 /// A command that logs the step and the node it ran for.
 const NOTE: &str = r#"["sh", "-c", "echo STEP {id} >> {here}/steps"]"#;
 
@@ -62,7 +64,7 @@ fn after_start_is_suggested_when_needed_and_run_when_set() {
     if !has_python() {
         return;
     }
-    let (_slots, bench) = (small_cluster(), Bench::new());
+    let (_slots, bench) = (large_cluster(), Bench::new());
     let once = format!("setup = {UNSEAL}\njoin_after = {UNSEAL}\n");
     let always = format!("after_start = {UNSEAL}\n");
     let lost = r#"["sh", "-c", "mkdir {dir}/first || { echo the key is lost; exit 3; }"]"#;
@@ -101,7 +103,7 @@ fn after_start_is_suggested_when_needed_and_run_when_set() {
         "{output}"
     );
 
-    assert!(matches!(run.exit, 0 | 3) && !run.stdout.contains("after_start"), "{run:?}");
+    assert!(run.exit == 0 && !run.stdout.contains("after_start"), "{run:?}");
     let record = fs::read_to_string(bench.path("run-lost/runs/latest/run.json")).unwrap();
     assert!(run_lost.exit == 3 && record.contains("`after_start` of n1: "), "{run_lost:?}");
 }

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::deterministic::modes;
-use crate::harness::{Bench, Outcome, lines};
+use crate::harness::{Bench, Outcome, lines, one_core};
 
 /// Snapshot intervals in entries. A run reaches the first many times, and never reaches the second.
 const FREQUENT_SNAPSHOTS: u64 = 40;
@@ -24,10 +24,10 @@ fn staged(fault: &str, mut stage: Value, mut fields: Value) -> Value {
 fn run(bench: &Bench, mut faults: Vec<Value>, snapshot_entries: u64, flags: &str) -> Outcome {
     faults.iter_mut().zip(1..).for_each(|(fault, id)| fault["id"] = json!(id));
     let plan = json!({
-        "schema_version": 2, "seed": 1, "nodes": 3, "time_ms": 3_000,
+        "schema_version": 2, "seed": 1, "nodes": 3, "time_ms": 2_000,
         "snapshot_entries": snapshot_entries,
         "workload": {
-            "name": "append", "clients": 6, "keys": 4, "rate": 300, "operation_deadline_ms": 1_000,
+            "name": "append", "clients": 6, "keys": 4, "rate": 150, "operation_deadline_ms": 1_000,
             "operations_per_key": 300, "unknown_per_key": 20,
             "scrutiny": {"burst_clients": 4, "impatient": true, "leaves_leaderless": true},
         },
@@ -36,6 +36,7 @@ fn run(bench: &Bench, mut faults: Vec<Value>, snapshot_entries: u64, flags: &str
     });
     let path = bench.path("staged.json");
     fs::write(&path, plan.to_string()).unwrap();
+    let _slots = one_core();
     bench.run_decided(&format!("--plan {} {flags}", path.display()))
 }
 

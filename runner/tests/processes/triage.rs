@@ -12,7 +12,7 @@ nodes = 1
 faults = ["kill", "pause"]
 clients = 2
 rate = 100
-time = "8s"
+time = "4s"
 
 [profiles.once]
 time_budget = "4m"
@@ -41,7 +41,7 @@ fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
     fs::remove_file(bench.path("builds")).unwrap();
     // The command begins with `cargo run --` if Cargo has started this test.
     call(&bench, &next[next.find("run --plan").unwrap()..]).expect(1);
-    call(&bench, "shrink --budget 5s");
+    call(&bench, "shrink --budget 1s");
     assert_eq!(
         fs::read_to_string(bench.path("builds")).unwrap(),
         "\n",

@@ -99,7 +99,8 @@ async fn status_and_admin_requests_in_rust_drive_their_faults_inside_a_runtime()
             MembershipChange::Remove(node) => admin(leader, AdminRequest::Remove(node.id())).await,
             other => panic!("{other:?}"),
         };
-        let test = test("").key_value::<Grpc>().faults(["transfer", "membership"]).seed(1);
+        let test =
+            test("").key_value::<Grpc>().faults(["transfer", "membership"]).rate(150).seed(1);
         test.transfer_leadership(transfer).membership(change)
     });
     outcome.assert_passed();
