@@ -7,13 +7,9 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Mutex;
-use std::thread;
 
 use crate::harness::{Bench, Outcome, finish, processes, small_cluster, text};
 
-/// The number of cases that run in parallel. They mostly wait.
-const AT_A_TIME: usize = 4;
 pub(crate) const FILES: [(&str, &str); 3] = [
     ("misbehaving.py", include_str!("../targets/misbehaving.py")),
     ("misbehaving_shim.py", include_str!("../targets/misbehaving_shim.py")),
@@ -306,35 +302,38 @@ fn workloads() -> Vec<Case> {
     ]
 }
 
-#[test]
-fn every_misbehaviour_is_reported_and_leaves_no_process() {
+fn run_cases(cases: &[Case]) {
     if !has_python() {
         return;
     }
     let (_slots, bench) = (small_cluster(), Bench::new());
-    // Start the slow cases first.
-    let mut cases: Vec<Case> =
-        [answers(), talkers(), shims(), starts(), workloads()].into_iter().flatten().collect();
-    cases.sort_by_key(|case| (case.line.starts_with("run"), case.name == "refuses"));
-    // `try` gives a shim one second, including Python's start, so these cases get the core to themselves.
-    let is_timed = |case: &mut Case| case.line == TRY && case.client.contains("shim");
-    let timed: Vec<Case> = cases.extract_if(.., is_timed).collect();
-    let (cases, failures) = (Mutex::new(cases), Mutex::new(Vec::new()));
-    thread::scope(|scope| {
-        for _ in 0..AT_A_TIME {
-            scope.spawn(|| {
-                loop {
-                    let Some(case) = cases.lock().unwrap().pop() else { return };
-                    if let Err(failure) = run_case(&bench, &case) {
-                        failures.lock().unwrap().push(failure);
-                    }
-                }
-            });
-        }
-    });
-    let mut wrong = failures.into_inner().unwrap();
-    wrong.extend(timed.iter().filter_map(|case| run_case(&bench, case).err()));
+    let wrong: Vec<_> = cases.iter().filter_map(|case| run_case(&bench, case).err()).collect();
     assert!(wrong.is_empty(), "{} cases:\n{}", wrong.len(), wrong.join("\n"));
+}
+
+#[test]
+fn servers_that_start_or_stop_badly_are_reported() {
+    run_cases(&starts());
+}
+
+#[test]
+fn wrong_responses_are_reported() {
+    run_cases(&answers());
+}
+
+#[test]
+fn undeclared_ports_are_reported() {
+    run_cases(&talkers());
+}
+
+#[test]
+fn misbehaving_shims_are_reported() {
+    run_cases(&shims());
+}
+
+#[test]
+fn each_workload_finds_its_bug() {
+    run_cases(&workloads());
 }
 
 pub(crate) fn has_python() -> bool {
