@@ -9,6 +9,7 @@ use std::ops::{Deref, DerefMut};
 
 use super::advice::{Advice, Remedy, StartedBy};
 use super::crash::Crash;
+use super::occurrences::Occurrences;
 use super::{Analysis, CheckResult, CheckState, Finding, legacy};
 use crate::txn::level::{Levels, Timing};
 
@@ -65,6 +66,8 @@ pub struct Assessment {
     pub findings: Vec<Problem>,
     /// The violations that were only counted, by anomaly class. `None` means that it is unknown.
     pub counted: BTreeMap<Option<String>, u64>,
+    /// Where and when those occurred, if the check knows that.
+    pub counted_at: Occurrences,
     /// After this many findings, only the first of each further signature is listed.
     pub listed_max: Option<usize>,
     /// The result of the isolation check at every level.
@@ -168,6 +171,14 @@ impl Assessment {
     /// See [`Assessment::listed_max`].
     pub fn listing(self, count: usize) -> Assessment {
         Assessment { listed_max: Some(count), ..self }
+    }
+
+    /// Where and when all its violations occurred. `None` if that is not known for every one.
+    pub fn occurrences(&self) -> Option<Occurrences> {
+        let mut all = self.counted_at.clone();
+        let is_complete = all.total() == self.counted.values().sum::<u64>();
+        self.findings.iter().filter(|it| it.is_violation()).for_each(|it| all.add_finding(it));
+        is_complete.then_some(all)
     }
 
     /// The state that the findings give, or `None` if there are none.

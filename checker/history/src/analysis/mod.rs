@@ -5,6 +5,7 @@ pub(crate) mod advice;
 pub(crate) mod assessment;
 pub(crate) mod crash;
 pub(crate) mod legacy;
+pub(crate) mod occurrences;
 pub(crate) mod verdict;
 
 use serde::{Deserialize, Deserializer, Serialize};

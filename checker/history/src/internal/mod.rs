@@ -9,6 +9,7 @@ pub use crate::analysis::assessment::{
 };
 pub use crate::analysis::crash::{Crash, readable};
 pub use crate::analysis::legacy::{BUSY, crash, crash_line, is_cause, is_record_line, is_stored};
+pub use crate::analysis::occurrences::{NodeOccurrences, Occurrences};
 pub use crate::check::guarantees::{Guarantees, Reads};
 pub use crate::check::{HEADING, canary, check_guarantee, in_pool};
 pub use crate::custom::call::numbered_calls;
