@@ -1,21 +1,27 @@
 //! Detects when the host machine stalled a run, so that timing checks do not blame the servers.
 //!
 //! The runner records stalls as they happen ([`Fact::Starved`]). Simulated runs have none. The
-//! servers share the runner's machine, so a stall delays them too and can trigger elections. A time
-//! bound therefore only counts as violated if it is exceeded within one stall-free interval. The
-//! bound is not extended after a stall, because it holds from any cluster state. If it is exceeded
-//! only when the stalls are included, the check is undecided.
+//! servers share the runner's machine, so a stall delays them too. Each is discounted by what it
+//! took from them, so that a cluster that is stuck for good still exceeds its bound:
+//!
+//! - While the machine is *frozen*, and for as long again to work off the backlog, no time counts.
+//! - While it is only *busy*, the servers run more slowly, and a part of the time counts.
+//!
+//! If a bound is exceeded only without the discount, the check is undecided.
 
 use whitewater_history::analysis::Finding;
 use whitewater_history::event::Event;
 use whitewater_history::history::History;
 use whitewater_history::internal::{MILLISECOND, seconds};
 
-use crate::recording::fact::Fact;
+use crate::recording::fact::{Fact, StallSymptom};
 use crate::recording::spans::{Span, length_ns, overlap_ns, union, without};
 
-/// The time allowed after a stall to work off the backlog.
+/// The longest time allowed after a stall to work off the backlog.
 const BACKLOG_NS: u64 = 1_000_000_000;
+/// On a machine whose CPUs are all in use, the servers may take this many times as long.
+#[doc(hidden)]
+pub const BUSY_SLOWDOWN: u64 = 3;
 /// A run is weak if it was stalled for at least 1/n of its duration.
 const WEAK_FRACTION: u64 = 4;
 
@@ -26,24 +32,30 @@ pub struct Starvation {
     first_ns: u64,
     /// Sorted and disjoint.
     stalls: Vec<Span>,
+    /// The stalls in which nothing ran, each with its backlog. Sorted and disjoint.
+    frozen: Vec<Span>,
 }
 
 impl Starvation {
     /// Collects the stalls from a run's events.
     pub fn from_events<'a>(events: impl IntoIterator<Item = &'a Event>) -> Starvation {
         let mut first_ns = None;
-        let mut stalls = Vec::new();
+        let (mut stalls, mut frozen) = (Vec::new(), Vec::new());
         for event in events {
             first_ns.get_or_insert(event.time_ns);
             // Compare `f` first, because parsing every event as a fact would be slow.
-            if let Some(Fact::Starved { for_ms, .. }) =
+            if let Some(Fact::Starved { for_ms, sign }) =
                 Some(event).filter(|it| it.f == "starved").and_then(Fact::from_event)
             {
                 let for_ns = for_ms.saturating_mul(MILLISECOND);
-                stalls.push((event.time_ns.saturating_sub(for_ns), event.time_ns));
+                let (from_ns, to_ns) = (event.time_ns.saturating_sub(for_ns), event.time_ns);
+                stalls.push((from_ns, to_ns));
+                if sign == StallSymptom::LateWake {
+                    frozen.push((from_ns, to_ns.saturating_add(for_ns.min(BACKLOG_NS))));
+                }
             }
         }
-        Starvation { first_ns: first_ns.unwrap_or(0), stalls: union(stalls) }
+        Starvation { first_ns: first_ns.unwrap_or(0), stalls: union(stalls), frozen: union(frozen) }
     }
 
     /// Collects the stalls from a history's nemesis events.
@@ -59,6 +71,18 @@ impl Starvation {
     /// The parts of `span` that no stall affected.
     pub(crate) fn free(&self, span: Span) -> Vec<Span> {
         without([span], &self.with_backlog())
+    }
+
+    /// The periods that do not count against any time bound.
+    pub(crate) fn frozen(&self) -> &[Span] {
+        &self.frozen
+    }
+
+    /// The part of `span` that counts against a time bound.
+    pub(crate) fn counted_ns(&self, span: Span) -> u64 {
+        let running = without([span], &self.frozen);
+        let idle_ns = length_ns(&without(running.iter().copied(), &self.stalls));
+        idle_ns + (length_ns(&running) - idle_ns) / BUSY_SLOWDOWN
     }
 
     /// The time from which no stall affects the run any more.
@@ -81,10 +105,9 @@ impl Starvation {
     }
 
     /// Describes the stalls that excuse exceeding `allowed_ns` in `span`. `None` if there were no
-    /// stalls, or if a stall-free part exceeds the bound by itself.
+    /// stalls, or if the bound is exceeded even after they are discounted.
     pub(crate) fn excuse(&self, span: Span, allowed_ns: u64) -> Option<String> {
-        let is_proven = self.free(span).iter().any(|(from_ns, to_ns)| to_ns - from_ns > allowed_ns);
-        self.describe(span).filter(|_| !is_proven)
+        self.describe(span).filter(|_| self.counted_ns(span) <= allowed_ns)
     }
 
     /// A warning if the run was stalled for a large part of `span`, its whole duration.
@@ -93,8 +116,8 @@ impl Starvation {
         let whole_ns = span.1.saturating_sub(span.0);
         (stalled_ns > 0 && stalled_ns >= whole_ns / WEAK_FRACTION).then(|| {
             format!(
-                "the host machine stalled the run for {} of its {}, and that time does not count \
-                 against the servers",
+                "the host machine stalled the run for {} of its {}, and the time bounds allow \
+                 for that",
                 seconds(stalled_ns),
                 seconds(whole_ns)
             )
@@ -110,7 +133,7 @@ pub(crate) fn unproven(finding: Finding, stalls: &str) -> Finding {
         headline: "The host machine stalled the run, so a time bound could not be checked."
             .to_owned(),
         explanation: format!(
-            "{} {stalls}, so this is not a violation. Run again on a less busy machine.",
+            "{} {stalls}, so this is not a violation. Run again on a less busy machine, or with `--deterministic`.",
             finding.explanation
         ),
         ..finding
@@ -163,8 +186,19 @@ mod tests {
     fn an_outage_that_is_too_long_without_the_stall_is_not_excused() {
         let starvation = stalls(&[(1_000, 112_000)]);
         assert!(starvation.excuse((110 * S, 120 * S), 8 * S).is_some());
-        assert!(starvation.excuse((110 * S, 120 * S), 6 * S).is_none(), "7 s were free of stalls");
+        assert!(starvation.excuse((110 * S, 120 * S), 6 * S).is_none(), "8 s count");
         assert!(stalls(&[]).excuse((110 * S, 120 * S), 8 * S).is_none());
+    }
+
+    #[test]
+    fn a_stall_is_discounted_by_its_length_and_a_busy_machine_by_a_share() {
+        let span = (110 * S, 122 * S);
+        let often = Vec::from_iter((0..12).map(|second| (100, 110_500 + 1_000 * second)));
+        assert_eq!(stalls(&often).counted_ns(span), 12 * 800 * MILLISECOND);
+        assert_eq!(stalls(&[(5_000, 116_000)]).counted_ns(span), 6 * S);
+        let busy = Fact::Starved { for_ms: 9_000, sign: StallSymptom::CpuPressure }.event();
+        let busy = Starvation::from_events([&Event { time_ns: 120 * S, ..busy }]);
+        assert_eq!(busy.counted_ns(span), 3 * S + 9 * S / BUSY_SLOWDOWN);
     }
 
     #[test]

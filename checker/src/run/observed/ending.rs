@@ -13,7 +13,6 @@ use super::{began_ns, facts, phases};
 use crate::recording::fact::Fact;
 use crate::recording::fault::FaultRecord;
 use crate::recording::legacy::{self, BUSY, INCOMPLETE_ADVICE, INCOMPLETE_PREFIX, UNHEALED_ADVICE};
-use crate::recording::spans::length_ns;
 use crate::recording::starvation::Starvation;
 use crate::run::ranking::{CheckLevel, check_level};
 
@@ -229,16 +228,16 @@ impl Ending {
     }
 }
 
-/// A note if host stalls suspended the time bounds for at least a quarter of the run.
+/// A note if host stalls took at least a quarter of the run's time off the time bounds.
 fn busy_machine(history: &History) -> Option<String> {
     let times = || history.nemesis.iter().map(|(_, event)| event.time_ns);
     let span = (times().min()?, times().max()?);
     let whole_ns = span.1 - span.0;
-    let unchecked_ns = whole_ns - length_ns(&Starvation::from_history(Some(history)).free(span));
-    (unchecked_ns > 0 && unchecked_ns >= whole_ns / 4).then(|| {
+    let counted_ns = Starvation::from_history(Some(history)).counted_ns(span);
+    (counted_ns < whole_ns && whole_ns - counted_ns >= whole_ns / 4).then(|| {
         format!(
-            "{BUSY}, so the results for liveness and other time bounds skip each stall and the second after it, and leave out {} of the run's {}",
-            seconds(unchecked_ns),
+            "{BUSY}, so only {} of the run's {} counted against liveness and other time bounds",
+            seconds(counted_ns),
             seconds(whole_ns)
         )
     })
@@ -331,7 +330,7 @@ mod tests {
     fn many_short_stalls_are_reported_if_they_leave_much_unchecked() {
         let note = |stalls: u64| {
             let starved =
-                Fact::Starved { for_ms: 200, sign: crate::recording::fact::StallSymptom::LateWake };
+                Fact::Starved { for_ms: 500, sign: crate::recording::fact::StallSymptom::LateWake };
             let first = (0, Fact::Recording { schema_version: 2, canary: false });
             let facts = (1..=stalls).map(|at| (2 * at, starved.clone()));
             let mut history = History::default();
@@ -346,7 +345,7 @@ mod tests {
             conclude(vec![run]).busy_machine().map(str::to_owned)
         };
         assert_eq!(note(4), None);
-        assert!(note(5).unwrap().ends_with("leave out 6.0 s of the run's 20.0 s"));
+        assert!(note(5).unwrap().contains("only 15.0 s of the run's 20.0 s counted"));
     }
 
     /// An old history has no facts, so a second check must recover them from the first one's text.

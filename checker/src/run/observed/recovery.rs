@@ -221,14 +221,15 @@ mod tests {
 
     #[test]
     fn a_recovery_delayed_by_a_host_stall_is_undecided() {
-        let late = |held_ms| check_held(1_000, (1_500, 13_500), "ok", 20_000, held_ms);
-        assert_eq!(late(None).state, CheckState::Broken, "12.5 s, and 10 s are allowed");
+        let late = |held_ms| check_held(1_000, (1_500, 11_500), "ok", 20_000, held_ms);
+        assert_eq!(late(None).state, CheckState::Broken, "10.5 s, and 10 s are allowed");
         let held = late(Some(6_000));
         assert_eq!(held.state, CheckState::Undecided, "{held:?}");
         let text =
             "The host machine stalled the run for 1.0 s at 4.0 s, so this is not a violation.";
         assert!(held.findings[0].explanation.contains(text), "{held:?}");
-        assert_eq!(late(Some(2_000)).state, CheckState::Broken, "10.5 s were free of stalls");
+        let later = check_held(1_000, (1_500, 13_500), "ok", 20_000, Some(6_000));
+        assert_eq!(later.state, CheckState::Broken, "11.8 s count");
         assert_eq!(late(Some(16_000)).state, CheckState::Broken, "the stall came later");
     }
 
