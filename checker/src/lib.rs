@@ -32,6 +32,7 @@ pub mod recording;
 pub mod run;
 mod secrets;
 pub mod store;
+mod timeline;
 
 pub use compat::paths::*;
 pub use run::check::{

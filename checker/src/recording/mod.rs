@@ -5,12 +5,14 @@
 #[doc(hidden)]
 pub mod attempt;
 pub mod bounds;
+pub(crate) mod cluster_fact;
 pub(crate) mod coordination;
 pub(crate) mod crash_point;
 pub(crate) mod exit;
 pub mod fact;
 pub mod fault;
 pub(crate) mod legacy;
+pub(crate) mod node_set;
 pub mod observation;
 pub mod raft_event;
 pub(crate) mod skip;

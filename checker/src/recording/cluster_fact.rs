@@ -1,0 +1,145 @@
+//! The facts from which [`crate::timeline`] describes the cluster. They are nemesis events in the
+//! history, like the released [`Fact`](super::fact::Fact), which cannot grow.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use whitewater_history::event::{Event, EventType, Process};
+
+use super::node_set::NodeSet;
+
+/// One fact. The variant is the event's `f`, and its fields are the event's `value`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "f", content = "value", rename_all = "kebab-case")]
+pub enum ClusterFact {
+    /// What a fault may do from its start until it is healed.
+    Footprint {
+        /// The fault's id.
+        fault: u32,
+        /// Its effects.
+        #[serde(flatten)]
+        footprint: Footprint,
+    },
+    /// The period in which all of a fault's effects were certain: after the last one was applied,
+    /// and before the first one was undone.
+    InForce {
+        /// The fault's id.
+        fault: u32,
+        /// The start of the period.
+        from_ns: u64,
+        /// Its end.
+        to_ns: u64,
+    },
+    /// The leader reported a committed membership with other voters than before.
+    Voters {
+        /// The new voters.
+        nodes: NodeSet,
+    },
+    /// The runner deleted the data of nodes that were down.
+    Wiped {
+        /// The nodes.
+        nodes: NodeSet,
+    },
+    /// During an outage, a write got no definite answer although its client allowed it the whole
+    /// liveness bound.
+    PatientWrite {
+        /// When it was invoked.
+        invoked_at_ns: u64,
+    },
+    /// Some traffic between nodes bypassed the partitions.
+    PartitionsLeak {},
+    /// The nodes share a service, which may choose their leader without a vote.
+    SharedService {},
+}
+
+/// What a fault does to the cluster. A node that it does not mention must work as usual.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Footprint {
+    /// The nodes that it kills.
+    #[serde(skip_serializing_if = "is_empty")]
+    pub killed: NodeSet,
+    /// The nodes that it pauses.
+    #[serde(skip_serializing_if = "is_empty")]
+    pub paused: NodeSet,
+    /// The nodes that keep running, but with a faulty disk or clock, degraded links, or a custom
+    /// fault that disrupts them.
+    #[serde(skip_serializing_if = "is_empty")]
+    pub impaired: NodeSet,
+    /// The nodes that it asks the cluster to remove or to add.
+    #[serde(skip_serializing_if = "is_empty")]
+    pub changing: NodeSet,
+    /// The links between nodes on which nothing is delivered.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub cuts: Vec<Cut>,
+    /// For each client that writes, the nodes that it cannot reach. Empty if no client is cut off.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub writers_cut_from: Vec<NodeSet>,
+}
+
+/// No node of `from` can send to a node of `to`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cut {
+    /// The senders.
+    pub from: NodeSet,
+    /// The receivers.
+    pub to: NodeSet,
+}
+
+fn is_empty(nodes: &NodeSet) -> bool {
+    nodes.is_empty()
+}
+
+impl ClusterFact {
+    const NAMES: [&str; 7] = [
+        "footprint",
+        "in-force",
+        "voters",
+        "wiped",
+        "patient-write",
+        "partitions-leak",
+        "shared-service",
+    ];
+
+    /// Converts the fact to a history event. The caller sets the time.
+    pub fn event(&self) -> Event {
+        let fact = serde_json::to_value(self).unwrap_or_default();
+        let f = fact["f"].as_str().unwrap_or_default();
+        Event::new(Process::Nemesis, EventType::Info, f, fact["value"].clone())
+    }
+
+    /// Parses a nemesis event. `None` if it is not such a fact.
+    pub fn from_event(event: &Event) -> Option<ClusterFact> {
+        // Compare `f` first, because parsing every event would be slow.
+        let event = Some(event).filter(|it| Self::NAMES.contains(&it.f.as_str()))?;
+        serde_json::from_value(json!({ "f": event.f, "value": event.value })).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_fact_is_read_back_from_its_event() {
+        let [one, others] = [NodeSet::named("n1"), NodeSet::from_iter([2_u32, 3])];
+        let footprint = Footprint {
+            changing: one,
+            cuts: vec![Cut { from: one, to: others }],
+            ..Footprint::default()
+        };
+        let footprint = ClusterFact::Footprint { fault: 4, footprint };
+        let stored = r#"{"changing":["n1"],"cuts":[{"from":["n1"],"to":["n2","n3"]}],"fault":4}"#;
+        assert_eq!(footprint.event().value, stored.parse::<serde_json::Value>().unwrap());
+        for fact in [
+            footprint,
+            ClusterFact::InForce { fault: 4, from_ns: 1, to_ns: 2 },
+            ClusterFact::Voters { nodes: others },
+            ClusterFact::Wiped { nodes: one },
+            ClusterFact::PatientWrite { invoked_at_ns: 3 },
+            ClusterFact::PartitionsLeak {},
+            ClusterFact::SharedService {},
+        ] {
+            assert_eq!(ClusterFact::from_event(&fact.event()), Some(fact));
+        }
+    }
+}

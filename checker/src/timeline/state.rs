@@ -1,0 +1,276 @@
+//! The cluster at one moment, and what Raft lets us expect of it.
+//!
+//! Two kinds of question are asked of it, and doubt is resolved in opposite directions:
+//!
+//! - [`ClusterState::duty`] requires progress only of nodes and links that are known to work.
+//! - [`ClusterState::may_act`] and [`ClusterState::may_send`] rule out only what is known to be
+//!   impossible.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use whitewater_raft::NodeId;
+
+use crate::recording::cluster_fact::Footprint;
+use crate::recording::node_set::NodeSet;
+
+/// Everything that is known about the cluster at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterState {
+    /// All nodes of the run.
+    pub nodes: NodeSet,
+    /// The nodes without a process.
+    pub down: NodeSet,
+    /// The nodes whose process has not responded yet.
+    pub booting: NodeSet,
+    /// The nodes that something outside the run has stopped.
+    pub stopped: NodeSet,
+    /// The nodes that the leader does not list as voters.
+    pub non_voters: NodeSet,
+    /// The nodes that report being leader.
+    pub leaders: NodeSet,
+    /// The faults that have begun and are not healed.
+    pub faults: Vec<ActiveFault>,
+    /// The voter sets that the nodes' traces show. Empty if there are no traces.
+    pub traced_voters: Vec<NodeSet>,
+    /// Whether some traffic between nodes bypasses the partitions.
+    pub do_partitions_leak: bool,
+}
+
+/// A fault that may be in effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ActiveFault {
+    /// Its id in `faults.jsonl`.
+    pub id: u32,
+    /// `None` if an older release recorded too little to say what the fault did.
+    pub footprint: Option<Arc<Footprint>>,
+    /// Whether it is known to be in effect, and is not being injected or healed.
+    pub is_certain: bool,
+}
+
+/// Who must make progress, or why nobody has to.
+pub type Duty = Result<Majority, Excuse>;
+
+/// Healthy nodes that can form a quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Majority {
+    /// The nodes.
+    pub nodes: NodeSet,
+    /// Whether a node outside it may depose its leader, so that short outages are to be expected.
+    pub is_disturbed: bool,
+}
+
+/// Why progress is not required, and the node and fault that are the cause, if there is one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Excuse {
+    /// The reason.
+    pub reason: Reason,
+    /// The nodes that it is about.
+    pub nodes: NodeSet,
+    /// The id of the fault that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<u32>,
+}
+
+/// The reasons for which a correct cluster may serve nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reason {
+    /// Too few nodes are running, connected and free of faults.
+    NoMajority,
+    /// A node that is impaired or partly connected may be the leader, or may depose every other.
+    ImpairedLeader,
+    /// No client that writes can reach the majority.
+    ClientsCutOff,
+    /// An older release did not record what a fault does.
+    UnknownFault,
+    /// The clients were told to stop.
+    NoLoad,
+    /// The machine stalled the run.
+    HostStall,
+}
+
+impl Reason {
+    /// A few words for reports.
+    pub fn words(self) -> &'static str {
+        match self {
+            Reason::NoMajority => "no healthy majority",
+            Reason::ImpairedLeader => "an impaired node may lead",
+            Reason::ClientsCutOff => "all writers cut off",
+            Reason::UnknownFault => "a fault of unknown effect",
+            Reason::NoLoad => "clients stopped",
+            Reason::HostStall => "machine stalled",
+        }
+    }
+}
+
+impl Excuse {
+    pub(super) fn new(reason: Reason) -> Excuse {
+        Excuse { reason, nodes: NodeSet::EMPTY, fault: None }
+    }
+}
+
+impl ClusterState {
+    /// Decides who must make progress.
+    ///
+    /// # Errors
+    /// Returns the reason why a correct cluster may serve nothing.
+    pub fn duty(&self) -> Duty {
+        if let Some(fault) = self.faults.iter().find(|it| it.footprint.is_none()) {
+            return Err(Excuse { fault: Some(fault.id), ..Excuse::new(Reason::UnknownFault) });
+        }
+        // A node that is being removed or added counts towards no majority, because it is missing
+        // from one of the configurations that may be in force.
+        let healthy = self.nodes
+            - self.inactive()
+            - self.booting
+            - self.non_voters
+            - self.union(|it| it.impaired | it.changing);
+        let groups = healthy.iter().map(|node| (node, self.peers(node, healthy)));
+        let mut quorums = groups.filter(|(_, group)| self.is_quorum(*group)).peekable();
+        let Some(&(_, first)) = quorums.peek() else {
+            return Err(Excuse { nodes: self.nodes - healthy, ..Excuse::new(Reason::NoMajority) });
+        };
+        let majority = quorums.find_map(|(node, nodes)| match self.disturbers(nodes).is_empty() {
+            // Nothing can keep these nodes from electing a leader (Raft paper, section 5.2).
+            true if self.is_connected(nodes) => Some(Majority { nodes, is_disturbed: false }),
+            // Basic Raft may never elect a healthy node. But a leader needs nothing except its own
+            // links to a majority, so one that has been elected must serve for as long as it leads.
+            _ => self.leaders.contains(node).then_some(Majority { nodes, is_disturbed: true }),
+        });
+        match majority {
+            None => Err(self.blame(first)),
+            Some(it) if !self.has_writer_for(it.nodes) => Err(Excuse::new(Reason::ClientsCutOff)),
+            Some(it) => Ok(it),
+        }
+    }
+
+    /// Whether these nodes are a majority in every configuration that may be in force.
+    pub fn is_quorum(&self, nodes: NodeSet) -> bool {
+        match &self.traced_voters[..] {
+            // A node that may be a voter makes the majority larger, so all nodes count.
+            [] => nodes.is_majority_of(self.nodes),
+            traced => traced.iter().all(|voters| nodes.is_majority_of(*voters)),
+        }
+    }
+
+    /// Whether these nodes are a majority in any configuration that may be in force.
+    pub(crate) fn may_be_quorum(&self, nodes: NodeSet) -> bool {
+        // The most favourable configuration has no doubtful voter that is not one of these nodes.
+        nodes.is_majority_of(self.nodes - (self.doubtful_voters() - nodes))
+            || self.traced_voters.iter().any(|voters| nodes.is_majority_of(*voters))
+    }
+
+    /// The nodes that some configuration that may be in force does not have as voters.
+    pub(crate) fn doubtful_voters(&self) -> NodeSet {
+        match self.faults.iter().any(|it| it.footprint.is_none()) {
+            true => self.nodes,
+            false => self.non_voters | self.changing(),
+        }
+    }
+
+    /// The nodes whose removal is committed, and that the runner has not begun to add again.
+    pub(crate) fn removed(&self) -> NodeSet {
+        self.non_voters & self.certain().map(|it| it.changing).collect()
+    }
+
+    /// The nodes that a fault may be pausing.
+    pub(crate) fn paused(&self) -> NodeSet {
+        self.union(|it| it.paused)
+    }
+
+    /// The nodes that a fault may be removing or adding.
+    pub(crate) fn changing(&self) -> NodeSet {
+        self.union(|it| it.changing)
+    }
+
+    /// The nodes that a fault may be impairing.
+    pub(crate) fn impaired(&self) -> NodeSet {
+        self.union(|it| it.impaired)
+    }
+
+    /// The nodes that may be able to handle a message. A node that something else has stopped is
+    /// one of them, because it is only noticed late when that ends.
+    pub(crate) fn may_act(&self) -> NodeSet {
+        self.nodes - self.down - self.certain().map(|it| it.paused).collect()
+    }
+
+    /// Whether a message from one node may reach the other.
+    pub(crate) fn may_send(&self, from: NodeId, to: NodeId) -> bool {
+        self.do_partitions_leak || !self.certain().any(|it| cuts(it, from, to))
+    }
+
+    /// The writers that can reach all of these nodes, by their position among all `count` writers.
+    pub fn writers_for(&self, nodes: NodeSet, count: usize) -> impl Iterator<Item = usize> {
+        (0..count).filter(move |writer| {
+            let mut unreachable =
+                self.footprints().filter_map(|it| it.writers_cut_from.get(*writer));
+            !unreachable.any(|it| it.meets(nodes))
+        })
+    }
+
+    /// With very few clients, all writers can be cut off together with the leader.
+    fn has_writer_for(&self, nodes: NodeSet) -> bool {
+        let count = self.footprints().map(|it| it.writers_cut_from.len()).max().unwrap_or(0);
+        count == 0 || self.writers_for(nodes, count).next().is_some()
+    }
+
+    /// The nodes that do not run, or may not.
+    fn inactive(&self) -> NodeSet {
+        self.down | self.stopped | self.union(|it| it.killed | it.paused)
+    }
+
+    /// A node, and those of `among` with which it is known to be connected in both directions.
+    fn peers(&self, node: NodeId, among: NodeSet) -> NodeSet {
+        among.iter().filter(|it| !self.is_cut(node, *it) && !self.is_cut(*it, node)).collect()
+    }
+
+    fn is_connected(&self, nodes: NodeSet) -> bool {
+        nodes.iter().all(|node| self.peers(node, nodes) == nodes)
+    }
+
+    /// The other nodes that can keep a group from serving. An impaired leader holds back its
+    /// followers without being replaced. A node that can send to the group, but does not hear all
+    /// of it, keeps its followers or deposes every new leader.
+    fn disturbers(&self, group: NodeSet) -> NodeSet {
+        let impaired = self.impaired();
+        let disturbs = |node: &NodeId| {
+            let is_heard =
+                self.do_partitions_leak || group.iter().any(|to| !self.is_cut(*node, to));
+            is_heard && (impaired.contains(*node) || self.peers(*node, group) != group)
+        };
+        (self.nodes - group - self.inactive()).iter().filter(disturbs).collect()
+    }
+
+    /// The excuse for a group that is large enough, but has no leader of its own.
+    fn blame(&self, group: NodeSet) -> Excuse {
+        let disturbers = Some(self.disturbers(group)).filter(|it| !it.is_empty());
+        let nodes = disturbers.unwrap_or(group);
+        let is_cause = |it: &Footprint| {
+            it.impaired.meets(nodes) || it.cuts.iter().any(|cut| (cut.from | cut.to).meets(nodes))
+        };
+        let fault = self.faults.iter().find(|it| it.footprint.as_deref().is_some_and(is_cause));
+        Excuse { reason: Reason::ImpairedLeader, nodes, fault: fault.map(|it| it.id) }
+    }
+
+    /// Whether a fault may be cutting this link.
+    fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        self.footprints().any(|it| cuts(it, from, to))
+    }
+
+    fn union(&self, nodes: impl Fn(&Footprint) -> NodeSet) -> NodeSet {
+        self.footprints().map(nodes).collect()
+    }
+
+    fn footprints(&self) -> impl Iterator<Item = &Footprint> {
+        self.faults.iter().filter_map(|it| it.footprint.as_deref())
+    }
+
+    fn certain(&self) -> impl Iterator<Item = &Footprint> {
+        self.faults.iter().filter(|it| it.is_certain).filter_map(|it| it.footprint.as_deref())
+    }
+}
+
+fn cuts(footprint: &Footprint, from: NodeId, to: NodeId) -> bool {
+    footprint.cuts.iter().any(|cut| cut.from.contains(from) && cut.to.contains(to))
+}

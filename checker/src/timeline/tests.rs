@@ -1,0 +1,210 @@
+//! Tests of the duties of a state against an oracle, and of a timeline's periods.
+
+use std::sync::Arc;
+
+use serde_json::json;
+use whitewater_history::event::{EventType, Process};
+
+use super::member::{Goal, Lag, Reported, Standing};
+use super::state::{ActiveFault, Majority};
+use super::*;
+use crate::recording::cluster_fact::{ClusterFact, Cut, Footprint};
+use crate::recording::fact::{Fact, StallSymptom};
+use crate::recording::fault::Scope;
+use crate::recording::observation::ProcessChange;
+
+const S: u64 = 1_000_000_000;
+
+fn set(nodes: &[u64]) -> NodeSet {
+    nodes.iter().copied().collect()
+}
+
+fn state(nodes: u64, footprint: Footprint, leaders: &[u64]) -> ClusterState {
+    let fault = ActiveFault { id: 7, footprint: Some(Arc::new(footprint)), is_certain: true };
+    let nodes = (1..=nodes).collect();
+    ClusterState { nodes, faults: vec![fault], leaders: set(leaders), ..ClusterState::default() }
+}
+
+fn cut(links: &[(u64, u64)]) -> Footprint {
+    let cuts =
+        links.iter().map(|(from, to)| Cut { from: NodeSet::of(*from), to: NodeSet::of(*to) });
+    Footprint { cuts: cuts.collect(), ..Footprint::default() }
+}
+
+fn reason(state: &ClusterState) -> Option<Reason> {
+    state.duty().err().map(|it| it.reason)
+}
+
+/// Every set of cut links of four nodes, with every leader and with none.
+#[test]
+fn progress_is_required_exactly_where_raft_guarantees_it() {
+    let all = Vec::from_iter(
+        (1..=4).flat_map(|from| (1..=4).map(move |to| (from, to))).filter(|it| it.0 != it.1),
+    );
+    for chosen in 0..1_u32 << all.len() {
+        let links =
+            Vec::from_iter((0..all.len()).filter(|it| chosen >> it & 1 == 1).map(|it| all[it]));
+        let sends = |from, to| !links.contains(&(from, to));
+        let talks = |one, other| sends(one, other) && sends(other, one);
+        // Three nodes that reach each other, while the fourth is one of them or cannot be heard.
+        let can_elect = (1..=4).any(|out| {
+            let rest = || (1..=4).filter(move |it| *it != out);
+            rest().all(|one| rest().all(|other| talks(one, other)))
+                && (rest().all(|it| talks(out, it)) || rest().all(|it| !sends(out, it)))
+        });
+        for leader in 0..=4 {
+            let can_lead = leader > 0 && (1..=4).filter(|it| talks(leader, *it)).count() >= 3;
+            let duty = state(4, cut(&links), &[leader]).duty();
+            assert_eq!(duty.is_ok(), can_elect || can_lead, "{links:?}, leader {leader}");
+        }
+    }
+}
+
+#[test]
+fn an_impaired_node_excuses_the_others_only_if_it_may_lead() {
+    let slow =
+        |leaders| state(3, Footprint { impaired: set(&[1]), ..Footprint::default() }, leaders);
+    let excuse = Excuse { reason: Reason::ImpairedLeader, nodes: set(&[1]), fault: Some(7) };
+    assert_eq!([slow(&[1]).duty(), slow(&[]).duty()], [Err(excuse); 2]);
+    let others = |is_disturbed| Ok(Majority { nodes: set(&[2, 3]), is_disturbed });
+    assert_eq!(slow(&[2]).duty(), others(true));
+    assert_eq!(ClusterState { down: set(&[1]), ..slow(&[]) }.duty(), others(false));
+}
+
+#[test]
+fn a_membership_change_excuses_nothing_while_every_configuration_has_a_majority() {
+    let removing = |nodes, down: &[u64]| ClusterState {
+        down: set(down),
+        ..state(nodes, Footprint { changing: set(&[1]), ..Footprint::default() }, &[])
+    };
+    assert_eq!([removing(3, &[]), removing(5, &[2])].each_ref().map(reason), [None; 2]);
+    assert_eq!(
+        [removing(3, &[2]), removing(5, &[2, 3])].each_ref().map(reason),
+        [Some(Reason::NoMajority); 2]
+    );
+    assert!(
+        removing(4, &[]).may_be_quorum(set(&[2, 3]))
+            && !removing(4, &[]).may_be_quorum(set(&[1, 2]))
+    );
+}
+
+#[test]
+fn writers_that_are_all_cut_off_and_leaking_partitions_are_excuses() {
+    let isolated = cut(&[(1, 2), (1, 3), (2, 1), (3, 1)]);
+    let with =
+        |writers_cut_from| state(3, Footprint { writers_cut_from, ..isolated.clone() }, &[1]);
+    assert_eq!(reason(&with(vec![set(&[2, 3]), set(&[1])])), None);
+    assert_eq!(reason(&with(vec![set(&[2, 3])])), Some(Reason::ClientsCutOff));
+    let leaking = ClusterState { do_partitions_leak: true, ..with(Vec::new()) };
+    assert_eq!(reason(&leaking), Some(Reason::ImpairedLeader));
+    assert!(leaking.may_send(1, 2) && !with(Vec::new()).may_send(1, 2));
+}
+
+fn at(second: u64, event: Event) -> Event {
+    Event { time_ns: second * S, ..event }
+}
+
+fn nemesis(second: u64, f: &str, value: serde_json::Value) -> Event {
+    at(second, Event::new(Process::Nemesis, EventType::Info, f, value))
+}
+
+/// A run of three nodes with one fault on n1 from second 10. `restarts` has the seconds at which n1 was ready again.
+fn timeline(
+    (scope, footprint): (Scope, Footprint),
+    healed_s: Option<u64>,
+    events: &[Event],
+    restarts: &[u64],
+) -> Timeline {
+    let ready = |node: u64, second: u64| ProcessEvent {
+        node: format!("n{node}"),
+        time_ns: second * S,
+        pid: 1,
+        change: ProcessChange::Ready,
+    };
+    let processes = Vec::from_iter(
+        (1..=3).map(|it| ready(it, 0)).chain(restarts.iter().map(|it| ready(1, *it))),
+    );
+    let fault = FaultRecord {
+        id: 1,
+        scope: Some(scope),
+        nodes: vec!["n1".into()],
+        started_at_ns: Some(10 * S),
+        healed_at_ns: healed_s.map(|it| it * S),
+        ..FaultRecord::default()
+    };
+    let footprint = ClusterFact::Footprint { fault: 1, footprint }.event();
+    Timeline::new(&Sources {
+        nemesis: events.iter().chain([&footprint]).collect(),
+        processes: processes.iter().collect(),
+        faults: &[fault],
+        ..Sources::default()
+    })
+}
+
+fn failpoint() -> (Scope, Footprint) {
+    (Scope::Other, Footprint { impaired: set(&[1]), ..Footprint::default() })
+}
+
+#[test]
+fn a_fault_that_could_not_be_healed_ends_with_its_process_or_with_the_final_healing() {
+    let given_up = nemesis(12, "heal", json!({ "fault": 1 }));
+    let recovery = nemesis(30, "phase", json!({ "name": "recovery" }));
+    let unhealed = at(40, Fact::Unhealed { trouble: String::new() }.event());
+    let end_s = |events: &[Event], restarts| {
+        timeline(failpoint(), None, events, restarts).exemptions((0, 50 * S))[0].to_ns / S
+    };
+    assert_eq!(end_s(&[given_up.clone(), recovery.clone()], &[20]), 20);
+    assert_eq!(end_s(&[given_up.clone(), recovery.clone()], &[]), 30);
+    assert_eq!(end_s(&[given_up, recovery, unhealed], &[]), 50);
+}
+
+#[test]
+fn every_moment_is_either_required_or_exempt_for_one_reason() {
+    let events = [
+        nemesis(15, "load", json!(STOPPED)),
+        nemesis(25, "load", json!("usual")),
+        at(30, Fact::Starved { for_ms: 6_000, sign: StallSymptom::LateWake }.event()),
+        at(40, Fact::Starved { for_ms: 5_000, sign: StallSymptom::CpuPressure }.event()),
+    ];
+    let exemptions = timeline(failpoint(), Some(20), &events, &[]).exemptions((5 * S, 50 * S));
+    assert_eq!(
+        Vec::from_iter(exemptions.iter().map(|it| (
+            it.from_ns / S,
+            it.to_ns / S,
+            it.excuse.reason
+        ))),
+        [(10, 20, Reason::ImpairedLeader), (20, 25, Reason::NoLoad), (25, 31, Reason::HostStall)]
+    );
+}
+
+#[test]
+fn a_membership_is_in_doubt_only_until_every_node_has_had_time_to_learn_it() {
+    let removal = (Scope::Members, Footprint { changing: set(&[1]), ..Footprint::default() });
+    assert_eq!(timeline(removal, Some(20), &[], &[]).membership_in_doubt(), [(10 * S, 23 * S)]);
+    assert_eq!(timeline(failpoint(), Some(20), &[], &[]).membership_in_doubt(), []);
+}
+
+#[test]
+fn a_member_is_compared_only_by_the_fields_that_it_has_reported() {
+    let leader = Standing { node: 1, term: 3, leader: Some(1), commit: 9, applied: 0, stored: 9 };
+    let follower = Standing { node: 2, ..leader };
+    let goal = Goal { commit: 8, stored: 9 };
+    let lag = |own: Standing, earlier: Standing, goal| {
+        Lag::of(Some(&own), Reported::default().with(&earlier), &leader, goal)
+    };
+    let blank = Standing { node: 2, ..Standing::default() };
+    assert_eq!(lag(blank, blank, goal), None, "a witness");
+    assert_eq!(lag(blank, follower, goal), Some(Lag::Commit { has: 0, wanted: 8 }));
+    assert_eq!(
+        lag(Standing { commit: 8, ..follower }, blank, goal),
+        None,
+        "the next entry tells it"
+    );
+    let short = Standing { commit: 8, stored: 8, ..follower };
+    assert_eq!(lag(short, blank, goal), Some(Lag::Log { has: 8, wanted: 9 }));
+    assert_eq!(lag(follower, blank, Goal { commit: 50, stored: 50 }), None, "it equals its leader");
+    for astray in [Standing { leader: None, ..follower }, Standing { term: 2, ..follower }] {
+        assert_eq!(lag(astray, follower, goal), Some(Lag::NotFollowing));
+    }
+    assert_eq!(Lag::of(None, Reported::default(), &leader, goal), Some(Lag::Silent));
+}
