@@ -16,7 +16,7 @@ pub use crate::recording::raft_event::problem::{
 };
 pub use crate::recording::skip::SkipCause;
 pub use crate::recording::stored_fault::StoredFault;
-pub use crate::run::check::{check_run_for, check_run_reduced_with_report};
+pub use crate::run::check::{check_run_for, check_run_in_detail, check_run_reduced_with_report};
 pub use crate::run::custom::known::check_model_past_known;
 pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence_check};
 pub use crate::run::observed::scenario::SCENARIO;
@@ -24,6 +24,7 @@ pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::advice::RunAdvice;
+pub use crate::store::run_folder::checked::{Checked, RequiredProgress};
 pub use crate::store::run_folder::coverage::{FaultCoverage, RunCoverage, StepCoverage};
 pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, STALLS, TURNS};
 pub use crate::store::run_folder::lines::{ChangedLine, ChangedLines, FileLines, LineCoverage};
@@ -37,6 +38,16 @@ pub mod secrets {
     pub use crate::secrets::{
         Secret, find, head, redact, redact_fields, register, registered, tail,
     };
+}
+
+/// The state of the cluster, and the facts from which it is built.
+pub mod timeline {
+    pub use crate::recording::cluster_fact::{ClusterFact, Cut, Footprint};
+    pub use crate::recording::node_set::NodeSet;
+    pub use crate::recording::starvation::BUSY_SLOWDOWN;
+    pub use crate::timeline::Exemption;
+    pub use crate::timeline::member::{Goal, Lag, Reported, Standing, reached_by_majority};
+    pub use crate::timeline::state::{ActiveFault, ClusterState, Duty, Excuse, Majority, Reason};
 }
 
 /// Watches and leases.

@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::recording::spans::Span;
-
 /// A node's response to a status poll.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StatusPoll {
@@ -73,29 +71,6 @@ pub struct ProcessEvent {
     /// The kind of event.
     #[serde(flatten)]
     pub change: ProcessChange,
-}
-
-/// The intervals in which a node's process was in some condition, such as down or stopped.
-///
-/// `begins` says whether an event starts the condition (`true`), ends it (`false`) or neither.
-/// `since` is its start if it already holds before the first event. An interval that is still open
-/// ends at `last_ns`.
-pub(crate) fn times<'a>(
-    events: impl Iterator<Item = &'a ProcessEvent>,
-    mut since: Option<u64>,
-    last_ns: u64,
-    begins: impl Fn(&ProcessChange) -> Option<bool>,
-) -> Vec<Span> {
-    let mut found = Vec::new();
-    for event in events {
-        match begins(&event.change) {
-            Some(true) => since = since.or(Some(event.time_ns)),
-            Some(false) => found.extend(since.take().map(|from_ns| (from_ns, event.time_ns))),
-            None => {}
-        }
-    }
-    found.extend(since.map(|from_ns| (from_ns, last_ns)));
-    found
 }
 
 /// The kinds of process event.

@@ -31,7 +31,7 @@ pub struct StoredFault {
     /// Whether a run can pass although it has skipped this fault.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
-    /// Whether none of its nodes could send to any other node.
+    /// In a run of an older release: whether none of its nodes could send to any other node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub silenced: bool,
     /// The durability step at which its node was halted.

@@ -28,7 +28,7 @@ use crate::run::custom::StoredResults;
 use crate::run::observed::strength::Requirements;
 use crate::run::observed::{
     CUT_OFF, Ending, Observed, RunRequirements, began_ns, has_found, link_consequences,
-    review_quorum,
+    required_progress, review_quorum,
 };
 use crate::run::raft::{
     ClientResponse, CommandId, EventContext, Evidence, EvidenceTexts, LineLocation, Nodes,
@@ -37,12 +37,14 @@ use crate::run::raft::{
 use crate::run::ranking::{KnownFinding, Operations, apply_known, look_past};
 use crate::store::objectives::Outcomes;
 use crate::store::run_folder::advice::RunAdvice;
+use crate::store::run_folder::checked::Checked;
 use crate::store::run_folder::plan::ELECTIONS;
 use crate::store::run_folder::{
     ATTEMPTS, CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline,
     STATUS, STORED_FAULTS, STORED_PROCESSES, Settings, TRACES, event_sources, recorded, trace,
 };
 use crate::store::statistics::Statistics;
+use crate::timeline::Timeline;
 
 /// Checks a run folder. A check whose files are missing is reported as not exercised. An incomplete
 /// last line, as a killed runner leaves it, is not an error, but such a run cannot pass.
@@ -63,11 +65,23 @@ pub fn check_run_with_report(
     options: &Options,
     replayed: Option<Vec<JournalReplay>>,
 ) -> Result<(Analysis, Option<HistoryReport>), CheckError> {
-    let (checks, report) = assess_run(folder, options, replayed)?;
-    Ok((conclude_for(RunAdvice::read(folder).started_by, checks), report))
+    check_run_in_detail(folder, options, replayed).map(|(analysis, report, _)| (analysis, report))
 }
 
-/// Like [`check_run`], for a run that has just ended. Also returns the advice to store with it.
+/// Like [`check_run_with_report`], but also returns the results for which the analysis has no fields.
+///
+/// # Errors
+/// See [`check_run`].
+pub fn check_run_in_detail(
+    folder: &Path,
+    options: &Options,
+    replayed: Option<Vec<JournalReplay>>,
+) -> Result<(Analysis, Option<HistoryReport>, Checked), CheckError> {
+    let Assessed { checks, report, checked } = assess_run(folder, options, replayed)?;
+    Ok((conclude_for(RunAdvice::read(folder).started_by, checks), report, checked))
+}
+
+/// Like [`check_run`], for a run that has just ended. Also returns what to store with it.
 ///
 /// # Errors
 /// See [`check_run`].
@@ -75,22 +89,30 @@ pub fn check_run_for(
     started_by: StartedBy,
     folder: &Path,
     options: &Options,
-) -> Result<(Analysis, RunAdvice), CheckError> {
-    let (checks, _) = assess_run(folder, options, None)?;
+) -> Result<(Analysis, RunAdvice, Checked), CheckError> {
+    let Assessed { checks, checked, .. } = assess_run(folder, options, None)?;
     let idle = checks.iter().filter(|check| check.state == CheckState::NotExercised);
     let remedies = idle.map(|check| (check.name.clone(), check.remedy)).collect();
-    Ok((conclude_for(started_by, checks), RunAdvice { started_by, remedies }))
+    Ok((conclude_for(started_by, checks), RunAdvice { started_by, remedies }, checked))
 }
 
 fn conclude_for(started_by: StartedBy, checks: Vec<Assessment>) -> Analysis {
     conclude(checks.into_iter().map(|check| check.worded_for(started_by)))
 }
 
+/// The results of all checks.
+struct Assessed {
+    checks: Vec<Assessment>,
+    /// The statistics of the history check.
+    report: Option<HistoryReport>,
+    checked: Checked,
+}
+
 fn assess_run(
     folder: &Path,
     options: &Options,
     replayed: Option<Vec<JournalReplay>>,
-) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
+) -> Result<Assessed, CheckError> {
     in_pool(options, || {
         let mut observed = read(folder, options)?;
         observed.journals = match replayed {
@@ -178,7 +200,7 @@ pub fn check_run_reduced_with_report(
             fetch,
             options,
         )
-        .map(|(checks, report)| (conclude(checks), report))
+        .map(|it| (conclude(it.checks), it.report))
     })
 }
 
@@ -192,22 +214,20 @@ pub fn check_events(
     let mut raft = RaftChecks::new(&LivenessBounds::default(), Starvation::default(), false);
     let at = |line| LineLocation { file: 0, line };
     let records = (1..).zip(events).map(|(line, record)| Ok((at(line), record.clone())));
-    raft.events(context(declared.clone(), faults), records).expect("nothing is read from a file");
+    // There is no timeline here, so a fault that may change the membership counts at all times.
+    let may_change =
+        |it: &FaultRecord| matches!(it.scope(), Scope::Members | Scope::Other) && it.was_injected();
+    let membership_in_doubt =
+        Vec::from_iter(faults.iter().any(may_change).then_some((0, u64::MAX)));
+    let context =
+        EventContext { declared: declared.clone(), membership_in_doubt, is_volatile: false };
+    raft.events(context, records).expect("nothing is read from a file");
     raft.end(std::iter::empty());
     let text = |at: LineLocation| {
         (at, format!("{EVENTS}:{}: {}", at.line, json(&events[at.line as usize - 1])))
     };
     let lines = raft.evidence_locations().into_iter().map(text).collect();
     conclude(raft.results(&EvidenceTexts { lines, operations: BTreeMap::new() }))
-}
-
-fn context(declared: EventSources, faults: &[FaultRecord]) -> EventContext {
-    // A fault of unknown scope may have changed the membership, and with it the quorum.
-    let changes_members = |fault: &FaultRecord| {
-        matches!(fault.scope(), Scope::Members | Scope::Other) && fault.was_injected()
-    };
-    let do_members_change = faults.iter().any(changes_members);
-    EventContext { declared, do_members_change, is_volatile: false }
 }
 
 fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
@@ -399,7 +419,7 @@ pub fn check_recorded_with(
             fetch,
             options,
         )
-        .map(|(checks, _)| conclude(checks))
+        .map(|it| conclude(it.checks))
     })
 }
 
@@ -444,7 +464,7 @@ fn json<T: serde::Serialize>(item: &T) -> String {
     serde_json::to_string(item).expect("these types have only string map keys")
 }
 
-/// Runs all checks, and also returns the statistics of the history check.
+/// Runs all checks.
 ///
 /// `events` yields the events of all nodes. Files are numbered from 0: first the `files` traces,
 /// then the status polls, the history and the stored events. `fetch` returns the text of the lines
@@ -456,13 +476,18 @@ fn check_all(
     files: u32,
     fetch: impl FnOnce(&BTreeSet<LineLocation>) -> Result<BTreeMap<LineLocation, String>, CheckError>,
     options: &Options,
-) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
-    let history = observed.history();
-    let starvation = Starvation::from_history(history);
+) -> Result<Assessed, CheckError> {
+    let timeline = Timeline::new(&observed.runner_sources());
+    let context = EventContext {
+        declared,
+        membership_in_doubt: timeline.membership_in_doubt(),
+        is_volatile: observed.target.as_ref().is_some_and(|target| !target.promises.persistent),
+    };
     let promises = observed.bounds.unwrap_or_default();
-    let mut raft = RaftChecks::new(&promises, starvation, history.is_some());
-    let is_volatile = observed.target.as_ref().is_some_and(|target| !target.promises.persistent);
-    raft.events(EventContext { is_volatile, ..context(declared, &observed.faults) }, events)?;
+    let mut raft = RaftChecks::new(&promises, timeline.starvation, observed.history.is_some());
+    let note = |event: &ReadEvent| event.iter().for_each(|it| observed.last_indexes.observe(&it.1));
+    raft.events(context, events.inspect(note))?;
+    let history = observed.history();
     // Without terms, two leaders in successive polls are an ordinary election.
     if observed.target.as_ref().is_none_or(|target| target.tells_term) {
         let is_logged = observed.target.as_ref().is_some_and(|it| it.logs_term);
@@ -505,9 +530,23 @@ fn check_all(
     let run = with_missing_files(ending.run(is_broken), &missing.join(", "));
     checks.extend([ending.healing(&observed.faults), run]);
     checks.extend((options.canary || ending.is_canary).then(canary));
-    link_consequences(&mut checks, observed.processes.as_deref(), observed.history());
+    link_consequences(
+        &mut checks,
+        observed.processes.as_deref(),
+        observed.history(),
+        observed.timeline(),
+    );
     apply_known(&observed.known, &mut checks);
-    Ok((checks, report))
+    Ok(Assessed { checked: checked(&observed, &checks), checks, report })
+}
+
+fn checked(observed: &Observed, checks: &[Assessment]) -> Checked {
+    let is_live = |it: &Assessment| it.name == "liveness" && it.state != CheckState::NotExercised;
+    let broken = checks.iter().filter(|it| it.state == CheckState::Broken);
+    Checked {
+        progress: required_progress(observed).filter(|_| checks.iter().any(is_live)),
+        occurrences: broken.filter_map(|it| Some((it.name.clone(), it.occurrences()?))).collect(),
+    }
 }
 
 /// Checks what the clients saw: linearizability, isolation, and the checks that a test stored.
@@ -616,7 +655,7 @@ pub fn check_names() -> Vec<String> {
         |_| Ok(BTreeMap::new()),
         &options,
     );
-    let checks = checked.map(|(checks, _)| checks).unwrap_or_default();
+    let checks = checked.map(|it| it.checks).unwrap_or_default();
     let of_history =
         [whitewater_history::internal::HEADING.name, txn::CHECK_NAME].map(str::to_owned);
     of_history

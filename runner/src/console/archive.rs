@@ -16,7 +16,7 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use tar::{Archive, Builder, EntryType, Header};
 use whitewater_checker::internal::{
-    EXECUTION, FaultCoverage, LineCoverage, RunAdvice, STALLS, TURNS,
+    Checked, EXECUTION, FaultCoverage, LineCoverage, RunAdvice, STALLS, TURNS,
 };
 use whitewater_checker::store::run_folder::{
     ATTEMPTS, BACKGROUND_FAULTS, CONFORMANCE, COORDINATION, EVENT_SOURCES, EVENTS, EXPLANATION,
@@ -91,6 +91,7 @@ pub(crate) fn is_listed(name: &str) -> bool {
         RUNNER_LOG,
         TEST,
         RunAdvice::FILE,
+        Checked::FILE,
         EVENT_SOURCES,
         FaultCoverage::FILE,
         LineCoverage::FILE,

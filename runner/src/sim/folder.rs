@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use anyhow::Context;
+use whitewater_checker::Options;
+use whitewater_checker::internal::{Checked, check_run_in_detail};
 use whitewater_checker::store::run_folder::{
     BACKGROUND_FAULTS, COORDINATION, DATA, HISTORY, PLAN, PROCESSES, STATUS, STORED_FAULTS, log,
     trace, write_whole,
 };
-use whitewater_checker::{Options, check_run};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_server::log::line;
 
@@ -83,7 +84,9 @@ pub(crate) fn save(
         conformance::write(&folder.path, &conformance::replay_all(&folder.path, &work))?;
     }
     let options = Options::default();
-    let analysis = check_run(&folder.path, &options).context("check the run")?;
+    let (analysis, _, checked) =
+        check_run_in_detail(&folder.path, &options, None).context("check the run")?;
+    folder.write_json(Checked::FILE, &checked)?;
     let own = Path::new(OWN_PROGRAM);
     let files = environment::digest(own).map(|digest| (own.to_owned(), digest));
     let mut environment = environment::collect(&folder.path, files.into_iter().collect());

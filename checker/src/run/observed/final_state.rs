@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::internal::{Assessment, Heading, Remedy};
 
+use super::{Observed, began_ns};
+use crate::recording::node_set::NodeSet;
 use crate::recording::observation::StatusPoll;
 use crate::store::run_folder::STATUS;
 
@@ -32,6 +34,22 @@ pub(crate) struct CatchingUp {
     pub(crate) since_ns: u64,
     /// A lagging follower must apply something within this time.
     pub(crate) within_ms: u64,
+    /// The nodes that need not, because they may not be members or a fault was not healed.
+    pub(crate) exempt: NodeSet,
+}
+
+impl CatchingUp {
+    /// `None` if the run did not get that far, or has no bounds.
+    pub(super) fn of(observed: &Observed) -> Option<CatchingUp> {
+        let (quiesce_ns, timeline) =
+            (began_ns(observed.history()?, "quiesce")?, observed.timeline());
+        let state = timeline.state_at(quiesce_ns);
+        Some(CatchingUp {
+            since_ns: quiesce_ns.max(timeline.starvation.over_ns()),
+            within_ms: observed.bounds?.leader_within_ms?,
+            exempt: state.doubtful_voters() | state.impaired(),
+        })
+    }
 }
 
 /// Checks the final polls in `status.jsonl`. `polls` is `None` if the file is missing. `nodes` are
@@ -201,9 +219,24 @@ fn evidence((line, poll): &(u32, StatusPoll)) -> String {
     format!("{STATUS}:{line}: {text}")
 }
 
+/// The followers that this check reports as having made no progress.
+pub(super) fn stuck_followers(observed: &Observed) -> NodeSet {
+    let (Some(polls), Some(bound)) = (&observed.status, CatchingUp::of(observed)) else {
+        return NodeSet::EMPTY;
+    };
+    let finals = polls.iter().map(|(_, poll)| poll).filter(|poll| poll.is_final);
+    finals
+        .filter(|it| stuck(polls, it, &bound).is_some())
+        .map(|it| NodeSet::named(&it.node))
+        .collect()
+}
+
 /// The finding for a follower that made no progress. `end` is its final poll.
 fn stuck(polls: &[(u32, StatusPoll)], end: &StatusPoll, bound: &CatchingUp) -> Option<Finding> {
     let leader = end.leader.as_ref().filter(|leader| **leader != end.node)?;
+    if bound.exempt.meets(NodeSet::named(leader) | NodeSet::named(&end.node)) {
+        return None;
+    }
     // The target may not report an applied index at all.
     polls.iter().find(|(_, poll)| poll.applied > 0 && !poll.is_final)?;
     let stayed = tail(polls, &end.node, bound.since_ns, |poll| {
@@ -361,7 +394,7 @@ mod tests {
             }
         }
         let nodes = ["n1", "n2", "n3"].map(str::to_owned).into();
-        let bound = CatchingUp { since_ns: 0, within_ms: 10_000 };
+        let bound = CatchingUp { since_ns: 0, within_ms: 10_000, exempt: NodeSet::EMPTY };
         final_state(Some(&polls), &nodes, &BTreeSet::new(), Some(bound))
     }
 

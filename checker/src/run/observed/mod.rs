@@ -11,6 +11,8 @@ mod ending;
 mod final_reads;
 mod final_state;
 mod interception;
+mod last_indexes;
+mod leader_changes;
 mod liveness;
 mod minority;
 mod outside;
@@ -25,6 +27,7 @@ mod transaction_tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 
 use whitewater_history::event::Event;
 use whitewater_history::history::{History, OperationKind, Source};
@@ -33,9 +36,9 @@ use whitewater_history::txn::Level;
 
 use crate::recording::bounds::LivenessBounds;
 use crate::recording::fact::Fact;
-use crate::recording::fault::{FaultRecord, FaultStatus, Scope};
+use crate::recording::fault::FaultRecord;
+use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{ProcessEvent, StatusPoll};
-use crate::recording::starvation::Starvation;
 use crate::recording::stored_fault::StoredFault;
 use crate::recording::target::TargetOutline;
 use crate::run::conformance::{Journals, conformance};
@@ -43,10 +46,13 @@ use crate::run::custom::StoredResults;
 use crate::run::raft::Nodes;
 use crate::run::ranking::KnownFinding;
 use crate::store::run_folder::Numbered;
+use crate::timeline::{Sources, Timeline};
 pub use ending::HOST_LOST;
 pub(crate) use ending::{CUT_OFF, Ending, has_found};
 use final_reads::FinalReads;
+use last_indexes::LastIndexes;
 pub use liveness::UNSTABLE_LEADER_CHANGES;
+pub(crate) use liveness::required_progress;
 pub(crate) use minority::review_quorum;
 pub(crate) use processes::link_consequences;
 pub(crate) use strength::RunRequirements;
@@ -91,6 +97,9 @@ pub(crate) struct Observed {
     pub(crate) traced: u32,
     /// The node states reconstructed from the traces.
     pub(crate) nodes: Nodes,
+    pub(crate) last_indexes: LastIndexes,
+    /// Built from the other fields when it is first needed.
+    pub(crate) timeline: OnceLock<Timeline>,
 }
 
 impl Observed {
@@ -100,6 +109,33 @@ impl Observed {
 
     pub(crate) fn history(&self) -> Option<&History> {
         self.history.as_ref().map(|source| &source.history)
+    }
+
+    /// The cluster over time. It must not be used before the traces have been read.
+    pub(crate) fn timeline(&self) -> &Timeline {
+        self.timeline.get_or_init(|| {
+            let traced = self.nodes.nodes.iter().flat_map(|(id, node)| {
+                node.memberships.iter().map(|(at_ns, members)| (*at_ns, *id, members))
+            });
+            let polls = self.status.iter().flatten().map(|(_, poll)| poll).collect();
+            Timeline::new(&Sources {
+                polls,
+                memberships: traced.collect(),
+                ..self.runner_sources()
+            })
+        })
+    }
+
+    /// What the runner knew without asking the nodes.
+    pub(crate) fn runner_sources(&self) -> Sources<'_> {
+        let nemesis = self.history().into_iter().flat_map(|it| &it.nemesis);
+        Sources {
+            nemesis: nemesis.map(|(_, event)| event).collect(),
+            processes: self.processes.iter().flatten().map(|(_, event)| event).collect(),
+            faults: &self.faults,
+            silencing: self.stored_faults.iter().filter(|it| it.silenced).map(|it| it.id).collect(),
+            ..Sources::default()
+        }
     }
 
     /// The status polls that are reliable evidence of terms and leaders.
@@ -121,7 +157,7 @@ impl Observed {
         let outside = outside::outside(processes.as_deref());
         let exits = processes::processes(processes.as_deref(), history);
         let (exits, outside) = interception::reassign(exits, outside, &self.faults);
-        let nodes = self.nodes_at_the_end();
+        let nodes = BTreeSet::from_iter(self.final_nodes().names());
         let final_ns = history.and_then(|history| began_ns(history, "final"));
         let per_key = history.map(|history| history.per_key(final_ns.unwrap_or(u64::MAX)));
         let (per_key, reads) = (per_key.as_deref(), self.final_reads());
@@ -130,7 +166,7 @@ impl Observed {
             // These reads do not show that a node has caught up, so only the polls can.
             _ => final_state::nodes_if_equal(self.status.as_deref().unwrap_or_default()),
         };
-        let catching_up = self.catching_up();
+        let catching_up = final_state::CatchingUp::of(self);
         let mut checks = vec![
             self.of_clients(final_reads::durability(per_key, reads)),
             outside::excuse(exits, &outside),
@@ -142,7 +178,11 @@ impl Observed {
             ),
             self.of_clients(final_reads::agreement(per_key, &nodes, reads)),
             terms::with_restarts(
-                terms::terms(self.reliable_polls().as_deref(), &self.faults, self.target.as_ref()),
+                terms::terms(
+                    self.reliable_polls().as_deref(),
+                    (&self.faults, self.timeline()),
+                    self.target.as_ref(),
+                ),
                 processes.as_deref().unwrap_or_default(),
             ),
             outside,
@@ -180,33 +220,9 @@ impl Observed {
         }
     }
 
-    /// The time bound for followers to catch up at the end of the run. It starts after the last
-    /// host stall. `None` if a membership change was not undone, because a removed node receives no
-    /// entries.
-    fn catching_up(&self) -> Option<final_state::CatchingUp> {
-        let quiesce = began_ns(self.history()?, "quiesce")?;
-        let within_ms = self.bounds?.leader_within_ms?;
-        let is_back = |fault: &FaultRecord| {
-            !fault.was_injected()
-                || fault.status == FaultStatus::Installed && fault.healed_at_ns.is_some()
-        };
-        let is_settled =
-            self.faults.iter().all(|fault| fault.scope() != Scope::Members || is_back(fault));
-        let since_ns = quiesce.max(Starvation::from_history(self.history()).over_ns());
-        is_settled.then_some(final_state::CatchingUp { since_ns, within_ms })
-    }
-
-    /// All nodes that were started or that responded, except permanently removed ones.
-    fn nodes_at_the_end(&self) -> BTreeSet<String> {
-        let started = self.processes.iter().flatten().map(|(_, event)| &event.node);
-        let answered = self.status.iter().flatten().map(|(_, poll)| &poll.node);
-        let mut nodes: BTreeSet<String> = started.chain(answered).cloned().collect();
-        for (_, fact) in self.history().into_iter().flat_map(facts) {
-            if let Fact::Left { node } = fact {
-                nodes.remove(&node);
-            }
-        }
-        nodes
+    /// The nodes that the run should end with.
+    fn final_nodes(&self) -> NodeSet {
+        self.timeline().state_at(u64::MAX).nodes - self.timeline().left
     }
 }
 
@@ -237,11 +253,17 @@ pub(crate) fn began_ns(history: &History, name: &str) -> Option<u64> {
 /// Builders of small histories, faults and process events for tests.
 #[cfg(test)]
 mod written {
+    use std::ops::Range;
+
+    use whitewater_history::event::Event;
     use whitewater_history::history::Source;
     use whitewater_history::internal::MILLISECOND;
     use whitewater_history::internal::written::Events;
 
+    use super::Observed;
+    use crate::recording::cluster_fact::{ClusterFact, Cut, Footprint};
     use crate::recording::fault::FaultRecord;
+    use crate::recording::node_set::NodeSet;
     use crate::recording::observation::{ProcessChange, ProcessEvent};
 
     pub(super) const S: u64 = 1_000_000_000;
@@ -272,6 +294,31 @@ mod written {
             effective: true,
             ..FaultRecord::default()
         }
+    }
+
+    /// Adds a fact to a run's history.
+    pub(super) fn add_fact(observed: &mut Observed, second: u64, fact: &ClusterFact) {
+        let nemesis = &mut observed.history.as_mut().unwrap().history.nemesis;
+        nemesis.push((0, Event { time_ns: second * S, ..fact.event() }));
+    }
+
+    /// Adds a fault as the runner records it.
+    pub(super) fn add_fault(observed: &mut Observed, seconds: Range<u64>, footprint: Footprint) {
+        let id = observed.faults.len() as u32 + 1;
+        observed
+            .faults
+            .push(FaultRecord { id, ..fault("custom", &[], seconds.start, Some(seconds.end)) });
+        add_fact(observed, seconds.start, &ClusterFact::Footprint { fault: id, footprint });
+        let (from_ns, to_ns) = (seconds.start * S, seconds.end * S);
+        add_fact(observed, seconds.end, &ClusterFact::InForce { fault: id, from_ns, to_ns });
+    }
+
+    /// A partition of five nodes into these and the others.
+    pub(super) fn cut_off(nodes: &[u64]) -> Footprint {
+        let inside: NodeSet = nodes.iter().copied().collect();
+        let outside = (1..=5_u64).collect::<NodeSet>() - inside;
+        let cuts = vec![Cut { from: inside, to: outside }, Cut { from: outside, to: inside }];
+        Footprint { cuts, ..Footprint::default() }
     }
 
     pub(super) fn process(node: u64, at_ms: u64, change: ProcessChange) -> (u32, ProcessEvent) {

@@ -13,9 +13,11 @@ use whitewater_history::internal::{
 };
 
 use crate::recording::fault::{FaultRecord, Scope};
+use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{GroupPoll, ProcessChange, ProcessEvent, StatusPoll};
 use crate::recording::target::TargetOutline;
 use crate::store::run_folder::STATUS;
+use crate::timeline::Timeline;
 
 const HEADING: Heading =
     Heading::new("terms", "terms never decrease, and a new leader has a new term");
@@ -23,7 +25,7 @@ const HEADING: Heading =
 /// Checks the status polls of a target that reports its term.
 pub(crate) fn terms(
     polls: Option<&[(u32, StatusPoll)]>,
-    faults: &[FaultRecord],
+    (faults, timeline): (&[FaultRecord], &Timeline),
     target: Option<&TargetOutline>,
 ) -> Assessment {
     let idle = |why: &str| {
@@ -42,7 +44,7 @@ pub(crate) fn terms(
         return idle("the nodes do not report their term");
     }
     let is_logged = target.is_some_and(|target| target.logs_term);
-    let decreases = if is_logged { Vec::new() } else { decreases(polls, faults, target) };
+    let decreases = if is_logged { Vec::new() } else { decreases(polls, timeline, target) };
     let groups = polls.iter().flat_map(|(_, poll)| poll.of_groups());
     let terms: BTreeSet<(&str, u64)> = groups.map(|(group, own)| (group, own.term)).collect();
     let lost = faults.iter().filter(|fault| is_leader_replaced(fault, polls)).count() as u64;
@@ -97,37 +99,34 @@ type ReportedTerm<'a> = (&'a str, u64, &'a StatusPoll, u32);
 /// The pairs of consecutive polls in which a node's term decreased.
 fn decreases<'a>(
     polls: &'a [(u32, StatusPoll)],
-    faults: &[FaultRecord],
+    timeline: &Timeline,
     target: Option<&TargetOutline>,
 ) -> Vec<[ReportedTerm<'a>; 2]> {
-    let (mut last, mut found) = (BTreeMap::new(), Vec::new());
+    let (mut last, mut found) = (BTreeMap::<_, ReportedTerm<'_>>::new(), Vec::new());
     // A node without persistence starts from scratch after a restart.
-    let forgets = target.is_some_and(|target| !target.promises.persistent);
+    if target.is_some_and(|target| !target.promises.persistent) {
+        return found;
+    }
     for (line, poll) in polls {
         for (group, own) in poll.of_groups() {
             let reported = (group, own.term, poll, *line);
-            let before = last.insert((&poll.node, group), reported);
-            let before = before.filter(|before| before.1 > own.term && !forgets);
-            if let Some(before) =
-                before.filter(|before| !is_replaced(faults, before.2.time_ns, poll))
-            {
-                found.push([before, reported]);
+            let before = last.entry((&poll.node, group)).or_insert(reported);
+            if own.term < before.1 {
+                let (node, since) = (NodeSet::named(&poll.node), (before.2.time_ns, poll.time_ns));
+                let has_restarted = || timeline.states(since).any(|it| it.down.meets(node));
+                match own.term {
+                    // The runner has replaced it by an empty node with the same name.
+                    _ if timeline.may_be_wiped(node, since) => {}
+                    // Nobody votes or leads in term 0, and a third-party server may report it until
+                    // it has loaded its state. Its next term is compared instead.
+                    0 if target.is_some() && !own.leads && has_restarted() => continue,
+                    _ => found.push([*before, reported]),
+                }
             }
+            *before = reported;
         }
     }
     found
-}
-
-/// Whether a membership change may have replaced the node by an empty one with the same name, between
-/// `since_ns` and this poll.
-fn is_replaced(faults: &[FaultRecord], since_ns: u64, poll: &StatusPoll) -> bool {
-    let mut changes = faults.iter().filter(|fault| {
-        let has_begun = fault.started_at_ns.is_some_and(|at_ns| at_ns <= poll.time_ns);
-        fault.scope() == Scope::Members && has_begun
-    });
-    // One change may complete what an earlier one has left unfinished.
-    changes.clone().any(|it| it.nodes.contains(&poll.node))
-        && changes.any(|it| it.healed_at_ns.is_none_or(|at_ns| at_ns >= since_ns))
 }
 
 /// Whether this fault killed the leader and a different node led afterwards. A restarted leader may
@@ -202,7 +201,22 @@ pub(crate) fn settled(polls: &[(u32, StatusPoll)]) -> Vec<(u32, StatusPoll)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::recording::cluster_fact::{ClusterFact, Footprint};
     use crate::run::observed::written::fault;
+    use crate::timeline::Sources;
+    use whitewater_history::event::Event;
+
+    fn terms(
+        polls: Option<&[(u32, StatusPoll)]>,
+        faults: &[FaultRecord],
+        target: Option<&TargetOutline>,
+    ) -> Assessment {
+        super::terms(
+            polls,
+            (faults, &Timeline::new(&Sources { faults, ..Sources::default() })),
+            target,
+        )
+    }
 
     fn poll(node: &str, role: &str, term: u64, groups: &[(&str, u64)]) -> (u32, StatusPoll) {
         let group = |(name, term): &(&str, u64)| {
@@ -294,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_node_may_restart_its_terms() {
+    fn in_an_older_run_a_membership_fault_may_have_wiped_its_node() {
         let back = polls(&[("n1", 3), ("n2", 3), ("n1", 0)]);
         let replaced = |node: &str| {
             let scope = Some(Scope::Members);
@@ -306,6 +320,45 @@ mod tests {
         assert_eq!(terms(Some(&later), &[over], None).state, CheckState::Broken);
         assert_eq!(terms(Some(&back), &[replaced("n2")], None).state, CheckState::Broken);
         assert_eq!(terms(Some(&back), &[kill_of_a_leader()], None).state, CheckState::Broken);
+    }
+
+    #[test]
+    fn only_a_recorded_wipe_lets_a_node_restart_its_terms() {
+        let back = polls(&[("n1", 3), ("n2", 3), ("n1", 1)]);
+        let removal = [FaultRecord { scope: Some(Scope::Members), ..kill_of_a_leader() }];
+        let state = |wiped: &str, at_ns| {
+            let footprint = Footprint { changing: NodeSet::named("n1"), ..Footprint::default() };
+            let wipe = ClusterFact::Wiped { nodes: NodeSet::named(wiped) }.event();
+            let facts = [
+                ClusterFact::Footprint { fault: 1, footprint }.event(),
+                Event { time_ns: at_ns, ..wipe },
+            ];
+            let sources =
+                Sources { nemesis: facts.iter().collect(), faults: &removal, ..Sources::default() };
+            super::terms(Some(&back), (&removal, &Timeline::new(&sources)), None).state
+        };
+        assert_eq!(state("n1", 1), CheckState::Holds);
+        assert_eq!([state("n2", 1), state("n1", 3)], [CheckState::Broken; 2]);
+    }
+
+    #[test]
+    fn term_0_after_a_restart_is_passed_over_and_the_next_term_is_compared() {
+        let target = TargetOutline { tells_term: true, ..TargetOutline::default() };
+        let state = |next_term, restarted: &str, target| {
+            let change = ProcessChange::Exited {
+                how: "signal 9".into(),
+                expected: true,
+                last_words: Vec::new(),
+            };
+            let exit = ProcessEvent { node: restarted.into(), time_ns: 0, pid: 1, change };
+            let timeline = Timeline::new(&Sources { processes: vec![&exit], ..Sources::default() });
+            let all = polls(&[("n1", 3), ("n1", 0), ("n1", next_term)]);
+            super::terms(Some(&all), (&[], &timeline), target).state
+        };
+        assert_eq!(state(3, "n1", Some(&target)), CheckState::Holds);
+        assert_eq!(state(2, "n1", Some(&target)), CheckState::Broken);
+        assert_eq!(state(3, "n2", Some(&target)), CheckState::Broken);
+        assert_eq!(state(3, "n1", None), CheckState::Broken, "the bundled server loads first");
     }
 
     #[test]

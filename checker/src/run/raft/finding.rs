@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_history::analysis::{Finding, OperationId};
-use whitewater_history::internal::SHOWN_MAX;
+use whitewater_history::internal::{Occurrences, SHOWN_MAX};
 use whitewater_raft::{Index, NodeId};
+
+pub(crate) use crate::recording::node_set::{name, number};
 
 /// A command's session, and its sequence number in the session.
 pub(crate) type CommandId = (u64, u64);
@@ -125,6 +127,8 @@ pub(crate) struct Findings {
     pub(super) count: u64,
     /// The number of findings that are not in `shown`, by anomaly class.
     pub(super) counted: BTreeMap<String, u64>,
+    /// Where and when those occurred.
+    pub(super) counted_at: Occurrences,
 }
 
 impl Findings {
@@ -136,6 +140,8 @@ impl Findings {
         if self.shown.len() < SHOWN_MAX || !self.shown.iter().any(is_known) {
             self.shown.push(draft);
         } else {
+            let node = draft.nodes.first().filter(|_| draft.nodes.len() == 1);
+            self.counted_at.add(node.copied().map(name).zip(draft.finding.at_ns));
             *self.counted.entry(draft.finding.anomaly).or_default() += 1;
         }
     }
@@ -146,19 +152,10 @@ impl Findings {
             draft.finding.explanation += &format!(" This was in Raft group {group}.");
             self.add(draft);
         }
+        self.counted_at.merge(found.counted_at);
         for (anomaly, count) in found.counted {
             self.count += count;
             *self.counted.entry(anomaly).or_default() += count;
         }
     }
-}
-
-/// A node's name in files and reports.
-pub(crate) fn name(node: NodeId) -> String {
-    format!("n{node}")
-}
-
-/// Parses a node name such as `n1`. Returns `None` for a name of any other form.
-pub(crate) fn number(name: &str) -> Option<NodeId> {
-    name.strip_prefix('n')?.parse().ok()
 }

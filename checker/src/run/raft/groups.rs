@@ -1,7 +1,7 @@
 //! The checks of events that name a Raft group. Terms and indexes of different groups have nothing
 //! to do with each other, so each group has its own checks and its own state of the nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use whitewater_history::internal::grouped;
 use whitewater_raft::NodeId;
@@ -21,8 +21,8 @@ pub(super) struct Group {
 #[derive(Default)]
 pub(super) struct Groups {
     pub(super) by_name: BTreeMap<String, Group>,
-    /// The nodes that were wiped, which also counts for groups that appear later.
-    wiped: BTreeSet<NodeId>,
+    /// When each node was last wiped, which also counts for groups that appear later.
+    wiped: BTreeMap<NodeId, u64>,
 }
 
 impl Groups {
@@ -31,15 +31,15 @@ impl Groups {
     pub(super) fn get(&mut self, name: &str, new: impl FnOnce() -> Group) -> Option<&mut Group> {
         if !self.by_name.contains_key(name) && self.by_name.len() < GROUPS_MAX {
             let mut group = new();
-            self.wiped.iter().for_each(|node| group.nodes.wipe(*node));
+            self.wiped.iter().for_each(|(node, at_ns)| group.nodes.wipe(*node, *at_ns));
             self.by_name.insert(name.to_owned(), group);
         }
         self.by_name.get_mut(name)
     }
 
-    pub(super) fn wipe(&mut self, node: NodeId) {
-        self.wiped.insert(node);
-        self.by_name.values_mut().for_each(|group| group.nodes.wipe(node));
+    pub(super) fn wipe(&mut self, node: NodeId, at_ns: u64) {
+        self.wiped.insert(node, at_ns);
+        self.by_name.values_mut().for_each(|group| group.nodes.wipe(node, at_ns));
     }
 
     /// Adds to the summary of the check with this index what it examined in the groups.

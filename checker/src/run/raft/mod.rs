@@ -32,6 +32,7 @@ use crate::recording::bounds::LivenessBounds;
 use crate::recording::observation::StatusPoll;
 use crate::recording::raft_event::problem::{EvidenceLimit, SourceProblem};
 use crate::recording::raft_event::{Assertion, EventKind, EventRecord, EventSources, Source};
+use crate::recording::spans::Span;
 use crate::recording::starvation::Starvation;
 use crate::run::evidence::SourceProblems;
 use election::{leaders, timeouts, undisturbed, votes};
@@ -143,8 +144,8 @@ const NO_PRE_VOTE: [&str; 2] =
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EventContext {
     pub(crate) declared: EventSources,
-    /// Whether a fault tried to change the membership.
-    pub(crate) do_members_change: bool,
+    /// See [`Nodes::membership_in_doubt`].
+    pub(crate) membership_in_doubt: Vec<Span>,
     /// Whether nodes lose their state when they restart. Raft then guarantees nothing after the
     /// first restart.
     pub(crate) is_volatile: bool,
@@ -154,7 +155,7 @@ impl EventContext {
     /// The state of the nodes before the first line of their logs or traces.
     fn nodes(&self) -> Nodes {
         let mut nodes = Nodes::of_source(self.declared.primary(), &self.declared);
-        nodes.do_members_change = self.do_members_change;
+        nodes.membership_in_doubt = self.membership_in_doubt.as_slice().into();
         nodes
     }
 }
@@ -309,13 +310,15 @@ impl RaftChecks {
         match record.event.kind {
             _ if self.lines > 0 => {}
             EventKind::Wiped if record.event.group.is_none() => {
-                self.groups.wipe(record.node);
-                [nodes, &mut self.polled].into_iter().for_each(|it| it.wipe(record.node));
+                self.groups.wipe(record.node, record.time_ns);
+                [nodes, &mut self.polled]
+                    .into_iter()
+                    .for_each(|it| it.wipe(record.node, record.time_ns));
             }
             // The new content may repeat old events, or come from another process.
             EventKind::Gap if is_primary && is_truncation => {
-                self.groups.wipe(record.node);
-                nodes.wipe(record.node);
+                self.groups.wipe(record.node, record.time_ns);
+                nodes.wipe(record.node, record.time_ns);
             }
             EventKind::Gap => {}
             _ if !is_primary && record.source != Source::Status => {}
@@ -351,7 +354,7 @@ impl RaftChecks {
             }
         };
         if record.event.kind == EventKind::Wiped {
-            return nodes.wipe(record.node);
+            return nodes.wipe(record.node, record.time_ns);
         }
         let has_lost_lines = self.problems.has_lost_lines(&record);
         nodes.prepare(&mut record, has_lost_lines);
@@ -510,6 +513,7 @@ fn exercised(
     let counted = found.counted.into_iter().map(|(class, count)| (Some(class), count));
     Assessment {
         counted: counted.collect(),
+        counted_at: found.counted_at,
         ..heading.result(CheckState::Broken, summary, findings)
     }
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
 use std::mem::take;
+use std::sync::Arc;
 
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
@@ -154,6 +155,14 @@ impl ProcessSpan {
     }
 }
 
+/// What a node may have forgotten when it lost its data.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Wipe {
+    /// It cannot have voted or campaigned in a later term before.
+    pub(super) term: Term,
+    pub(super) at_ns: u64,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Node {
     /// The number of the current boot, or 0 if none was logged.
@@ -183,8 +192,8 @@ pub(crate) struct Node {
     pub(super) is_whole: bool,
     /// Whether the last of `processes` belongs to this boot.
     pub(super) has_span: bool,
-    /// Whether the runner ever deleted or damaged the node's data.
-    pub(super) was_wiped: bool,
+    /// The latest loss of the node's data, if the runner has ever deleted or damaged it.
+    pub(super) wipe: Option<Wipe>,
     pub(super) candidacy: Option<Candidacy>,
     /// The highest index that was durable in this boot, even if it was truncated later.
     pub(super) durable_high: Option<Index>,
@@ -239,10 +248,14 @@ pub(crate) struct Nodes {
     declares_installs: bool,
     /// The events and fields so far.
     pub(super) seen: EventSources,
-    /// The membership with the highest index.
-    pub(super) latest_members: Option<(Index, Membership)>,
-    /// Whether a fault tried to change the membership.
-    pub(super) do_members_change: bool,
+    /// Each new membership, with its index and the time at which it first appeared.
+    pub(super) known_members: Vec<(Index, u64, Membership)>,
+    /// The most voters in any of them.
+    pub(super) voters_max: usize,
+    /// The periods in which a fault may have been changing the membership, in order.
+    pub(super) membership_in_doubt: Arc<[Span]>,
+    /// The highest term of any node so far.
+    pub(super) highest_term: Term,
 }
 
 impl Nodes {

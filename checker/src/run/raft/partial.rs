@@ -12,15 +12,19 @@ use whitewater_raft::{HardState, Index, Membership, NodeId, Position, Term};
 
 use super::finding::Evidence;
 use super::log_terms::LogTerms;
-use super::node::{Candidacy, Logged, Node, Nodes, ProcessSpan};
+use super::node::{Candidacy, Logged, Node, Nodes, ProcessSpan, Wipe};
 use crate::recording::raft_event::{EventKind, EventRecord, RaftEvent};
 
 impl Nodes {
-    /// Notes that a node may have forgotten anything.
-    pub(super) fn wipe(&mut self, node: NodeId) {
+    /// Notes that a node may have forgotten anything that it knew at this time.
+    pub(super) fn wipe(&mut self, node: NodeId, at_ns: u64) {
+        // The lines of the latest election may not have been read yet. If there was no line at all,
+        // the terms so far are unknown.
+        let term =
+            if self.highest_term == 0 { Term::MAX } else { self.highest_term.saturating_add(1) };
         let node = self.nodes.entry(node).or_default();
         node.restart(0, false);
-        node.was_wiped = true;
+        node.wipe = Some(Wipe { term, at_ns });
     }
 
     /// Notes restarts, and completes a `leader` event from its campaign. Call it before the checks
@@ -47,11 +51,14 @@ impl Nodes {
         if let Some(members) = event.membership().filter(|it| !it.voters.is_empty())
             && let Some(index) = event.index.or(event.last_index)
         {
-            let is_later = |(from, known): &(Index, Membership)| *from < index && *known != members;
-            if self.latest_members.as_ref().is_none_or(is_later) {
-                self.latest_members = Some((index, members));
+            let is_later =
+                |(from, _, known): &(Index, u64, Membership)| *from < index && *known != members;
+            self.voters_max = self.voters_max.max(members.voters.len());
+            if self.known_members.last().is_none_or(is_later) {
+                self.known_members.push((index, by.at_ns, members));
             }
         }
+        self.highest_term = self.highest_term.max(event.term.unwrap_or(0));
         let traces_every_entry = self.has(EventKind::Apply, &["first_index"]);
         let node = self.nodes.entry(record.node).or_default();
         node.take_term(record, by);
@@ -64,20 +71,44 @@ impl Nodes {
         }
     }
 
-    /// The membership, and the index from which it applies, if the run never tried to change it.
+    /// The membership of a log that reaches `index`, if it cannot have been changing at this time.
     ///
     /// A trace of the storage layer shows a change only once it is applied, while quorums change
-    /// earlier. So it can be compared with quorums only if there is no change.
-    pub(super) fn fixed_members(&self) -> Option<&(Index, Membership)> {
-        self.latest_members.as_ref().filter(|_| !self.do_members_change)
+    /// earlier. So it can be compared with quorums only between changes, whose times are known only
+    /// if a fault has made them.
+    pub(super) fn settled_members(&self, index: Index, at_ns: u64) -> Option<&Membership> {
+        let doubts = &self.membership_in_doubt;
+        let is_in_doubt = |at_ns| {
+            doubts.get(doubts.partition_point(|it| it.1 <= at_ns)).is_some_and(|it| it.0 <= at_ns)
+        };
+        let next = self.known_members.partition_point(|(from, ..)| *from <= index);
+        let is_next_planned = self
+            .known_members
+            .get(next)
+            .is_none_or(|(_, next_ns, _)| *next_ns > at_ns && is_in_doubt(*next_ns));
+        let (.., members) = self.known_members[..next].last()?;
+        // Every fault restores all voters, so a membership with fewer is from a node that lagged.
+        let is_whole = doubts.is_empty()
+            || members.voters_outgoing.is_empty() && members.voters.len() == self.voters_max;
+        (is_next_planned && is_whole && !is_in_doubt(at_ns)).then_some(members)
     }
 }
 
 impl Node {
+    /// Whether the node may have lost its data since it voted or campaigned in this term.
+    pub(super) fn may_have_forgotten(&self, term: Term) -> bool {
+        self.wipe.is_some_and(|it| term <= it.term)
+    }
+
+    /// Whether the node may have lost its data after this time.
+    pub(super) fn was_wiped_after(&self, at_ns: u64) -> bool {
+        self.wipe.is_some_and(|it| at_ns <= it.at_ns)
+    }
+
     fn restart(&mut self, boot: u64, keeps_disk: bool) {
         let old = take(self);
-        let (was_wiped, processes) = (old.was_wiped, old.processes);
-        *self = Node { boot, was_wiped, processes, ..Node::default() };
+        let (wipe, processes) = (old.wipe, old.processes);
+        *self = Node { boot, wipe, processes, ..Node::default() };
         if keeps_disk {
             (self.term, self.vote) = (old.term, old.vote);
             (self.durable, self.snapshot) = (old.durable, old.snapshot);

@@ -19,6 +19,7 @@
 //! newer ones ([`crate::CheckError::Newer`]).
 
 pub(crate) mod advice;
+pub(crate) mod checked;
 pub mod comparison;
 pub(crate) mod coverage;
 pub(crate) mod exact;

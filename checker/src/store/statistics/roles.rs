@@ -7,9 +7,11 @@
 use whitewater_raft::event::{Event, Record, Role};
 
 use super::recording::Recording;
-use crate::recording::fault::{FaultRecord, Scope};
-use crate::recording::observation::{ProcessChange, times};
+use crate::recording::node_set::NodeSet;
+use crate::recording::observation::ProcessChange;
 use crate::recording::spans::{intersection, union, without};
+use crate::timeline::state::ClusterState;
+use crate::timeline::{Sources, Timeline};
 
 /// Whether a node was able to act.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +89,9 @@ impl Reign {
 pub(super) fn all_node_roles(recording: &Recording) -> Vec<NodeRoles> {
     let mut names = recording.nodes.clone();
     names.sort_by_key(|name| (name.len(), name.clone()));
-    names.iter().map(|name| node_roles(recording, name)).collect()
+    let (processes, faults) = (recording.processes.iter().collect(), &recording.faults);
+    let timeline = Timeline::new(&Sources { processes, faults, ..Sources::default() });
+    names.iter().map(|name| node_roles(recording, &timeline, name)).collect()
 }
 
 /// Every leadership of a node in a term, ordered by term and then by time.
@@ -119,7 +123,7 @@ pub fn reigns(nodes: &[NodeRoles]) -> Vec<Reign> {
     found
 }
 
-fn node_roles(recording: &Recording, name: &str) -> NodeRoles {
+fn node_roles(recording: &Recording, timeline: &Timeline, name: &str) -> NodeRoles {
     let turns: Vec<(u64, Role, u64)> = recording
         .turns
         .iter()
@@ -143,15 +147,13 @@ fn node_roles(recording: &Recording, name: &str) -> NodeRoles {
     }
     changes.sort_by_key(|change| change.0);
     let mut spans = joined(&changes, recording.last_ns);
-    let pauses = |fault: &&FaultRecord| {
-        fault.scope() == Scope::ProcessPaused && fault.nodes.iter().any(|node| node == name)
+    let among = |nodes: fn(&ClusterState) -> NodeSet| {
+        timeline.when((0, recording.last_ns), |it| nodes(it).meets(NodeSet::named(name)))
     };
-    let last_ns = recording.last_ns;
-    let paused = recording.faults.iter().filter(pauses).filter_map(|it| it.active_span(last_ns));
     let known = [
-        (State::Paused, paused.collect()),
-        (State::Stopped, times(events(), None, last_ns, stops)),
-        (State::Down, times(events(), None, last_ns, ends)),
+        (State::Paused, among(ClusterState::paused)),
+        (State::Stopped, among(|it| it.stopped)),
+        (State::Down, among(|it| it.down)),
     ];
     let reasons = union(known.iter().flat_map(|(_, times)| times).copied().collect());
     let silent = (State::Silent, silences(recording, name, &reasons));
@@ -247,26 +249,6 @@ fn silences(recording: &Recording, node: &str, known: &[(u64, u64)]) -> Vec<(u64
     found
 }
 
-/// `Some(true)` if something outside the run stops the process, and `Some(false)` if such a stop
-/// ends.
-fn stops(change: &ProcessChange) -> Option<bool> {
-    use ProcessChange::{ContinuedFromOutside, Exited, Started, StoppedFromOutside};
-    match change {
-        StoppedFromOutside => Some(true),
-        ContinuedFromOutside | Started | Exited { .. } => Some(false),
-        _ => None,
-    }
-}
-
-/// `Some(true)` if the node's process exits, and `Some(false)` if the node has a process again.
-fn ends(change: &ProcessChange) -> Option<bool> {
-    match change {
-        ProcessChange::Exited { .. } => Some(true),
-        ProcessChange::Started | ProcessChange::Ready => Some(false),
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use whitewater_history::internal::MILLISECOND;
@@ -323,7 +305,9 @@ mod tests {
     }
 
     fn states(recording: &Recording, node: &str) -> Vec<(u64, u64, State)> {
-        let roles = node_roles(recording, node);
+        let roles =
+            all_node_roles(&Recording { nodes: vec![node.to_owned()], ..recording.clone() })
+                .remove(0);
         let spans = roles.spans.iter();
         spans.map(|it| (it.start_ns / MILLISECOND, it.end_ns / MILLISECOND, it.state)).collect()
     }

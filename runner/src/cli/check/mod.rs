@@ -17,8 +17,9 @@ use whitewater_checker::internal::check_run_reduced_with_report;
 use whitewater_checker::internal::coordination::{
     CheckedFile, check_coordination, check_stream, is_coordination, recognize_stream,
 };
+use whitewater_checker::internal::{Checked, check_run_in_detail};
 use whitewater_checker::store::run_folder::{HISTORY, RUN};
-use whitewater_checker::{CheckError, Options, Verdict, check_run_with_report, objectives_of_run};
+use whitewater_checker::{CheckError, Options, Verdict, objectives_of_run};
 use whitewater_history::generate::generate;
 use whitewater_history::history::{self, History};
 use whitewater_history::internal::file;
@@ -157,16 +158,18 @@ fn check_stored_run(
     let replayed = (arguments.events.is_none() && conformance::has_journals(&folder.path))
         .then(|| conformance::replay_all(&folder.path, work));
     let checked = match arguments.events {
-        Some(subset) => check_run_reduced_with_report(&folder.path, options, subset.into()),
-        None => check_run_with_report(&folder.path, options, replayed.clone()),
+        Some(subset) => check_run_reduced_with_report(&folder.path, options, subset.into())
+            .map(|it| (it.0, it.1, Checked::default())),
+        None => check_run_in_detail(&folder.path, options, replayed.clone()),
     };
-    let (analysis, report) = checked.map_err(refused)?;
+    let (analysis, report, checked) = checked.map_err(refused)?;
     let mut outcome = Outcome::new((analysis, report.unwrap_or_default()));
     outcome.report.notes.extend(arguments.overridden_initial_values());
     if let Some(outputs) = arguments.outputs() {
         let written = write_checked(&folder.path, &outcome.analysis, outputs);
         outcome.unwritten.extend(written.context("write the requested reports").err());
     }
+    outcome.progress_required = checked.progress.as_ref().map(|it| it.share);
     outcome.run = Some(opened.archive().unwrap_or(&folder.path).to_owned());
     outcome.objectives = objectives_of_run(&folder.path).map_err(refused)?;
     let now = StoredVerdict {
@@ -184,7 +187,12 @@ fn check_stored_run(
                 print_error(&format!("{RUN} was not changed; delete it to have it written again"));
                 Ok(())
             }
-            false => record::write(&store, folder, (&outcome.analysis, &now), replayed.as_deref()),
+            false => record::write(
+                &store,
+                folder,
+                (&outcome.analysis, &checked, &now),
+                replayed.as_deref(),
+            ),
         };
         outcome.unwritten.extend(written.err());
     }

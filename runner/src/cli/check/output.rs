@@ -22,6 +22,8 @@ pub(super) struct Outcome {
     /// The run's folder or archive. `None` for a history file.
     pub(super) run: Option<PathBuf>,
     pub(super) objectives: Outcomes,
+    /// The share of a run's fault phase in which progress was required.
+    pub(super) progress_required: Option<f64>,
     /// The stored verdict and the new one, if they differ.
     pub(super) recorded: Option<[StoredVerdict; 2]>,
     /// Errors from writing the requested output files.
@@ -64,6 +66,7 @@ impl Outcome {
         });
         if let Some(run) = &self.run {
             object["run"] = json!(run);
+            object["progress_required"] = json!(self.progress_required);
             object["recorded"] = self.recorded.as_ref().map_or(Value::Null, |[then, now]| {
                 let mut object = json!(then);
                 object["now"] = json!(now);

@@ -2,6 +2,7 @@
 
 use anyhow::Context;
 use serde::Serialize;
+use whitewater_checker::internal::Checked;
 use whitewater_checker::run::conformance::JournalReplay;
 use whitewater_checker::store::objectives::Outcomes;
 use whitewater_checker::store::run_folder::{CheckedBy, INDEX, RUN, RunRecord};
@@ -47,7 +48,7 @@ impl StoredVerdict {
 pub(super) fn write(
     store: &Store,
     folder: &RunFolder,
-    (analysis, now): (&Analysis, &StoredVerdict),
+    (analysis, checked, now): (&Analysis, &Checked, &StoredVerdict),
     replayed: Option<&[JournalReplay]>,
 ) -> anyhow::Result<()> {
     if let Some(replayed) = replayed {
@@ -58,6 +59,7 @@ pub(super) fn write(
         objectives: now.objectives.clone(),
         ..whitewater_reports::record_with_analysis(&folder.path, analysis)?
     };
+    folder.write_json(Checked::FILE, checked)?;
     folder.write_json(RUN, &record)?;
     whitewater_reports::write_all(&folder.path).context("write the reports")?;
     retention::compress_run(folder, print_error);

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
+use whitewater_checker::internal::Checked;
 use whitewater_checker::store::run_folder::REPORT;
 use whitewater_checker::{Options, Verdict};
 
@@ -157,6 +158,7 @@ fn verdict_event(run: &FinishedRun) -> serde_json::Value {
         "seed": record.seed,
         "operations_ok": statistics.operations.ok,
         "faults_effective": effective,
+        "progress_required": Checked::read(&run.folder.path).progress.map(|it| it.share),
         "objectives": record.objectives,
     })
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_checker::internal::secrets::redact_fields;
-use whitewater_checker::internal::{RunAdvice, StartedBy, check_run_for};
+use whitewater_checker::internal::{Checked, RunAdvice, StartedBy, check_run_for};
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::store::run_folder::{DATA, Environment, REPORT, RunRecord, write_json};
 use whitewater_checker::store::statistics::Statistics;
@@ -237,9 +237,10 @@ async fn check_folder(
     let path = folder.path.clone();
     let check = move || {
         extra_check.map_or(Ok(()), |check| check(&path, &options))?;
-        let (analysis, advice) = check_run_for(started_by, &path, &options)?;
-        // A full disk must not cost the verdict. Reports can do without this file.
+        let (analysis, advice, checked) = check_run_for(started_by, &path, &options)?;
+        // A full disk must not cost the verdict. Reports can do without these files.
         let _ = write_json(&path.join(RunAdvice::FILE), &advice);
+        let _ = write_json(&path.join(Checked::FILE), &checked);
         anyhow::Ok(analysis)
     };
     Ok(match tokio::task::spawn_blocking(check).await.context("check the run")? {

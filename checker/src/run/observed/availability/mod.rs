@@ -1,12 +1,10 @@
 //! Measures availability for the `strength` check: a cluster must serve whenever the plan allows it
 //! to.
 //!
-//! No service is expected while the faults leave no majority, or until the servers that they
-//! stopped are ready again. After each possible leader loss, the cluster gets the plan's
-//! `recovery_allowance_ms`. The longest server start-up time is added to that, because a machine
-//! that starts servers slowly also recovers slowly. The remaining time is *stable*, and clients
-//! must be served in it. Outside interference does not excuse downtime, whether or not it was
-//! detected. Measured stalls of the machine are left out, as they are for every time bound.
+//! Service is expected while the timeline has a majority that nothing disturbs. After each possible
+//! leader loss, the cluster gets the plan's `recovery_allowance_ms`. The longest server start-up time
+//! is added to that, because a machine that starts servers slowly also recovers slowly. The remaining
+//! time is *stable*, and clients must be served in it. Stalls of the machine are left out.
 //!
 //! The downtime allowed in the stable time is 10% ([`UNCAUSED_SHARE`]) plus one recovery. This
 //! covers spontaneous elections on a busy machine.
@@ -22,11 +20,12 @@ use std::collections::HashMap;
 use whitewater_history::internal::{MILLISECOND, seconds};
 
 use super::Observed;
-use super::liveness::{OUTAGE_OPERATIONS_MIN, STOPPED, Stretches, gaps, load_spans};
+use super::liveness::{OUTAGE_OPERATIONS_MIN, gaps};
 use crate::recording::fault::FaultRecord;
+use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::recording::spans::{Span, length_ns, overlap_ns, union, without};
-use crate::recording::starvation::Starvation;
+use crate::timeline::STOPPED;
 
 /// A longer gap between two successful operations counts as downtime. Half a second is about one
 /// election timeout of the bundled server, and far above its normal latency.
@@ -63,18 +62,16 @@ impl Availability {
         let span = (gaps.first()?.0, gaps.last()?.1);
         let allowance_ns =
             allowance_ms * MILLISECOND + start_ns(processes).min(allowance_ms * MILLISECOND);
-        let by_plan = processes.iter().filter(|(_, event)| is_by_plan(&event.change));
-        let by_plan: Vec<(u32, ProcessEvent)> = by_plan.cloned().collect();
-        let stretches = Stretches::new(&by_plan, &observed.faults, &observed.nodes);
-        let mut moments: Vec<u64> = stretches.returns(span).collect();
+        let timeline = observed.timeline();
+        let healthy = timeline.undisturbed(NodeSet::EMPTY, span);
+        // The cluster may need an election each time that it has a majority again.
+        let mut moments = Vec::from_iter(healthy.iter().map(|it| it.0).filter(|it| *it > span.0));
         moments.push(span.0);
         moments.extend(observed.faults.iter().filter_map(|fault| leader_loss_ns(fault, &gaps)));
         let losses = moments.iter().filter(|at_ns| was_served(**at_ns, &gaps)).count() as u64;
-        let with_majority: Vec<Span> =
-            without(stretches.healthy(span), &load_spans(history, &[STOPPED]));
-        let starvation = Starvation::from_history(Some(history));
-        let with_majority: Vec<Span> =
-            with_majority.into_iter().flat_map(|span| starvation.free(span)).collect();
+        let with_majority = without(healthy, &timeline.load_spans(&[STOPPED])).into_iter();
+        let with_majority =
+            Vec::from_iter(with_majority.flat_map(|it| timeline.starvation.free(it)));
         let recoveries = moments.into_iter().map(|at_ns| (at_ns, at_ns + allowance_ns)).collect();
         let expected = without(with_majority.iter().copied(), &union(recoveries));
         let long: Vec<Span> = gaps
@@ -146,15 +143,6 @@ impl Availability {
         let stable = || format!(", {} outside recoveries", share(self.lost_ns, self.expected_ns));
         let stable = if self.expected_ns > 0 { stable() } else { String::new() };
         (self.with_majority_ns > 0).then(|| whole() + &stable)
-    }
-}
-
-/// Whether the run itself caused this event.
-fn is_by_plan(change: &ProcessChange) -> bool {
-    match change {
-        ProcessChange::Started | ProcessChange::Ready => true,
-        ProcessChange::Exited { expected, .. } => *expected,
-        _ => false,
     }
 }
 

@@ -46,7 +46,7 @@ fn is_enough(is_served: impl Fn(u64) -> bool, faults: &[FaultRecord]) -> bool {
 }
 
 #[test]
-fn an_externally_stopped_majority_excuses_no_downtime() {
+fn only_the_time_with_a_running_majority_counts() {
     let faults: Vec<FaultRecord> = (0..8)
         .map(|number| {
             // There is no leader after 6 s, so later faults do not hit one.
@@ -55,28 +55,17 @@ fn an_externally_stopped_majority_excuses_no_downtime() {
         })
         .collect();
     let until_6_s = |at_ms: u64| !(6_000..15_400).contains(&at_ms);
-    assert!(!is_enough(until_6_s, &faults));
-    let seen: Vec<_> = (1..=3)
-        .flat_map(|node| {
-            [
-                process(node, 6_000, ProcessChange::StoppedFromOutside),
-                process(node, 15_000, ProcessChange::ContinuedFromOutside),
-            ]
-        })
-        .collect();
-    let processes = [five(), seen].concat();
-    let text = served(until_6_s, &processes, &faults).shortfall().unwrap();
+    let text = served(until_6_s, &five(), &faults).shortfall().unwrap();
     assert!(text.contains("excluding 2.0 s after each leader loss"), "{text}");
-    // An external kill is no excuse either. A planned kill is, until the servers are ready again.
-    let killed = |expected: bool| {
+    // An unplanned exit is reported by `processes`, and is not also an outage of a majority.
+    for expected in [false, true] {
         let how = "signal 9".to_owned();
         let exited = ProcessChange::Exited { how, expected, last_words: Vec::new() };
         let down = (1..=3).map(|node| process(node, 6_000, exited.clone()));
         let up = (1..=3).map(|node| process(node, 14_500, ProcessChange::Ready));
-        [five(), down.chain(up).collect()].concat()
-    };
-    assert!(served(until_6_s, &killed(false), &faults).shortfall().is_some());
-    assert!(served(until_6_s, &killed(true), &faults).shortfall().is_none());
+        let processes = [five(), down.chain(up).collect()].concat();
+        assert_eq!(served(until_6_s, &processes, &faults).shortfall(), None);
+    }
 }
 
 #[test]
@@ -177,5 +166,6 @@ fn only_a_measured_stall_excuses_downtime() {
     let mut stall = Fact::Starved { for_ms: 9_000, sign: StallSymptom::CpuPressure }.event();
     stall.time_ns = 19 * S;
     run.history.as_mut().unwrap().history.nemesis.push((0, stall));
+    run.timeline.take();
     assert_eq!(Availability::measure(&run).unwrap().shortfall(), None);
 }

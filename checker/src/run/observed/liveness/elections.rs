@@ -7,41 +7,37 @@ use whitewater_history::history::History;
 use whitewater_history::internal::{Assessment, MILLISECOND, SHOWN_MAX, seconds};
 
 use super::conduct::{Conduct, NO_ELECTION, NO_LEADER};
-use super::stretches::{Stretch, Stretches};
 use super::{HEADING, as_far_as_examined};
+use crate::recording::node_set::{NodeSet, number};
 use crate::recording::observation::StatusPoll;
-use crate::recording::spans::{Span, between, union, without};
-use crate::recording::starvation::{Starvation, unproven};
-use crate::run::observed::strength::replaced;
+use crate::recording::spans::{Span, between};
+use crate::recording::starvation::unproven;
+use crate::run::observed::leader_changes::replaced;
 use crate::run::observed::{Observed, began_ns};
 use crate::store::run_folder::STATUS;
+use crate::timeline::{Stretch, Timeline};
 
 /// A cluster may need a few elections to settle after it has started or a fault has ended.
 pub const UNSTABLE_LEADER_CHANGES: u64 = 5;
 
-pub(super) fn liveness(
-    observed: &Observed,
-    history: &History,
-    stretches: &Stretches,
-    bound_ms: u64,
-) -> Assessment {
+pub(super) fn liveness(observed: &Observed, history: &History, bound_ms: u64) -> Assessment {
     let polls = Vec::from_iter(observed.status.iter().flatten().map(|(_, poll)| poll));
     let last_ns = polls.iter().map(|it| it.time_ns).max().unwrap_or(0);
     let end_ns = began_ns(history, "final").or(began_ns(history, "end")).unwrap_or(last_ns);
     let span = (began_ns(history, "warm-up").unwrap_or(end_ns), end_ns);
-    let claims = polls.iter().filter(|it| it.role == "leader" && !is_silenced(observed, it));
+    let timeline = observed.timeline();
+    let claims = polls.iter().filter(|it| it.role == "leader" && may_lead(timeline, it));
     let expected_ms = observed.bounds.and_then(|it| it.service_expected_ms).unwrap_or(bound_ms);
-    let starvation = Starvation::from_history(Some(history));
     let (mut longest_ns, mut broken, mut late) = (0, Vec::new(), Vec::new());
     for gap in between(claims.map(|it| it.time_ns), span) {
-        let Some(stretch) = stretches.longest(gap) else { continue };
+        let Some(stretch) = timeline.longest_stretch(gap) else { continue };
         longest_ns = longest_ns.max(stretch.length_ns());
         if stretch.length_ns() <= expected_ms.min(bound_ms) * MILLISECOND {
             continue;
         }
         let (finding, seen) = leaderless(observed, &polls, stretch, bound_ms);
         let seen = seen.filter(|it| it.1 - it.0 > bound_ms * MILLISECOND);
-        match seen.map(|it| starvation.excuse(it, bound_ms * MILLISECOND)) {
+        match seen.map(|it| timeline.starvation.excuse(it, bound_ms * MILLISECOND)) {
             Some(None) => broken.push(finding),
             Some(Some(stalls)) => late.push(unproven(finding, &stalls)),
             None => late.push(Finding {
@@ -51,27 +47,24 @@ pub(super) fn liveness(
             }),
         }
     }
-    late.extend(unstable(observed, history, (0, end_ns)));
-    late.extend(
-        calm_spans(observed, span).into_iter().find_map(|it| lingering(&polls, it, bound_ms)),
-    );
+    late.extend(unstable(observed, (0, end_ns)));
+    late.extend(lingering(timeline, &polls, span, bound_ms));
     let summary = format!(
         "longest time without a leader in a healthy majority {}; the limit is {}",
         seconds(longest_ns),
         seconds(bound_ms * MILLISECOND)
     );
     if broken.is_empty() && late.is_empty() {
-        return as_far_as_examined(summary, history, stretches, span);
+        return as_far_as_examined(summary, observed, span);
     }
     HEADING.result(CheckState::Broken, summary, broken).with_undecided(late).listing(SHOWN_MAX)
 }
 
-/// A leader that is cut off may never learn that it leads nobody. Any other node may lead the majority, even under a fault.
-fn is_silenced(observed: &Observed, poll: &StatusPoll) -> bool {
-    observed.stored_faults.iter().filter(|it| it.silenced && it.effective).any(|fault| {
-        fault.nodes.contains(&poll.node)
-            && fault.effective_at_ns.is_some_and(|it| it <= poll.time_ns)
-            && fault.healed_at_ns.is_none_or(|it| poll.time_ns < it)
+/// A leader that cannot send to a majority may never learn that it leads nobody. Any other node may lead, even under a fault.
+fn may_lead(timeline: &Timeline, poll: &StatusPoll) -> bool {
+    let state = timeline.state_at(poll.time_ns);
+    number(&poll.node).is_none_or(|node| {
+        state.may_be_quorum(state.nodes.iter().filter(|it| state.may_send(node, *it)).collect())
     })
 }
 
@@ -82,7 +75,7 @@ fn leaderless(
     stretch: Stretch,
     bound_ms: u64,
 ) -> (Finding, Option<Span>) {
-    let (nodes, span) = (Vec::from_iter(stretch.nodes().map(|it| format!("n{it}"))), stretch.span);
+    let (nodes, span) = (stretch.nodes.names(), stretch.span);
     // A node that does not answer for long may be the leader.
     let answered = |node: &String| {
         let own = polls.iter().filter(|it| it.node == *node).map(|it| it.time_ns);
@@ -111,26 +104,39 @@ fn leaderless(
     (Finding { at_ns: Some(span.0), until_ns: Some(span.1), nodes, ..finding }, seen)
 }
 
-/// The parts of `span` without a fault.
-fn calm_spans(observed: &Observed, span: Span) -> Vec<Span> {
-    let faults = observed.faults.iter();
-    let faults =
-        faults.filter_map(|it| Some((it.injected_at_ns()?, it.healed_at_ns.unwrap_or(u64::MAX))));
-    without([span], &union(faults.collect()))
+/// Finds a leader that does not step down for its successor, while both are healthy and connected. That is no
+/// violation, because a `follows` pattern that misses a line has the same effect.
+fn lingering(
+    timeline: &Timeline,
+    polls: &[&StatusPoll],
+    span: Span,
+    bound_ms: u64,
+) -> Option<Finding> {
+    let claims = Vec::from_iter(polls.iter().copied().filter(|it| it.role == "leader"));
+    let leaders: NodeSet = claims.iter().map(|it| NodeSet::named(&it.node)).collect();
+    let pairs = leaders
+        .iter()
+        .flat_map(|one| leaders.iter().filter(move |it| *it > one).map(move |it| [one, it]));
+    pairs.map(NodeSet::from_iter).find_map(|pair| {
+        timeline.undisturbed(pair, span).into_iter().find_map(|(from_ns, to_ns)| {
+            let at = |time_ns| claims.partition_point(|it| it.time_ns < time_ns);
+            let own = claims[at(from_ns)..at(to_ns).max(at(from_ns))].iter().copied();
+            outlasts_successor(own.filter(|it| pair.meets(NodeSet::named(&it.node))), bound_ms)
+        })
+    })
 }
 
-/// Finds a leader that does not step down for its successor. That is no violation, because a `follows` pattern that
-/// misses a line has the same effect.
-fn lingering(polls: &[&StatusPoll], calm: Span, bound_ms: u64) -> Option<Finding> {
-    let mut claims =
-        polls.iter().filter(|it| it.role == "leader" && (calm.0..calm.1).contains(&it.time_ns));
+fn outlasts_successor<'a>(
+    mut claims: impl DoubleEndedIterator<Item = &'a StatusPoll> + Clone,
+    bound_ms: u64,
+) -> Option<Finding> {
     let new = claims.clone().min_by_key(|it| (Reverse(it.term), it.time_ns))?;
     // The wait for the recovery may end just before the whole bound has passed.
     let late_ns = new.time_ns + bound_ms * MILLISECOND * 3 / 4;
     let old =
         claims.rfind(|it| it.term < new.term && it.node != new.node && it.time_ns > late_ns)?;
     let explanation = format!(
-        "{} still reported being leader of term {}, {} after {} had for term {}. No fault was active. Check that a \
+        "{} still reported being leader of term {}, {} after {} had for term {}. No fault affected them. Check that a \
          leader steps down when it sees a higher term, and that the status shows it.",
         old.node,
         old.term,
@@ -147,10 +153,9 @@ fn lingering(polls: &[&StatusPoll], calm: Span, bound_ms: u64) -> Option<Finding
 
 /// Finds a period in `span` in which leaders came and went without any fault. That is no violation, because a
 /// wrong peer address or a timeout that is too short for the machine has the same effect.
-pub(super) fn unstable(observed: &Observed, history: &History, span: Span) -> Option<Finding> {
-    let (polls, starvation) =
-        (observed.status.as_deref()?, Starvation::from_history(Some(history)));
-    calm_spans(observed, span).into_iter().find_map(|calm| {
+pub(super) fn unstable(observed: &Observed, span: Span) -> Option<Finding> {
+    let (polls, timeline) = (observed.status.as_deref()?, observed.timeline());
+    timeline.when(span, |it| it.faults.is_empty()).into_iter().find_map(|calm| {
         let own = polls.iter().filter(|it| (calm.0..calm.1).contains(&it.1.time_ns));
         let own = Vec::from_iter(own.cloned());
         let changes = replaced(&own, 0).filter(|it| *it >= UNSTABLE_LEADER_CHANGES)?;
@@ -160,7 +165,7 @@ pub(super) fn unstable(observed: &Observed, history: &History, span: Span) -> Op
             "No fault was active, but the leader changed {changes} times in {}{}. {}",
             seconds(last.time_ns.saturating_sub(first.time_ns)),
             term.map(|it| format!(", up to term {it}")).unwrap_or_default(),
-            starvation.describe(calm).unwrap_or_else(|| {
+            timeline.starvation.describe(calm).unwrap_or_else(|| {
                 "Check that the leader's heartbeats reach every node well within its election timeout.".into()
             })
         );

@@ -9,34 +9,33 @@
 //! A leader that cannot commit may still serve reads, so the intervals without a successful write
 //! are examined in the same way, except while the run had made its clients only read.
 //!
-//! The check is conservative. Nodes only count if they are known to be healthy (see `stretches`),
-//! and time in which the clients were stalled too is not counted. If the bound is only exceeded
-//! when host stalls are included, the check is undecided ([`crate::recording::starvation`]). It does not hold
-//! if stalls or faults left it little or nothing to examine.
+//! The timeline says which nodes had to make progress. Time in which the clients were stalled too is
+//! not counted, and stalls of the host are discounted ([`crate::recording::starvation`]). An outage
+//! beyond the bound that is not proven makes the check undecided, so a pass has none.
 //! [`crate::recording::bounds`] derives the bounds.
 
 mod conduct;
 mod elections;
-mod idle;
+mod members;
 mod outage;
-mod stretches;
 
 pub use elections::UNSTABLE_LEADER_CHANGES;
+use members::Members;
 use outage::Outage;
-pub(crate) use stretches::Stretches;
 
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{History, Operation, Outcome};
 use whitewater_history::internal::{
-    Assessment, Heading, MILLISECOND, SHOWN_MAX, Setting, seconds, times,
+    Assessment, Heading, MILLISECOND, Problem, SHOWN_MAX, Setting, seconds, times,
 };
 
 use super::stuck::is_write;
 use super::{Observed, began_ns};
 use crate::recording::legacy::fault_words;
 use crate::recording::spans::{Span, between, length_ns, overlap_ns, without};
-use crate::recording::starvation::{Starvation, unproven};
+use crate::store::run_folder::checked::RequiredProgress;
 use crate::store::run_folder::{HISTORY, PROCESSES};
+use crate::timeline::{READ_ONLY, STOPPED};
 
 const HEADING: Heading =
     Heading::new("liveness", "a healthy majority elects a leader and serves in time");
@@ -48,6 +47,8 @@ pub(crate) const OUTAGE_OPERATIONS_MIN: usize = 5;
 const STILL_NS: u64 = 1_500_000_000;
 /// The most that a long outage adds to that timeout.
 const PATIENCE_MAX_NS: u64 = 4_000_000_000;
+/// The check is undecided if a frozen machine left it less than 1/n of the time with a healthy majority.
+const EXAMINED_SHARE_LEAST: u64 = 5;
 
 pub(crate) fn liveness(observed: &Observed) -> Assessment {
     if observed.bounds.is_none() && observed.target.is_some() {
@@ -68,33 +69,45 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
             "a plan with leader_within_ms and service_within_ms",
         );
     };
-    let (Some(history), Some(processes)) = (observed.history(), &observed.processes) else {
+    let (Some(history), Some(_)) = (observed.history(), &observed.processes) else {
         return HEADING.not_exercised(
             &format!("no {HISTORY} or no {PROCESSES}"),
             "whitewater run, which writes both",
         );
     };
-    let stretches = Stretches::new(processes, &observed.faults, &observed.nodes);
-    match observed.is_without_clients {
-        true => elections::liveness(observed, history, &stretches, leader_ms),
-        false => of_clients(observed, history, &stretches, (leader_ms, service_ms)),
+    let members = Members::new(observed, history);
+    let mut check = match observed.is_without_clients {
+        true => elections::liveness(observed, history, leader_ms),
+        false => of_clients(observed, history, &members, (leader_ms, service_ms)),
+    };
+    if let Some(progress) = required_progress(observed).filter(|_| check.exercise.is_none()) {
+        check.summary += &format!("; {}", progress.words());
     }
+    // `healing` reports a node that a fault still affects.
+    let end = observed.timeline().state_at(u64::MAX);
+    let faulted = end.impaired() | end.paused() | end.changing();
+    let not_working = members.not_working(observed.final_nodes() - faulted);
+    check.exercise.take_if(|_| !not_working.is_empty());
+    check.with_undecided(not_working)
+}
+
+/// The part of the fault phase in which progress was required. `None` if the run has no such phase.
+pub(crate) fn required_progress(observed: &Observed) -> Option<RequiredProgress> {
+    let history = observed.history()?;
+    let end_ns = began_ns(history, "recovery").or(began_ns(history, "end"))?;
+    let phase = (began_ns(history, "faults")?, end_ns);
+    RequiredProgress::new(phase, observed.timeline().exemptions(phase))
 }
 
 fn of_clients(
     observed: &Observed,
     history: &History,
-    stretches: &Stretches,
+    members: &Members<'_>,
     (leader_ms, service_ms): (u64, u64),
 ) -> Assessment {
-    let all = Outages::of(
-        observed,
-        history,
-        (&history.operations, "operation"),
-        stretches,
-        &load_spans(history, &[STOPPED]),
-    );
-    let writes = Outages::of_writes(observed, history, stretches, &all, leader_ms * MILLISECOND);
+    let mut idle = observed.timeline().load_spans(&[STOPPED]);
+    let all = Outages::of(observed, history, (&history.operations, "operation"), &idle);
+    let writes = Outages::of_writes(observed, history, &all, leader_ms * MILLISECOND);
     let mut summary = format!("longest outage with a healthy majority {}", seconds(all.longest_ns));
     if writes.longest_ns > all.longest_ns {
         summary += &format!(", and {} for writes", seconds(writes.longest_ns));
@@ -103,19 +116,17 @@ fn of_clients(
     if leader_ms != service_ms {
         summary += &format!(", or {} without a leader", seconds(leader_ms * MILLISECOND));
     }
-    let mut idle = load_spans(history, &[STOPPED]);
     idle.extend(wait_before_final_operations(history));
-    let [stuck, maybe_stuck] = idle::laggards(observed, history, &idle, service_ms * MILLISECOND);
+    let [stuck, maybe_stuck] = members.stuck(&idle, service_ms * MILLISECOND);
     let broken = [all.broken, writes.broken, stuck].concat();
     // A run that never got to its faults has no other explanation.
     let is_stuck_at_start = began_ns(history, "faults").is_none();
-    let unstable = is_stuck_at_start.then(|| elections::unstable(observed, history, (0, u64::MAX)));
+    let unstable = is_stuck_at_start.then(|| elections::unstable(observed, (0, u64::MAX)));
     let late = [Vec::from_iter(unstable.flatten()), all.late, writes.late, maybe_stuck].concat();
     match (broken.len() as u64, late.len() as u64) {
         (0, 0) => {
-            return healed_too_soon(observed, history, service_ms).unwrap_or_else(|| {
-                as_far_as_examined(summary, history, stretches, client_span(history))
-            });
+            return healed_too_soon(observed, history, service_ms)
+                .unwrap_or_else(|| as_far_as_examined(summary, observed, client_span(history)));
         }
         (0, count) => summary += &format!("; longer than expected {}", times(count)),
         (count, _) => summary += &format!("; exceeded {}", times(count)),
@@ -144,34 +155,29 @@ fn healed_too_soon(observed: &Observed, history: &History, bound_ms: u64) -> Opt
     })
 }
 
-/// The result if no outage was too long. The check holds only if it could examine at least half of
-/// the time in `span` in which a majority was healthy.
-fn as_far_as_examined(
-    summary: String,
-    history: &History,
-    stretches: &Stretches,
-    span: Span,
-) -> Assessment {
-    let healthy: Vec<Span> = without(stretches.healthy(span), &load_spans(history, &[STOPPED]));
+/// The result if no outage was too long. The check holds only if it could examine some of `span`.
+fn as_far_as_examined(summary: String, observed: &Observed, span: Span) -> Assessment {
+    let timeline = observed.timeline();
+    let healthy = without(timeline.required(span), &timeline.load_spans(&[STOPPED]));
     let healthy_ns = length_ns(&healthy);
     if healthy_ns == 0 {
         let why = "no majority was healthy while the clients ran";
         return HEADING.not_exercised(why, "a run with time between its faults");
     }
-    let starvation = Starvation::from_history(Some(history));
-    let free_ns: u64 = healthy.iter().map(|span| length_ns(&starvation.free(*span))).sum();
-    let left_out = format!(
-        "the host machine stalled the run, which left out {} of the {} with a healthy majority",
-        seconds(healthy_ns - free_ns),
+    let examined_ns = length_ns(&without(healthy, timeline.starvation.frozen()));
+    if EXAMINED_SHARE_LEAST * examined_ns >= healthy_ns {
+        return HEADING.holds(summary);
+    }
+    let explanation = format!(
+        "Its stalls left only {} of the {} with a healthy majority. Run with `--deterministic`, whose \
+         clock does not depend on the machine's load.",
+        seconds(examined_ns),
         seconds(healthy_ns)
     );
-    match free_ns {
-        _ if free_ns == healthy_ns => HEADING.holds(summary),
-        _ if 2 * free_ns >= healthy_ns => HEADING.holds(format!("{summary}; {left_out}")),
-        _ => HEADING
-            .not_exercised(&left_out, "a less busy machine, or less load")
-            .advising([Setting::Rate.lower()]),
-    }
+    let headline = "The machine was too busy for liveness to be checked.";
+    let problem =
+        Problem::new(CheckState::Undecided, Finding::new("held-up", headline, explanation));
+    HEADING.holds(summary).with([problem.advising([Setting::Rate.lower()])])
 }
 
 /// The results for all intervals without a successful operation.
@@ -191,39 +197,37 @@ impl Outages {
         observed: &Observed,
         history: &History,
         (counted, noun): (&[Operation], &str),
-        stretches: &Stretches,
         pauses: &[Span],
     ) -> Outages {
         let mut outages = Outages::default();
         let gaps = gaps_between(counted, client_span(history));
-        let starvation = Starvation::from_history(Some(history));
         for (index, gap) in gaps.iter().copied().enumerate() {
-            let parts = without([gap], pauses).into_iter().filter_map(|it| stretches.longest(it));
+            let parts = without([gap], pauses).into_iter();
+            let parts = parts.filter_map(|it| observed.timeline().longest_stretch(it));
             let Some(stretch) = parts.max_by_key(|it| it.length_ns()) else { continue };
-            let span = stretch.span;
-            if !has_requests(counted, span) {
-                continue;
-            }
-            outages.longest_ns = outages.longest_ns.max(stretch.length_ns());
             let outage = Outage {
                 gap,
                 is_ended: index > 0,
                 is_over: index + 1 < gaps.len(),
                 stretch,
-                stalled_ns: stalled_ns(history, span),
+                stalled_ns: stalled_ns(history, stretch.span),
+                is_discounted: false,
                 counted,
                 noun,
                 observed,
             };
-            match outage.check() {
-                Some(broken) => match starvation.describe(span) {
-                    None => outages.broken.push(broken),
-                    Some(stalls) => match outage.check_parts(history, &starvation.free(span)) {
-                        Some(broken) => outages.broken.push(broken),
-                        None => outages.late.push(unproven(broken, &stalls)),
-                    },
-                },
-                None => outages.late.extend(outage.later(&starvation)),
+            if !has_requests(counted, stretch.span) {
+                // A workload may have no writes, but clients that send nothing at all are stuck.
+                let is_all = counted.len() == history.operations.len();
+                let is_tried = is_all || !invoked_during(counted, stretch.span).is_empty();
+                outages.late.extend(is_tried.then(|| outage.with_few_requests()).flatten());
+                continue;
+            }
+            outages.longest_ns = outages.longest_ns.max(stretch.length_ns());
+            match outage.verdict() {
+                Some(Ok(broken)) => outages.broken.push(broken),
+                Some(Err(late)) => outages.late.push(late),
+                None => {}
             }
         }
         outages
@@ -231,24 +235,13 @@ impl Outages {
 
     /// The outages that affect only writes. One that is at most `margin_ns` longer than what `all`
     /// reports for the same time is not reported again.
-    fn of_writes(
-        observed: &Observed,
-        history: &History,
-        stretches: &Stretches,
-        all: &Outages,
-        margin_ns: u64,
-    ) -> Outages {
+    fn of_writes(observed: &Observed, history: &History, all: &Outages, margin_ns: u64) -> Outages {
         // A cas mismatch changes nothing, and a node may answer it without a majority.
         let is_counted = |it: &&Operation| is_write(it) && it.outcome != Outcome::Rejected;
         let writes: Vec<Operation> =
             history.operations.iter().filter(is_counted).copied().collect();
-        let own = Outages::of(
-            observed,
-            history,
-            (&writes, "write"),
-            stretches,
-            &load_spans(history, &[STOPPED, "read-only"]),
-        );
+        let pauses = observed.timeline().load_spans(&[STOPPED, READ_ONLY]);
+        let own = Outages::of(observed, history, (&writes, "write"), &pauses);
         let span = |it: &Finding| (it.at_ns.unwrap_or(0), it.until_ns.unwrap_or(0));
         let is_new = |finding: &Finding, reported: &[&[Finding]]| {
             let own = span(finding);
@@ -270,17 +263,6 @@ impl Outages {
 const NO_CHANGE: &str =
     "A healthy majority served reads, but completed no write within the time limit.";
 
-/// The load while a sequence or a script has stopped the clients.
-pub(super) const STOPPED: &str = "stopped";
-
-/// The intervals in which the clients were asked for one of these loads.
-pub(super) fn load_spans(history: &History, loads: &[&str]) -> Vec<Span> {
-    let changes = history.nemesis.iter().map(|(_, event)| event).filter(|event| event.f == "load");
-    let ends = changes.clone().skip(1).map(|event| event.time_ns).chain([u64::MAX]);
-    let own = changes.zip(ends).filter(|(event, _)| loads.iter().any(|it| event.value == *it));
-    own.map(|(event, end_ns)| (event.time_ns, end_ns)).collect()
-}
-
 /// The final phase begins without clients, until every member has caught up.
 fn wait_before_final_operations(history: &History) -> Option<Span> {
     let from_ns = began_ns(history, "final")?;
@@ -289,9 +271,13 @@ fn wait_before_final_operations(history: &History) -> Option<Span> {
 }
 
 /// Whether enough of these operations were invoked in `span` for it to count as an outage.
-fn has_requests(operations: &[Operation], (from_ns, to_ns): Span) -> bool {
+fn has_requests(operations: &[Operation], span: Span) -> bool {
+    invoked_during(operations, span).len() >= OUTAGE_OPERATIONS_MIN
+}
+
+fn invoked_during(operations: &[Operation], (from_ns, to_ns): Span) -> &[Operation] {
     let at = |time_ns| operations.partition_point(|it| it.invoked_at_ns < time_ns);
-    at(to_ns).saturating_sub(at(from_ns)) >= OUTAGE_OPERATIONS_MIN
+    &operations[at(from_ns)..at(to_ns.max(from_ns))]
 }
 
 /// The time in which clients were running, up to the final reads.

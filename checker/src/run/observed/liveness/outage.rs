@@ -1,23 +1,26 @@
 //! Checks one outage against the liveness bounds and describes it.
 
 use whitewater_history::analysis::Finding;
-use whitewater_history::history::{History, Operation};
+use whitewater_history::history::{Operation, Outcome};
 use whitewater_history::internal::{MILLISECOND, seconds};
 
 use super::conduct::{Conduct, IDLE_LEADER, NO_ELECTION, NO_LEADER};
-use super::stretches::Stretch;
-use super::{has_requests, stalled_ns};
+use super::{has_requests, invoked_during};
+use crate::recording::cluster_fact::ClusterFact;
 use crate::recording::fault::FaultRecord;
 use crate::recording::legacy::fault_words;
 use crate::recording::spans::{Span, between, intersection};
-use crate::recording::starvation::Starvation;
+use crate::recording::starvation::unproven;
 use crate::run::observed::Observed;
 use crate::run::raft::Leadership;
+use crate::timeline::Stretch;
 
 /// A fault healed at most this long before an outage is mentioned as a possible cause.
 const REACH_NS: u64 = 5_000_000_000;
 /// A fault injected at most this long after the last success is mentioned as a possible cause.
 const NEXT_NS: u64 = 1_000_000_000;
+/// Clients usually wait this long, so a slower success may follow others that they gave up on.
+const USUAL_TIMEOUT_NS: u64 = 1_000_000_000;
 /// The maximum number of leaders listed in an explanation.
 const LEADERS_MAX: usize = 3;
 
@@ -32,6 +35,8 @@ pub(super) struct Outage<'a> {
     pub(super) stretch: Stretch,
     /// The time within the stretch in which the clients were stalled. It is added to every bound.
     pub(super) stalled_ns: u64,
+    /// Whether stalls of the host are taken off its length.
+    pub(super) is_discounted: bool,
     /// The operations that count: all, or only the writes.
     pub(super) counted: &'a [Operation],
     /// The word for one of them.
@@ -40,9 +45,72 @@ pub(super) struct Outage<'a> {
 }
 
 impl Outage<'_> {
+    /// The violation that this outage proves, or the undecided finding if it proves none but is too
+    /// long for a pass.
+    pub(super) fn verdict(&self) -> Option<Result<Finding, Finding>> {
+        let Some(broken) = self.check() else { return self.later().map(Err) };
+        let stalls = self.observed.timeline().starvation.describe(self.stretch.span);
+        let discounted = Outage { is_discounted: true, ..*self };
+        Some(match (discounted.check(), stalls) {
+            (None, Some(stalls)) => Err(unproven(broken, &stalls)),
+            (proven, _) => discounted.only_slow().map_or(Ok(proven.unwrap_or(broken)), Err),
+        })
+    }
+
+    /// The undecided finding if the server may have been answering within its bound, but later than
+    /// the clients waited. The bundled server's bounds include the clients' timeouts.
+    fn only_slow(&self) -> Option<Finding> {
+        let bounds = self.observed.bounds.filter(|_| self.observed.target.is_some())?;
+        let (bound_ns, span) = (bounds.service_within_ms? * MILLISECOND, self.stretch.span);
+        let sent = invoked_during(self.counted, span);
+        let last = sent.iter().find(|it| it.is_answered() && it.completed_at_ns == self.gap.1);
+        let sign = match last.filter(|it| self.may_have_ended_in_time(it, bound_ns)) {
+            Some(last) => {
+                let took = seconds(last.completed_at_ns - last.invoked_at_ns);
+                format!("the {} that succeeded took {took}", self.noun)
+            }
+            None if sent.iter().any(|it| it.outcome == Outcome::Info)
+                && self.were_writes_abandoned() =>
+            {
+                "the leader kept committing, and no client waited for the whole bound".to_owned()
+            }
+            None => return None,
+        };
+        let advice =
+            format!("The server may only have been slow: {sign}. Raise `--operation-deadline`.");
+        Some(self.too_long(bound_ns, &advice))
+    }
+
+    /// Whether the leader committed writes for whose responses no client waited long enough.
+    fn were_writes_abandoned(&self) -> bool {
+        let nemesis = self.observed.history().into_iter().flat_map(|it| &it.nemesis);
+        let mut facts = nemesis.filter_map(|(_, event)| ClusterFact::from_event(event)).peekable();
+        let is_patient = |fact| match fact {
+            ClusterFact::PatientWrite { invoked_at_ns } => {
+                (self.gap.0..self.gap.1).contains(&invoked_at_ns)
+            }
+            _ => false,
+        };
+        // An older release recorded no facts, so nothing is known about its clients.
+        matches!(self.conduct(), Conduct::IdleLeader { commit: Some((from, to)), .. } if from < to)
+            && facts.peek().is_some()
+            && !facts.any(is_patient)
+    }
+
+    /// Whether a slow success was requested before the bound had passed, and no healing helped it.
+    fn may_have_ended_in_time(&self, success: &Operation, bound_ns: u64) -> bool {
+        let (from_ns, to_ns) = (success.invoked_at_ns, success.completed_at_ns);
+        let timeline = self.observed.timeline();
+        let faults = &timeline.state_at(from_ns).faults;
+        let stretch = Stretch { span: (self.stretch.span.0, from_ns), ..self.stretch };
+        (USUAL_TIMEOUT_NS..=bound_ns).contains(&(to_ns - from_ns))
+            && timeline.states((from_ns, to_ns)).all(|it| it.faults == *faults)
+            && Outage { stretch, ..*self }.check().is_none()
+    }
+
     /// The finding if this outage exceeds a bound.
-    pub(super) fn check(&self) -> Option<Finding> {
-        let nodes: Vec<u64> = self.stretch.nodes().collect();
+    fn check(&self) -> Option<Finding> {
+        let nodes: Vec<u64> = self.stretch.nodes.iter().collect();
         let (reigns, span) = (self.observed.nodes.leaderships(), self.stretch.span);
         let leads = |(id, reign): &(u64, &Leadership)| {
             let is_elected = (span.0..span.1).contains(&reign.span.0);
@@ -125,15 +193,6 @@ impl Outage<'_> {
         Conduct::of(self.observed, &self.names(), self.stretch.span)
     }
 
-    /// Checks each of the given parts of the stretch separately.
-    pub(super) fn check_parts(&self, history: &History, parts: &[Span]) -> Option<Finding> {
-        let with_requests = parts.iter().filter(|part| has_requests(self.counted, **part));
-        with_requests.copied().find_map(|part| {
-            let (stretch, stalled_ns) = (self.stretch.within(part), stalled_ns(history, part));
-            Outage { stretch, stalled_ns, ..*self }.check()
-        })
-    }
-
     /// The finding if the given part of the outage exceeds `within_ms`. The closure describes the
     /// symptom.
     fn broken(
@@ -145,7 +204,11 @@ impl Outage<'_> {
         symptom: impl FnOnce() -> String,
     ) -> Option<Finding> {
         let bound_ns = within_ms? * MILLISECOND;
-        if (to_ns - from_ns).saturating_sub(self.stalled_ns) <= bound_ns {
+        let length_ns = match self.is_discounted {
+            true => self.observed.timeline().starvation.counted_ns((from_ns, to_ns)),
+            false => to_ns - from_ns,
+        };
+        if length_ns.saturating_sub(self.stalled_ns) <= bound_ns {
             return None;
         }
         let stalled = match self.stalled_ns {
@@ -174,15 +237,22 @@ impl Outage<'_> {
     }
 
     /// The undecided finding for an outage that is within the bound but longer than expected.
-    pub(super) fn later(&self, starvation: &Starvation) -> Option<Finding> {
+    fn later(&self) -> Option<Finding> {
         // An outage that is only excused by waiting clients is no proof that the bound holds.
         let bounds = self.observed.bounds?;
         let expected_ns = bounds.service_expected_ms.or(bounds.service_within_ms)? * MILLISECOND;
         if self.stretch.length_ns() <= expected_ns {
             return None;
         }
-        let advice = match starvation.excuse(self.stretch.span, expected_ns) {
-            Some(stalls) => format!("{stalls}. Run again on a less busy machine."),
+        let advice = match self
+            .observed
+            .timeline()
+            .starvation
+            .excuse(self.stretch.span, expected_ns)
+        {
+            Some(stalls) => {
+                format!("{stalls}. Run again on a less busy machine, or with `--deterministic`.")
+            }
             None if self.stalled_ns > 0 => format!(
                 "No client began an operation for {} of that time, so the cluster may have recovered unnoticed.",
                 seconds(self.stalled_ns)
@@ -193,6 +263,23 @@ impl Outage<'_> {
                 self.how_to_set_the_limit()
             ),
         };
+        Some(self.too_long(expected_ns, &advice))
+    }
+
+    /// The undecided finding for an outage beyond the bound in which too little was requested to
+    /// prove anything.
+    pub(super) fn with_few_requests(&self) -> Option<Finding> {
+        let bound_ns = self.observed.bounds?.service_within_ms? * MILLISECOND;
+        // Nearly all gaps are short, and a stall of the machine stops the clients too.
+        let counted_ns = || self.observed.timeline().starvation.counted_ns(self.stretch.span);
+        (self.stretch.length_ns() > bound_ns && counted_ns() > bound_ns).then(|| {
+            let count = invoked_during(self.counted, self.stretch.span).len();
+            let advice = format!("Only {count} began in that time, which proves nothing. Raise `--rate` or `--clients`.");
+            self.too_long(bound_ns, &advice)
+        })
+    }
+
+    fn too_long(&self, expected_ns: u64, advice: &str) -> Finding {
         let explanation = format!(
             "{} {} were running, connected and free of faults for {}, but no {} \
              succeeded.{} At most {} is expected.{} {advice}",
@@ -205,7 +292,7 @@ impl Outage<'_> {
             self.leaders(),
         );
         let headline = "A healthy majority was unavailable for longer than expected.";
-        Some(self.finding("too-little-service", headline, explanation))
+        self.finding("too-little-service", headline, explanation)
     }
 
     /// A sentence with a leading space, if the limit is not the one that the server promises.
@@ -232,7 +319,7 @@ impl Outage<'_> {
     }
 
     fn names(&self) -> Vec<String> {
-        self.stretch.nodes().map(|node| format!("n{node}")).collect()
+        self.stretch.nodes.names()
     }
 
     /// Describes when service stopped and resumed, and which faults were active when it stopped.

@@ -7,11 +7,16 @@ use whitewater_raft::{Chain, Membership, Position};
 
 use super::*;
 use crate::recording::bounds::LivenessBounds;
+use crate::recording::cluster_fact::{ClusterFact, Footprint};
 use crate::recording::fact::{Fact, StallSymptom};
 use crate::recording::fault::FaultRecord;
-use crate::recording::observation::{ProcessChange, ProcessEvent};
+use crate::recording::node_set::NodeSet;
+use crate::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use crate::recording::stored_fault::StoredFault;
-use crate::run::observed::written::{S, clients, fault, five, process};
+use crate::recording::target::TargetOutline;
+use crate::run::observed::written::{
+    S, add_fact, add_fault, clients, cut_off, fault, five, process,
+};
 use crate::run::raft::{Line, LineLocation, Nodes};
 
 const PROMISES: LivenessBounds = LivenessBounds {
@@ -175,18 +180,17 @@ fn writes_that_fail_for_longer_than_expected_make_the_check_undecided() {
 
 #[test]
 fn the_check_holds_only_for_the_time_that_it_examined() {
-    let stalled = |for_ms: u64| {
+    let stalled = |for_ms: u64, sign| {
         let mut observed = observed((0, 0), &Nodes::default(), PROMISES);
-        let fact = Fact::Starved { for_ms, sign: StallSymptom::LateWake };
         let nemesis = &mut observed.history.as_mut().unwrap().history.nemesis;
-        nemesis.push((0, Event { time_ns: 30 * S, ..fact.event() }));
+        nemesis.push((0, Event { time_ns: 30 * S, ..Fact::Starved { for_ms, sign }.event() }));
         liveness(&observed)
     };
-    assert_eq!(stalled(30_000).state, CheckState::NotExercised);
-    assert_eq!(stalled(16_000).state, CheckState::NotExercised);
-    let most = stalled(10_000);
-    assert_eq!(most.state, CheckState::Holds);
-    assert!(most.summary.contains("left out 9.8 s of the 29.8 s"), "{most:?}");
+    let frozen = stalled(25_000, StallSymptom::LateWake);
+    assert_eq!(frozen.state, CheckState::Undecided);
+    assert!(frozen.findings[0].explanation.contains("--deterministic"), "{frozen:?}");
+    assert_eq!(stalled(16_000, StallSymptom::LateWake).state, CheckState::Holds);
+    assert_eq!(stalled(30_000, StallSymptom::CpuPressure).state, CheckState::Holds);
     let no_majority = [fault("kill", &[1, 2, 3], 0, None)];
     assert_eq!(
         check((0, 30), &five(), &no_majority, &Nodes::default()).state,
@@ -455,4 +459,141 @@ fn an_idle_follower_must_not_stay_behind_a_majority() {
         "",
         "the next entry tells it"
     );
+}
+
+/// One poll of each of five nodes in each of 40 seconds. `status` completes a follower of n1 in term 1.
+fn polls(status: impl Fn(u64, u64, StatusPoll) -> Option<StatusPoll>) -> Vec<(u32, StatusPoll)> {
+    let poll = |(second, node): (u64, u64)| {
+        let role = if node == 1 { "leader" } else { "follower" }.into();
+        let usual = StatusPoll {
+            node: format!("n{node}"),
+            time_ns: second * S,
+            role,
+            term: 1,
+            leader: Some("n1".into()),
+            commit: 1 + second.min(25),
+            is_final: second == 39,
+            ..StatusPoll::default()
+        };
+        Some((1, status(second, node, usual)?))
+    };
+    (0..40).flat_map(|second| (1..=5).map(move |node| (second, node))).filter_map(poll).collect()
+}
+
+fn anomalies(observed: &Observed) -> (CheckState, String) {
+    let check = liveness(observed);
+    (check.state, check.findings.iter().map(|it| it.anomaly.clone()).collect())
+}
+
+#[test]
+fn a_fault_excuses_an_outage_only_as_far_as_its_footprint_goes() {
+    let state = |footprint| {
+        let status = Some(polls(|_, _, it| Some(it)));
+        let mut observed = Observed { status, ..observed((10, 20), &Nodes::default(), PROMISES) };
+        add_fault(&mut observed, 9..21, footprint);
+        liveness(&observed).state
+    };
+    let [leader, follower] = [1_u64, 2].map(NodeSet::of);
+    for footprint in [
+        Footprint::default(),
+        Footprint { changing: follower, ..Footprint::default() },
+        Footprint { impaired: follower, ..Footprint::default() },
+        cut_off(&[1, 2, 3]),
+    ] {
+        assert_eq!(state(footprint.clone()), CheckState::Broken, "{footprint:?}");
+    }
+    assert_eq!(state(Footprint { impaired: leader, ..Footprint::default() }), CheckState::Holds);
+}
+
+#[test]
+fn a_cluster_that_stays_stuck_is_caught_on_a_machine_that_is_always_busy() {
+    let state = |silent| {
+        let mut observed = observed(silent, &Nodes::default(), PROMISES);
+        let busy = Fact::Starved { for_ms: 30_000, sign: StallSymptom::CpuPressure }.event();
+        observed
+            .history
+            .as_mut()
+            .unwrap()
+            .history
+            .nemesis
+            .push((0, Event { time_ns: 30 * S, ..busy }));
+        liveness(&observed).state
+    };
+    use CheckState::{Broken, Holds, Undecided};
+    assert_eq!([(5, 10), (5, 15), (5, 25)].map(state), [Holds, Undecided, Broken]);
+}
+
+#[test]
+fn an_outage_in_which_the_clients_sent_nothing_is_no_pass() {
+    let mut observed = observed((0, 0), &Nodes::default(), PROMISES);
+    let operations = &mut observed.history.as_mut().unwrap().history.operations;
+    operations.retain(|it| !(10 * S..20 * S).contains(&it.invoked_at_ns));
+    assert_eq!(anomalies(&observed), (CheckState::Undecided, "too-little-service".into()));
+}
+
+#[test]
+fn a_server_whose_writes_were_abandoned_may_only_be_slow() {
+    // Writes time out after a second from second 10 to second 20. `other` is one more in that time.
+    let state = |is_committing: bool, other: Option<((u64, u64), &str)>, patient_s: u64| {
+        let mut events = Events::default();
+        events.phase(0, "warm-up");
+        for at_s in 0..30 {
+            let outcome = if (10..20).contains(&at_s) { "write 7 info" } else { "write 7 ok" };
+            events.operation((at_s * S, at_s * S + 9 * S / 10), outcome);
+        }
+        if let Some(((from_s, to_s), what)) = other {
+            events.operation((from_s * S + 1, to_s * S), what);
+        }
+        events.phase(30 * S, "final");
+        let commit = |it: &StatusPoll| if is_committing { it.commit } else { 5 };
+        let mut observed = Observed {
+            history: Some(events.source()),
+            status: Some(polls(|_, _, it| Some(StatusPoll { commit: commit(&it), ..it }))),
+            target: Some(TargetOutline::default()),
+            ..observed((0, 0), &Nodes::default(), PROMISES)
+        };
+        add_fact(&mut observed, 30, &ClusterFact::PatientWrite { invoked_at_ns: patient_s * S });
+        liveness(&observed).state
+    };
+    assert_eq!(state(false, None, 2), CheckState::Broken);
+    assert_eq!(state(true, None, 2), CheckState::Undecided);
+    assert_eq!(state(true, None, 12), CheckState::Broken);
+    assert_eq!(state(false, Some(((14, 18), "write 8 ok")), 2), CheckState::Undecided);
+    assert_eq!(state(false, Some(((17, 19), "write 8 ok")), 2), CheckState::Broken);
+}
+
+#[test]
+fn every_node_must_end_the_run_as_a_working_member() {
+    let found = |change: fn(StatusPoll) -> Option<StatusPoll>, last_index: u64| {
+        let mut events = Events::default();
+        for (at_s, phase) in [(0, "warm-up"), (28, "recovery"), (30, "final"), (31, "quiesce")] {
+            events.phase(at_s * S, phase);
+        }
+        (0..30).for_each(|at_s| events.operation((at_s * S, at_s * S + 1), "read null ok"));
+        let status =
+            polls(|second, node, it| if node == 3 && second >= 20 { change(it) } else { Some(it) });
+        let mut observed = Observed {
+            history: Some(events.source()),
+            status: Some(status),
+            ..observed((0, 0), &Nodes::default(), PROMISES)
+        };
+        observed.last_indexes.add(3, 0, last_index);
+        for node in [1, 2, 4] {
+            observed.last_indexes.add(node, 0, 27);
+        }
+        let check = liveness(&observed);
+        check
+            .findings
+            .iter()
+            .map(|it| format!("{:?} {}", it.state, it.explanation))
+            .collect::<String>()
+    };
+    assert_eq!([found(Some, 27), found(Some, 0)], [""; 2]);
+    let says = |text: String, words: &str| {
+        assert!(text.starts_with("Undecided") && text.contains(words), "{text}")
+    };
+    says(found(|_| None, 27), "n3 did not answer status requests");
+    says(found(|it| Some(StatusPoll { commit: 0, ..it }), 27), "n3 had committed only 0 of 26");
+    says(found(|it| Some(StatusPoll { leader: None, ..it }), 27), "n3 did not follow the leader");
+    says(found(Some, 26), "n3 had only 26 of the 27 entries");
 }

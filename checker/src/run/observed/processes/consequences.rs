@@ -5,16 +5,18 @@
 //! about availability and about the completeness of the run qualify. A crash never explains a wrong
 //! response or a lost write.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::History;
 use whitewater_history::internal::{Assessment, CRASHES, Cause, Problem};
 
 use super::life::{Life, identity, lives};
+use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::recording::spans::{Span, overlap_ns, union};
 use crate::run::observed::began_ns;
+use crate::timeline::Timeline;
 
 /// The checks that become undecided if nodes are missing at the end of a run.
 const NEED_NODES: [&str; 7] =
@@ -32,17 +34,19 @@ pub(crate) fn link_consequences(
     checks: &mut [Assessment],
     events: Option<&[(u32, ProcessEvent)]>,
     history: Option<&History>,
+    timeline: &Timeline,
 ) {
     let events = events.unwrap_or_default();
     let crashes = checks.iter().filter(|check| check.name == CRASHES).flat_map(|it| &it.findings);
     let outages = outages(&crashes.collect::<Vec<_>>(), events, history);
-    let nodes: BTreeSet<&str> = events.iter().map(|(_, event)| event.node.as_str()).collect();
     let end_ns = history.and_then(|it| began_ns(it, "end")).unwrap_or(u64::MAX - 1);
     for check in checks {
         for finding in &mut check.findings {
             let Some(span) = span_of(&check.name, finding, end_ns) else { continue };
             let out = out_during(&outages, span);
-            let has_majority = 2 * (nodes.len() - out.len()) > nodes.len();
+            let state = timeline.state_at(span.0);
+            let crashed: NodeSet = out.iter().map(|it| NodeSet::named(it.node)).collect();
+            let has_majority = state.is_quorum(state.nodes - state.non_voters - crashed);
             let causes = out.into_iter().filter(|it| !has_majority || concerns(finding, it.node));
             if let Some(outage) = causes.min_by_key(|outage| outage.span.0) {
                 finding.cause = Some(outage.cause.clone());

@@ -254,7 +254,9 @@ fn consequences(crashed: &[&str], is_back: bool) -> Vec<String> {
         check("agreement", CheckState::Undecided, None, "n12"),
         check("strength", CheckState::Undecided, None, "n1"),
     ];
-    link_consequences(&mut checks, Some(&events), None);
+    let observed =
+        crate::run::observed::Observed { processes: Some(events.clone()), ..Default::default() };
+    link_consequences(&mut checks, Some(&events), None, observed.timeline());
     let analysis = conclude(checks);
     let linked = analysis.checks.iter().filter(|it| cause(&analysis, &it.findings[0]).is_some());
     linked.map(|check| check.name.clone()).collect()

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::availability::Availability;
+use super::leader_changes::replaced;
 use contention::{CONTENDED_MIN, contended};
 pub use required_faults::RequiredFault;
 use whitewater_history::analysis::{CheckState, Finding};
@@ -23,7 +24,6 @@ use super::{Observed, began_ns, facts, phases};
 use crate::recording::fact::Fact;
 use crate::recording::fault::{FaultRecord, FaultStatus, Scope};
 use crate::recording::legacy::fault_words;
-use crate::recording::observation::StatusPoll;
 use crate::recording::skip::SkipCause;
 use crate::recording::stored_fault::StoredFault;
 use crate::store::run_folder::PLAN;
@@ -127,7 +127,7 @@ pub(crate) fn strength(observed: &Observed) -> Assessment {
     let is_short = unavailable.is_some() || too_few.iter().any(|it| !it.has_other_cause);
     let mut times = lacking.iter().filter_map(|it| it.1).map(Some).chain(is_short.then_some(None));
     let clients = observed.history().filter(|_| !observed.is_without_clients);
-    let outage = times.find_map(|during| outage::outage(clients?, during));
+    let outage = times.find_map(|during| outage::outage(clients?, observed.timeline(), during));
     HEADING
         .holds(summary(required, &counts, &observed.faults, served))
         .with(outage.map(|it| Problem::new(CheckState::Undecided, it)))
@@ -179,30 +179,6 @@ pub(crate) fn failover(observed: &Observed) -> Assessment {
         findings.push(Problem::new(CheckState::Undecided, finding).advising(longer));
     }
     FAILOVER.holds(times(count)).with(findings)
-}
-
-/// The number of leader changes since `since_ns`. A change is a leader in a higher term. If the
-/// target reports no terms, it is a different leader, and if it reports no leaders, it is a higher
-/// term. `None` if it reports neither.
-pub(super) fn replaced(polls: &[(u32, StatusPoll)], since_ns: u64) -> Option<u64> {
-    let reported =
-        || polls.iter().flat_map(|(_, poll)| poll.of_groups().map(move |own| (poll, own)));
-    let has_leaders = reported().any(|(_, (_, own))| own.leads);
-    let (mut last, mut count) = (BTreeMap::new(), 0);
-    let mut roles = BTreeMap::new();
-    for (poll, (group, own)) in reported() {
-        // The polls of an old leader and its successor alternate until the old one steps down.
-        let has_led = roles.insert((group, &poll.node), own.leads) == Some(true);
-        if !own.leads && (has_leaders || own.term == 0) {
-            continue;
-        }
-        let (term, node) = last.entry(group).or_insert((own.term, &poll.node));
-        if own.term > *term || own.term == 0 && *node != &poll.node && !has_led {
-            (*term, *node) = (own.term, &poll.node);
-            count += u64::from(poll.time_ns >= since_ns);
-        }
-    }
-    (!last.is_empty()).then_some(count)
 }
 
 fn finding(explanation: String) -> Finding {
@@ -482,6 +458,7 @@ mod tests {
     use whitewater_history::internal::written::script;
 
     use super::*;
+    use crate::recording::observation::StatusPoll;
 
     /// A history with this many ok writes before, during and after the faults.
     fn history(writes: [u64; 3]) -> Source {

@@ -4,10 +4,10 @@ use whitewater_history::analysis::Finding;
 use whitewater_history::history::{History, Outcome};
 use whitewater_history::internal::{grouped, seconds};
 
-use crate::recording::spans::{Span, between, overlap_ns, without};
+use crate::recording::spans::{Span, between, intersection, length_ns, without};
 use crate::run::observed::began_ns;
-use crate::run::observed::liveness::{STOPPED, load_spans};
 use crate::run::observed::stuck::is_write;
+use crate::timeline::{STOPPED, Timeline};
 
 /// The anomaly of the finding.
 pub const OUTAGE: &str = "outage";
@@ -17,19 +17,26 @@ const OUTAGE_MIN_NS: u64 = 3_000_000_000;
 const SHARE: u64 = 3;
 
 /// The interval without an acknowledged write that covers most of `during`, or of the time under load.
-pub(super) fn outage(history: &History, during: Option<Span>) -> Option<Finding> {
+/// Only the time in which a majority had to serve counts.
+pub(super) fn outage(
+    history: &History,
+    timeline: &Timeline,
+    during: Option<Span>,
+) -> Option<Finding> {
     let load = (began_ns(history, "faults")?, began_ns(history, "final")?);
     let during = during.unwrap_or(load);
     let writes = || history.operations.iter().filter(|it| is_write(it));
     let acknowledged = writes().filter(|it| it.outcome == Outcome::Ok).map(|it| it.completed_at_ns);
-    let gap = without(between(acknowledged, load), &load_spans(history, &[STOPPED]))
+    let required_ns =
+        |gap: Span| intersection(gap, during).map_or(0, |part| length_ns(&timeline.required(part)));
+    let gap = without(between(acknowledged, load), &timeline.load_spans(&[STOPPED]))
         .into_iter()
-        .max_by_key(|gap| overlap_ns(*gap, during))?;
+        .filter(|gap| gap.1 - gap.0 >= OUTAGE_MIN_NS)
+        .max_by_key(|gap| required_ns(*gap))?;
     let tried = writes()
         .filter(|it| (gap.0..gap.1).contains(&it.invoked_at_ns) && it.outcome != Outcome::Ok)
         .count();
-    if tried == 0
-        || overlap_ns(gap, during) < OUTAGE_MIN_NS.max(during.1.saturating_sub(during.0) / SHARE)
+    if tried == 0 || required_ns(gap) < OUTAGE_MIN_NS.max(during.1.saturating_sub(during.0) / SHARE)
     {
         return None;
     }
@@ -52,7 +59,8 @@ mod tests {
     use whitewater_history::internal::written::Events;
 
     use super::*;
-    use crate::run::observed::written::S;
+    use crate::run::observed::Observed;
+    use crate::run::observed::written::{S, fault, five};
 
     #[test]
     fn only_a_long_time_of_failing_writes_is_an_outage() {
@@ -64,12 +72,15 @@ mod tests {
                 events.operation((at * S, at * S + 1), what);
             }
             events.phase(60 * S, "final");
-            outage(&events.source().history, during)
+            let faults = vec![fault("kill", &[1, 2, 3], 40, Some(60))];
+            let observed = Observed { processes: Some(five()), faults, ..Observed::default() };
+            outage(&events.source().history, observed.timeline(), during)
                 .map(|it| (it.at_ns.unwrap() / S, it.until_ns.unwrap() / S))
         };
         assert_eq!(found(16, "write 1 fail", Some((10 * S, 25 * S))), Some((10, 26)));
         assert_eq!(found(30, "write 1 fail", None), Some((10, 40)));
         assert_eq!(found(16, "write 1 fail", Some((40 * S, 55 * S))), None);
+        assert_eq!(found(50, "write 1 fail", Some((40 * S, 55 * S))), None, "no majority ran");
         assert_eq!(found(4, "write 1 fail", None), None);
         assert_eq!(found(30, "read 1 ok", None), None);
     }

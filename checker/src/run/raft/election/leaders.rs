@@ -258,12 +258,15 @@ impl Check for Quorums {
     }
 
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
-        let members = nodes.fixed_members().filter(|_| nodes.has(EventKind::Vote, &[]));
-        let Some((from, members)) = members else { return };
+        if !nodes.has(EventKind::Vote, &[]) {
+            return;
+        }
         for &(term, Logged { value: last_index, by }) in &self.unlisted {
+            let members = last_index.and_then(|index| nodes.settled_members(index, by.at_ns));
+            let Some(members) = members else { continue };
             let leader = by.node();
             let is_unknown = |id| id == leader || !is_trace_complete(nodes, id, term, by.at_ns);
-            if last_index < Some(*from) || is_quorum(members, is_unknown) {
+            if is_quorum(members, is_unknown) {
                 continue;
             }
             self.elections += 1;
@@ -343,5 +346,5 @@ pub(crate) fn is_trace_complete(nodes: &Nodes, id: NodeId, term: Term, at_ns: u6
         let goes_on = keeps_terms && life.last_term > term || life.last_ns >= at_ns;
         life.first_term < term && goes_on
     };
-    !node.was_wiped && node.processes.iter().any(covers)
+    !node.may_have_forgotten(term) && node.processes.iter().any(covers)
 }

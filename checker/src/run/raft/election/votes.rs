@@ -48,7 +48,7 @@ impl VoteOnce {
         let vote = (candidate, line.is_durable());
         let Some(known) = self.cast.before(line, (voter, term), vote) else { return };
         let (first, is_durable) = (Logged { value: known.value.0, by: known.by }, known.value.1);
-        if line.node.was_wiped || !is_durable && !first.by.is_same_boot(&line.by) {
+        if line.node.may_have_forgotten(term) || !is_durable && !first.by.is_same_boot(&line.by) {
             *known = Logged { value: vote, by: line.by };
             return;
         }
@@ -76,7 +76,7 @@ impl VoteOnce {
     /// vote.
     fn count(&mut self, line: &Line<'_>, voter: NodeId, found: &mut Findings) {
         let (term, leader) = (line.term(), line.record.node);
-        if line.nodes.get(voter).was_wiped || voter == leader && !line.is_durable() {
+        if line.nodes.get(voter).may_have_forgotten(term) || voter == leader && !line.is_durable() {
             return;
         }
         let first = *self.counted.entry((voter, term)).or_insert(line.by);
@@ -168,7 +168,7 @@ impl Check for VoteOnce {
             let (cast, leader) = (self.cast.get(&(voter, term)), counted.node());
             let is_known = match nodes.is_exact() {
                 true => cast.is_some() || nodes.trace_continues_after(voter, counted.at_ns),
-                false if voter == leader || nodes.get(voter).was_wiped => false,
+                false if voter == leader || nodes.get(voter).may_have_forgotten(term) => false,
                 false => {
                     let shows_votes = nodes.has(EventKind::Vote, &[]) && !self.has_unknown_peers;
                     cast.is_some_and(|cast| cast.value.1)
@@ -337,7 +337,9 @@ impl Check for ElectionRestriction {
     fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
         for ballot in mem::take(&mut self.pending) {
             let campaign = self.campaigns.get(&(ballot.candidate, ballot.term)).copied();
-            if let Some(last) = campaign.filter(|_| !nodes.get(ballot.candidate).was_wiped) {
+            if let Some(last) =
+                campaign.filter(|_| !nodes.get(ballot.candidate).may_have_forgotten(ballot.term))
+            {
                 self.compare(ballot, last, found);
             }
         }

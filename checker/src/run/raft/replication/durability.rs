@@ -97,7 +97,8 @@ impl BootEqualsDisk {
     fn status(&mut self, line: &Line<'_>, found: &mut Findings) {
         let Some(now) = self.polled.poll(line).filter(|it| it.is_stored) else { return };
         let Some(before) = self.stored.insert(line.record.node, now.state) else { return };
-        let has_restarted = !before.by.is_same_boot(&line.by) && !line.node.was_wiped;
+        let has_restarted =
+            !before.by.is_same_boot(&line.by) && !line.node.may_have_forgotten(before.value.term);
         if has_restarted && now.state.value.term <= before.value.term {
             self.restarts += 1;
             let term = Logged { value: before.value.term, by: before.by };
@@ -121,7 +122,7 @@ impl BootEqualsDisk {
         let booted_ns = started_ns.unwrap_or(line.record.after_ns);
         let votes = self.received.get(&line.record.node)?;
         let vote = *votes.iter().rfind(|vote| vote.by.at_ns < booted_ns)?;
-        (!node.was_wiped && line.record.boot > 1)
+        (!node.may_have_forgotten(vote.value.term) && line.record.boot > 1)
             .then_some((Logged { value: vote.value.term, by: vote.by }, vote))
     }
 

@@ -63,11 +63,21 @@ impl DurableMajority {
     }
 
     pub(crate) fn end(&mut self, nodes: &Nodes, found: &mut Findings) {
-        let members = nodes.fixed_members().filter(|_| nodes.has(EventKind::Durable, &[]));
-        let Some((from, members)) = members else { return };
+        if !nodes.has(EventKind::Durable, &[]) {
+            return;
+        }
         let mut compared = 0;
-        for &Logged { value: index, by } in self.commits.iter().filter(|it| it.value > *from) {
-            let durable = |id| self.durable_at(id, by.at_ns).filter(|_| !nodes.get(id).was_wiped);
+        for &Logged { value: index, by } in &self.commits {
+            // A change of the membership is committed under other rules than the entries after it.
+            let members = index.checked_sub(1).and_then(|it| nodes.settled_members(it, by.at_ns));
+            let Some(members) =
+                members.filter(|it| Some(*it) == nodes.settled_members(index, by.at_ns))
+            else {
+                continue;
+            };
+            let durable = |id| {
+                self.durable_at(id, by.at_ns).filter(|_| !nodes.get(id).was_wiped_after(by.at_ns))
+            };
             compared += u64::from(!is_quorum(members, |id| durable(id).is_none()));
             let may_have = |id| durable(id).is_none_or(|durable| durable >= index);
             if is_quorum(members, may_have) {

@@ -1,0 +1,220 @@
+//! Finds a leader for which no majority can have voted. Status polls are enough for that.
+//!
+//! A node asks for the votes of a term only after it has entered that term. So the votes were cast
+//! between its last poll in an earlier term and its first as leader, and the timeline says whom it
+//! could reach then. Without a polled term, the votes may be older. A run without clients, which has
+//! no other way to see this bug, is then undecided.
+
+use std::collections::BTreeMap;
+
+use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::internal::{Assessment, Problem, seconds};
+use whitewater_raft::NodeId;
+
+use super::Observed;
+use crate::recording::legacy::fault_words;
+use crate::recording::node_set::{NodeSet, name, number};
+use crate::recording::observation::StatusPoll;
+use crate::recording::spans::Span;
+use crate::store::run_folder::STATUS;
+use crate::timeline::Timeline;
+use crate::timeline::state::ClusterState;
+
+/// A removed node may win an election if it does not know that its removal is committed. It learns
+/// that with its first commit, and must then step down (Raft thesis, section 4.2.2).
+const STEPS_DOWN_WITHIN_NS: u64 = 3_000_000_000;
+
+type Poll = (u32, StatusPoll);
+
+/// An election, as the winner's polls show it.
+#[derive(Clone, Copy)]
+struct Election<'a> {
+    node: NodeId,
+    /// Its last poll before it can have asked for the votes.
+    before: &'a Poll,
+    /// Its first poll as leader.
+    won: &'a Poll,
+    /// The votes were requested and received in this time.
+    span: Span,
+    /// Its last poll as the leader of that term.
+    led_until_ns: u64,
+}
+
+/// Adds such elections to the check `election-quorum`, which otherwise needs the votes as events.
+pub(crate) fn review_quorum(observed: &Observed, checks: &mut [Assessment]) {
+    let Some(problem) = first_problem(observed) else { return };
+    let is_it =
+        |it: &&mut Assessment| it.name == "election-quorum" && it.state != CheckState::Broken;
+    for check in checks.iter_mut().filter(is_it) {
+        (check.state, check.exercise) = (problem.state, None);
+        check.summary = "a node became leader that should not have".to_owned();
+        *check = check.clone().with([problem.clone()]);
+    }
+}
+
+fn first_problem(observed: &Observed) -> Option<Problem> {
+    let timeline = observed.timeline();
+    // A log may not show the term of a campaign that began earlier.
+    let is_polled = observed.target.as_ref().is_none_or(|it| it.tells_term && !it.logs_term);
+    if timeline.has_shared_service || !is_polled && !observed.is_without_clients {
+        return None;
+    }
+    let elections = elections(observed.status.as_deref()?, timeline, is_polled);
+    elections.into_iter().find_map(|election| match is_polled {
+        true => without_majority(observed, election)
+            .or_else(|| while_removed(timeline, election))
+            .map(|it| Problem::new(CheckState::Broken, it)),
+        false => suspected(observed, election).map(|it| Problem::new(CheckState::Undecided, it)),
+    })
+}
+
+/// What is known about one node while its polls are read in order.
+#[derive(Default)]
+struct Candidate<'a> {
+    previous: Option<&'a Poll>,
+    highest_term: u64,
+    /// The latest poll in which it had not yet won, and a time before that poll was sent.
+    baseline: Option<(&'a Poll, u64)>,
+    /// The same from before it entered its present term.
+    before_term: Option<(&'a Poll, u64)>,
+    /// The position of its present leadership among the elections.
+    election: Option<usize>,
+}
+
+fn elections<'a>(polls: &'a [Poll], timeline: &Timeline, is_polled: bool) -> Vec<Election<'a>> {
+    let mut candidates = BTreeMap::<NodeId, Candidate<'_>>::new();
+    let mut found: Vec<Election<'_>> = Vec::new();
+    // The voters of one of several Raft groups are not known.
+    for numbered @ (_, poll) in polls.iter().filter(|(_, it)| it.groups.is_empty() && !it.is_final)
+    {
+        let Some(node) = number(&poll.node) else { continue };
+        let own = candidates.entry(node).or_default();
+        let Some(previous) = own.previous.replace(numbered) else { continue };
+        if poll.term < own.highest_term
+            && timeline.may_be_wiped(NodeSet::of(node), (previous.1.time_ns, poll.time_ns))
+        {
+            *own = Candidate { previous: own.previous, ..Candidate::default() };
+        }
+        if poll.term > own.highest_term {
+            (own.highest_term, own.before_term, own.election) = (poll.term, own.baseline, None);
+        }
+        // A restarted node may report an earlier term until it has loaded its own, and then resume
+        // its leadership.
+        if is_polled && poll.term < own.highest_term {
+            continue;
+        }
+        if poll.role != "leader" {
+            // A node that a fault has slowed down may report an outdated status.
+            if !timeline.state_at(poll.time_ns).impaired().contains(node) {
+                own.baseline = Some((numbered, previous.1.time_ns));
+            }
+            own.election = None;
+        } else if let Some(index) = own.election {
+            found[index].led_until_ns = poll.time_ns;
+        // As everywhere, a role counts once two polls agree.
+        } else if (&previous.1.role, previous.1.term) == (&poll.role, poll.term)
+            && let Some((before, from_ns)) = if is_polled { own.before_term } else { own.baseline }
+        {
+            (own.before_term, own.election) = (None, Some(found.len()));
+            let (span, led_until_ns) = ((from_ns, poll.time_ns), poll.time_ns);
+            found.push(Election { node, before, won: previous, span, led_until_ns });
+        }
+    }
+    found
+}
+
+/// The nodes that may have voted, if they are no majority in any configuration.
+fn minority(timeline: &Timeline, node: NodeId, span: Span) -> Option<NodeSet> {
+    let voters = timeline.may_have_reached(node, span);
+    (span.0 < span.1 && !timeline.may_be_quorum_for(node, voters, span)).then_some(voters)
+}
+
+fn without_majority(observed: &Observed, election: Election<'_>) -> Option<Finding> {
+    let voters = minority(observed.timeline(), election.node, election.span)?;
+    let explanation = format!(
+        "{} It was in term {} then, and became leader of term {} while that lasted. Check how votes are counted.",
+        reach(observed, election, voters),
+        election.before.1.term,
+        election.won.1.term
+    );
+    Some(election.finding(
+        "elected-by-minority",
+        "A node became leader without a majority.",
+        explanation,
+    ))
+}
+
+/// Without a polled term, the fault must have hit a cluster with a leader and no other fault. An
+/// election is then unlikely to have been in progress.
+fn suspected(observed: &Observed, election: Election<'_>) -> Option<Finding> {
+    let timeline = observed.timeline();
+    let is_faulted = |it: &ClusterState| it.faults.iter().any(|fault| fault.is_certain);
+    let span = timeline.when((0, election.span.1), is_faulted).pop()?;
+    let is_clear_cut = span.0 <= election.span.0
+        && span.1 == election.span.1
+        && !timeline.state_at(span.0).leaders.is_empty()
+        && timeline.states(span).all(|it| it.faults.len() == 1);
+    let voters = minority(timeline, election.node, span).filter(|_| is_clear_cut)?;
+    let explanation = format!(
+        "{} It became leader while that lasted. Only a polled term could prove that its votes were not \
+         older. Check how votes are counted.",
+        reach(observed, election, voters)
+    );
+    let headline = "A node seems to have become leader without a majority.";
+    Some(election.finding("minority-suspected", headline, explanation))
+}
+
+/// A node that won an election after its removal was committed, and kept leading.
+fn while_removed(timeline: &Timeline, election: Election<'_>) -> Option<Finding> {
+    // Another fault could keep it from committing anything.
+    let is_removed = |it: &ClusterState| {
+        it.removed().contains(election.node) && it.faults.len() == 1 && it.duty().is_ok()
+    };
+    let spans = timeline.when((election.span.0, election.led_until_ns), is_removed);
+    let (_, to_ns) = spans.first().filter(|it| it.0 == election.span.0)?;
+    let led = (election.won.1.time_ns, election.won.1.time_ns.max(*to_ns));
+    let explanation = format!(
+        "The removal of n{0} was committed. It then became leader of term {1}, and went on leading for {2} \
+         while it was not a member. An operator may switch off or wipe such a node at any time. Check \
+         that only voters campaign, and that a leader steps down once its removal is committed.",
+        election.node,
+        election.won.1.term,
+        seconds(led.1 - led.0),
+    );
+    (timeline.starvation.counted_ns(led) > STEPS_DOWN_WITHIN_NS).then(|| {
+        election.finding("removed-node-elected", "A removed node became leader.", explanation)
+    })
+}
+
+/// A sentence that says whom the winner could reach, and why.
+fn reach(observed: &Observed, election: Election<'_>, voters: NodeSet) -> String {
+    let state = observed.timeline().state_at(election.won.1.time_ns);
+    let faults = observed.faults.iter().filter(|it| state.faults.iter().any(|own| own.id == it.id));
+    let during = match Vec::from_iter(faults.map(fault_words)).join(" and ") {
+        words if words.is_empty() => format!("While {} had no process", state.down),
+        words => format!("During {words}"),
+    };
+    format!(
+        "{during}, n{} could exchange messages with at most {} of the other {} nodes.",
+        election.node,
+        voters.len() - 1,
+        state.nodes.len().saturating_sub(1),
+    )
+}
+
+impl Election<'_> {
+    fn finding(self, anomaly: &str, headline: &str, explanation: String) -> Finding {
+        let line = |(line, poll): &Poll| {
+            format!("{STATUS}:{line}: {} is {} in term {}", poll.node, poll.role, poll.term)
+        };
+        Finding {
+            at_ns: Some(self.won.1.time_ns),
+            nodes: vec![name(self.node)],
+            evidence: vec![line(self.before), line(self.won)],
+            ..Finding::new(anomaly, headline, explanation)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

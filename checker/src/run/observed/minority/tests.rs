@@ -1,0 +1,166 @@
+//! Tests of elections that the status polls of five nodes show.
+
+use std::ops::Range;
+
+use whitewater_history::internal::written::Events;
+
+use super::super::written::{S, add_fact, add_fault, cut_off, fault, five, process};
+use super::*;
+use crate::recording::cluster_fact::{ClusterFact, Cut, Footprint};
+use crate::recording::observation::ProcessChange;
+use crate::recording::stored_fault::StoredFault;
+use crate::recording::target::TargetOutline;
+
+/// A run of 40 s. `status` gives n1's term in each second, and whether it leads. n5 leads term 1 throughout.
+fn run(status: impl Fn(u64) -> (u64, bool)) -> Observed {
+    let poll = |node: &str, second: u64, (term, leads): (u64, bool)| {
+        let role = if leads { "leader" } else { "follower" }.into();
+        (
+            1,
+            StatusPoll {
+                node: node.into(),
+                time_ns: second * S,
+                role,
+                term,
+                ..StatusPoll::default()
+            },
+        )
+    };
+    let polls = (0..40).flat_map(|at| [poll("n1", at, status(at)), poll("n5", at, (1, true))]);
+    let mut events = Events::default();
+    events.phase(0, "warm-up");
+    Observed {
+        status: Some(polls.collect()),
+        processes: Some(five()),
+        history: Some(events.source()),
+        ..Observed::default()
+    }
+}
+
+/// n1 enters term 2 at one second, and leads it during the others.
+fn wins(campaigns_s: u64, leads_s: Range<u64>) -> Observed {
+    run(move |at| (1 + u64::from(at >= campaigns_s), leads_s.contains(&at)))
+}
+
+fn found(observed: &Observed) -> String {
+    first_problem(observed).map(|it| it.anomaly.clone()).unwrap_or_default()
+}
+
+fn changing(nodes: &[u64]) -> Footprint {
+    Footprint { changing: nodes.iter().copied().collect(), ..Footprint::default() }
+}
+
+#[test]
+fn only_a_new_term_on_the_smaller_side_proves_it() {
+    let is_found = |cut: &[u64], elected_s: u64, campaigns_s: u64| {
+        let mut observed = wins(campaigns_s, elected_s..40);
+        add_fault(&mut observed, 10..20, cut_off(cut));
+        found(&observed) == "elected-by-minority"
+    };
+    assert!(is_found(&[1, 2], 15, 14) && is_found(&[2, 3, 4], 15, 14));
+    assert!(!is_found(&[1, 2, 3], 15, 14) && !is_found(&[2, 3], 15, 14));
+    // Its votes may have been under way, or have come after the heal.
+    assert!(!is_found(&[1], 15, 9) && !is_found(&[1], 15, 11) && !is_found(&[1], 20, 14));
+}
+
+#[test]
+fn killed_paused_and_unheard_nodes_cannot_have_voted() {
+    let exited =
+        ProcessChange::Exited { how: "signal 9".into(), expected: true, last_words: Vec::new() };
+    let with = |second: Footprint, restarts_ms: u64| {
+        let mut observed = wins(14, 15..40);
+        let events =
+            [process(2, 10_000, exited.clone()), process(2, restarts_ms, ProcessChange::Started)];
+        observed.processes.as_mut().unwrap().extend(events);
+        add_fault(
+            &mut observed,
+            10..20,
+            Footprint { paused: NodeSet::of(3_u64), ..Footprint::default() },
+        );
+        add_fault(&mut observed, 10..20, second);
+        found(&observed)
+    };
+    let cuts = vec![Cut { from: NodeSet::of(4_u64), to: NodeSet::of(1_u64) }];
+    let unheard = Footprint { cuts, ..Footprint::default() };
+    assert_eq!(with(unheard.clone(), 20_000), "elected-by-minority");
+    assert_eq!(with(unheard, 14_500), "");
+    assert_eq!(with(Footprint::default(), 20_000), "");
+}
+
+#[test]
+fn a_membership_change_counts_only_while_the_winner_may_not_know_its_end() {
+    let with = |removed_s: Range<u64>| {
+        let mut observed = wins(24, 25..40);
+        add_fault(&mut observed, removed_s, changing(&[3, 4]));
+        add_fault(&mut observed, 20..30, cut_off(&[1, 2]));
+        found(&observed)
+    };
+    assert_eq!([with(5..10), with(31..35)], ["elected-by-minority"; 2]);
+    assert_eq!([with(5..19), with(5..35)], [""; 2]);
+}
+
+#[test]
+fn nothing_is_proven_if_the_nodes_may_have_agreed_in_another_way() {
+    for fact in [ClusterFact::PartitionsLeak {}, ClusterFact::SharedService {}] {
+        let mut observed = wins(14, 15..40);
+        add_fault(&mut observed, 10..20, cut_off(&[1]));
+        add_fact(&mut observed, 0, &fact);
+        assert_eq!(found(&observed), "", "{fact:?}");
+    }
+}
+
+#[test]
+fn a_leader_that_resumes_its_term_after_loading_needs_no_votes() {
+    let mut observed = run(|at| match at {
+        0..9 => (1, false),
+        9..15 => (0, false),
+        _ => (2, true),
+    });
+    add_fault(&mut observed, 10..20, cut_off(&[1]));
+    assert_eq!(found(&observed), "");
+}
+
+#[test]
+fn a_removed_node_may_win_but_must_not_keep_leading() {
+    let with = |leads_s: Range<u64>, voters: &[u64]| {
+        let mut observed = wins(leads_s.start, leads_s);
+        add_fault(&mut observed, 10..30, changing(&[1]));
+        add_fact(
+            &mut observed,
+            10,
+            &ClusterFact::Voters { nodes: voters.iter().copied().collect() },
+        );
+        found(&observed)
+    };
+    assert_eq!(with(15..25, &[2, 3, 4, 5]), "removed-node-elected");
+    assert_eq!(with(15..18, &[2, 3, 4, 5]), "");
+    assert_eq!(with(15..25, &[1, 2, 3, 4, 5]), "", "the removal was never committed");
+    assert_eq!(with(29..40, &[2, 3, 4, 5]), "", "it was added again");
+}
+
+#[test]
+fn without_a_polled_term_a_win_is_suspected_only_after_a_clear_cut() {
+    let with = |has_leader: bool, other_until_s: u64| {
+        let mut observed = run(|at| (0, at >= 15));
+        observed.status.as_mut().unwrap().retain(|it| has_leader || it.1.node == "n1");
+        (observed.target, observed.is_without_clients) = (Some(TargetOutline::default()), true);
+        add_fault(
+            &mut observed,
+            5..other_until_s,
+            Footprint { paused: NodeSet::of(2_u64), ..Footprint::default() },
+        );
+        add_fault(&mut observed, 10..20, cut_off(&[1, 2]));
+        found(&observed)
+    };
+    assert_eq!([with(true, 8), with(false, 8), with(true, 14)], ["minority-suspected", "", ""]);
+}
+
+#[test]
+fn a_run_of_an_older_release_proves_it_only_for_a_partition_that_it_marked() {
+    let with = |silenced| {
+        let partition = fault("partition", &[1], 10, Some(20));
+        let stored_faults = vec![StoredFault { silenced, ..partition.clone().into() }];
+        found(&Observed { faults: vec![partition], stored_faults, ..wins(14, 15..40) })
+    };
+    assert_eq!([with(true), with(false)], ["elected-by-minority", ""]);
+}
