@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use nix::sys::signal::Signal;
 use tokio::net::TcpStream;
+use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_target::internal::Service;
 
 use super::{Cluster, SIGNAL_DEADLINE, last_words, locked};
@@ -25,6 +26,7 @@ impl Cluster {
             fs::create_dir_all(first.cluster_dir())?;
         }
         for Service { name, launch, port } in setup.services(&first) {
+            self.recorder().event(ClusterFact::SharedService {}.event());
             let child = self.spawner.spawn(&launch, |_, _| {});
             let child = child.map_err(|error| io::Error::other(format!("`{name}`: {error}")))?;
             locked(&self.services).push((name.clone(), launch.log, child));

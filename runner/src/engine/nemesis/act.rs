@@ -145,6 +145,8 @@ pub(crate) struct ActiveActs {
     pub(super) removed: BTreeSet<u32>,
     /// Nodes that fail again after every restart, so that the supervisor has stopped trying.
     pub(super) given_up: BTreeSet<u32>,
+    /// Acts that could not be undone, each with its node. They last until that node is started again.
+    pub(super) unhealed: Vec<(u32, Act)>,
 }
 
 impl ActiveActs {
@@ -158,6 +160,11 @@ impl ActiveActs {
         if let Some(index) = index {
             self.acts.remove(index);
         }
+    }
+
+    /// Notes that a node has a new process, which no fault has touched.
+    pub(super) fn note_start(&mut self, node: u32) {
+        self.unhealed.retain(|(own, _)| *own != node);
     }
 
     /// Keeps a removed node from being restarted until [`Self::release_removed`].

@@ -2,23 +2,25 @@
 //! the observed effects.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::json;
+use whitewater_checker::internal::timeline::{ClusterFact, Footprint};
 use whitewater_checker::internal::{CrashPoint, MILLISECOND, StoredFault};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
 
-use super::act::{Act, ActiveActs, DesiredState, DirectedLink};
+use super::act::{Act, ActiveActs, DesiredState};
 use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
+use super::footprint::footprint;
 use super::trigger::{PlannedFault, UntilFailover};
 use crate::engine::cluster::{DiskFault, ProcessState};
-use crate::engine::proxy::Endpoint;
 use crate::engine::record::Recorder;
 use crate::engine::timing::Samples;
-use crate::engine::workload::{Burst, Load};
+use crate::engine::workload::{Burst, Load, OutageWatch};
 
 /// How often link counters are polled until they show an effect.
 const EFFECT_POLL_NS: u64 = 5 * MILLISECOND;
@@ -67,8 +69,9 @@ pub(super) struct ActiveFault {
     pub(super) kept_until: Option<u32>,
     /// Set while the schedule waits for the end of an outage.
     pub(super) is_prolonged: bool,
-    /// Whether it is known that none of its nodes can send to any other node.
-    pub(super) is_silencing: bool,
+    pub(super) footprint: Arc<Footprint>,
+    /// When the last of its acts had taken effect.
+    installed_ns: u64,
     is_noted: bool,
 }
 
@@ -85,13 +88,14 @@ impl ActiveFault {
     pub(super) fn new(
         number: u32,
         planned: &PlannedFault,
-        resolved: ResolvedFault,
+        (resolved, clients): (ResolvedFault, u32),
         record: FaultRecord,
         backend: &dyn FaultBackend,
     ) -> Self {
         Self {
             number,
             planned: planned.clone(),
+            footprint: Arc::new(footprint(&resolved.acts, &resolved.nodes, clients)),
             nodes: resolved.nodes,
             record,
             watch: LinkWatch::start(&resolved.acts, backend),
@@ -114,7 +118,7 @@ impl ActiveFault {
             at_once: planned.at_once,
             kept_until: planned.kept_until(),
             is_prolonged: false,
-            is_silencing: false,
+            installed_ns: 0,
             is_noted: planned.is_wait(),
         }
     }
@@ -145,22 +149,6 @@ impl ActiveFault {
 
     fn counts_writes(&self) -> bool {
         self.planned.until_failover.is_some_and(|it| it.writes.is_some())
-    }
-
-    /// The links to which the fault applies a rule.
-    pub(super) fn links(&self) -> impl Iterator<Item = &DirectedLink> {
-        self.acts.iter().flat_map(Act::links)
-    }
-
-    /// Whether it blocks all links from its nodes to the others.
-    pub(super) fn silences(&self, backend: &dyn FaultBackend) -> bool {
-        let others =
-            Vec::from_iter(backend.nodes().into_iter().filter(|it| !self.nodes.contains(it)));
-        let is_cut = |from: u32, to: u32| {
-            self.links().any(|it| *it == (Endpoint::Node(from), Endpoint::Node(to)))
-        };
-        self.record.scope() == Scope::LinksCut
-            && self.nodes.iter().all(|from| others.iter().all(|to| is_cut(*from, *to)))
     }
 
     /// Whether the fault has been in effect from this time until now.
@@ -250,6 +238,7 @@ impl ActiveFault {
                 State::Healing => {
                     let again_ns = step_all(&mut self.executions, &mut context);
                     if again_ns.is_none() {
+                        self.keep_unhealed(&mut context);
                         self.close(context.backend, notes);
                     }
                     again_ns
@@ -298,7 +287,7 @@ impl ActiveFault {
                 + BURST_ELECTIONS * context.backend.timing().election_ms * MILLISECOND;
             notes.extend(node.map(|node| FaultUpdate::Burst(Burst { node, at_ns, until_ns })));
         }
-        self.state = State::Active;
+        (self.state, self.installed_ns) = (State::Active, at_ns);
         None
     }
 
@@ -346,6 +335,14 @@ impl ActiveFault {
         if now_ns >= self.until_ns {
             self.until_ns = now_ns;
             self.verify_pauses(context);
+            if !self.planned.is_wait() {
+                let (fault, from_ns) = (self.record.id, self.installed_ns);
+                notes.push(FaultUpdate::Fact(ClusterFact::InForce {
+                    fault,
+                    from_ns,
+                    to_ns: now_ns,
+                }));
+            }
             self.executions = self.acts.iter().map(|act| Execution::undo(act, context)).collect();
             self.state = State::Healing;
             return None;
@@ -428,6 +425,18 @@ impl ActiveFault {
         }
     }
 
+    /// Leaves the acts that could not be undone to the healer. It restarts nodes and restores members anyway.
+    fn keep_unhealed(&self, context: &mut Context<'_>) {
+        for (act, execution) in self.acts.iter().zip(&self.executions) {
+            let has_failed = execution.observation().is_some_and(|it| it.at_ns.is_none());
+            if let (Act::Custom(node, _) | Act::Clock(node, _), true) =
+                (act, has_failed && self.record.effective)
+            {
+                context.active.unhealed.push((*node, act.clone()));
+            }
+        }
+    }
+
     fn close(&mut self, backend: &dyn FaultBackend, notes: &mut Vec<FaultUpdate>) {
         self.watch.poll(backend);
         self.note_link_effect();
@@ -457,7 +466,6 @@ impl ActiveFault {
         let failed_over = is_test.then_some(self.failover_ns.is_some());
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,
-            silenced: self.is_silencing,
             timed_out: self.has_timed_out,
             step: self.step.clone(),
             optional: self.planned.optional,
@@ -499,8 +507,10 @@ pub(crate) enum FaultUpdate {
     Burst(Burst),
     /// A sequence asks the clients for another load.
     Load(Load),
-    /// The schedule waits for an outage from the first time until its bound at the second, or has stopped waiting.
-    Outage(Option<(u64, u64)>),
+    /// A fact for the timeline.
+    Fact(ClusterFact),
+    /// The schedule waits for an outage, or has stopped waiting.
+    Outage(Option<OutageWatch>),
     /// A progress message that explains why the schedule departs from the plan.
     Info(String),
     /// A wait has missed its event, so the run is not the test that was asked for.
@@ -518,6 +528,7 @@ impl FaultUpdate {
             }
             FaultUpdate::Over(fault) => recorder.fault(fault),
             FaultUpdate::Burst(_)
+            | FaultUpdate::Fact(_)
             | FaultUpdate::Load(_)
             | FaultUpdate::Outage(_)
             | FaultUpdate::Incomplete(_)
@@ -533,6 +544,7 @@ impl FaultUpdate {
             FaultUpdate::Incomplete(reason) => {
                 return Some(Fact::Incomplete { reason: reason.clone() }.event());
             }
+            FaultUpdate::Fact(fact) => return Some(fact.event()),
             FaultUpdate::Begins(record) => ("start", record),
             FaultUpdate::Over(it) if it.started_at_ns.is_some() => ("heal", &it.record),
             FaultUpdate::Over(_)

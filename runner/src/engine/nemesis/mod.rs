@@ -15,6 +15,7 @@ mod backend;
 mod catalogue;
 mod execution;
 mod exploration;
+mod footprint;
 mod injector;
 mod outage_wait;
 mod pending_fault;

@@ -7,20 +7,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::timeline::{self, BUSY_SLOWDOWN, ClusterState, NodeSet, Reason};
 
 use super::active_fault::ActiveFault;
 use super::backend::FaultBackend;
+use super::footprint::writers;
 use crate::engine::cluster::ProcessState;
-use crate::engine::proxy::Endpoint;
-use crate::engine::workload::Routing;
+use crate::engine::workload::OutageWatch;
 
 /// A shorter outage is an ordinary election, which many faults are meant to interrupt.
 const ORDINARY_ELECTIONS: u64 = 2;
 const ORDINARY_LEAST_MS: u64 = 1_000;
-/// Added to the bound, because the check leaves out the second after a stall of the machine.
+/// Added to the bound, because the check leaves out up to a second after a stall of the machine.
 const MARGIN_MS: u64 = 1_500;
-/// A stall of the machine restarts the wait, but it never lasts longer than this many bounds.
-const BOUNDS_MAX: u64 = 3;
+/// A stall of the machine restarts the wait, but it never lasts longer than this many bounds. That is
+/// enough to exceed the bound on a machine that is busy throughout.
+const BOUNDS_MAX: u64 = BUSY_SLOWDOWN + 1;
 
 /// What a run may expect of a healthy majority.
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,6 +72,8 @@ pub(super) struct OutageWait {
     /// The sets of nodes that have acknowledged a write without the others.
     sufficient: BTreeSet<BTreeSet<u32>>,
     since_ns: Option<u64>,
+    /// A client that can wait long for one write, because another goes on trying.
+    patient_client: Option<u32>,
     /// When a wait last ended without a write.
     pub(super) expired_ns: Option<u64>,
 }
@@ -80,26 +84,33 @@ impl OutageWait {
         self.since_ns.is_some()
     }
 
-    /// When the current wait began, and when its outage reaches the bound.
-    pub(super) fn span(&self, backend: &dyn FaultBackend) -> Option<(u64, u64)> {
-        let began_ns = backend.now_ns() - self.outage_ns(backend);
-        Some((self.since_ns?, began_ns + self.demand.bound_ms? * MILLISECOND))
+    /// What the clients need to know about the current wait.
+    pub(super) fn watch(&self, backend: &dyn FaultBackend) -> Option<OutageWatch> {
+        let bound_ns = self.demand.bound_ms? * MILLISECOND;
+        Some(OutageWatch {
+            since_ns: self.since_ns?,
+            exceeds_bound_ns: backend.now_ns() - self.outage_ns(backend) + bound_ns,
+            bound_ns,
+            healthy: self.healthy.keys().copied().collect(),
+            patient_client: self.patient_client,
+        })
     }
 
     /// Begins or ends a wait.
     pub(super) fn step(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
         let (since_ns, now_ns) = (self.since_ns.take(), backend.now_ns());
         let Some(bound_ms) = self.demand.bound_ms else { return };
-        let healthy = situation.unaffected(backend.nodes(), self.demand);
-        let since = |node| (node, self.healthy.get(&node).copied().unwrap_or(now_ns));
-        self.healthy = healthy.into_iter().map(since).collect();
+        let mut state = situation.state(backend, self.demand);
+        self.note_healthy(&mut state, situation, backend);
         self.note_writes(situation, backend);
         let ordinary_ns = situation.ordinary_outage_ms().min(bound_ms / 2) * MILLISECOND;
         if self.outage_ns(backend) <= ordinary_ns {
             return;
         }
         // A node may have crashed by itself. Reading the process states is too slow for every step.
-        self.healthy.retain(|node, _| matches!(backend.process(*node), ProcessState::Runs(_)));
+        let is_down = |node: &u32| !matches!(backend.process(*node), ProcessState::Runs(_));
+        state.down = backend.nodes().into_iter().filter(is_down).collect();
+        self.note_healthy(&mut state, situation, backend);
         if self.outage_ns(backend) <= ordinary_ns || !self.must_serve(backend) {
             return;
         }
@@ -110,6 +121,31 @@ impl OutageWait {
         } else {
             self.expired_ns = Some(now_ns);
         }
+    }
+
+    /// Notes which nodes must acknowledge a write, by the rule that the checker applies afterwards.
+    fn note_healthy(
+        &mut self,
+        state: &mut ClusterState,
+        situation: &Situation<'_>,
+        backend: &dyn FaultBackend,
+    ) {
+        let (mut duty, now_ns) = (state.duty(), backend.now_ns());
+        // Reading the statuses is too slow for every step as well.
+        if duty.is_err_and(|it| it.reason == Reason::ImpairedLeader) {
+            let view = backend.view();
+            state.leaders =
+                view.fresh(now_ns).filter(|it| it.1.is_leader()).map(|it| it.0).collect();
+            duty = state.duty();
+        }
+        let nodes = duty.map_or(NodeSet::EMPTY, |it| it.nodes);
+        let writers = writers(situation.clients);
+        let mut reaching = state.writers_for(nodes, writers.len()).map(|it| writers[it]);
+        let can_serve = reaching.next().is_some() || self.demand.is_for_leader;
+        self.patient_client = reaching.last();
+        let healthy = backend.nodes().into_iter().filter(|it| can_serve && nodes.contains(*it));
+        let since = |node| (node, self.healthy.get(&node).copied().unwrap_or(now_ns));
+        self.healthy = healthy.map(since).collect();
     }
 
     fn note_writes(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
@@ -159,33 +195,19 @@ impl OutageWait {
 }
 
 impl Situation<'_> {
-    /// The nodes that no fault affects. There are none if a fault can keep a correct majority from
-    /// serving.
-    fn unaffected(&self, mut nodes: Vec<u32>, demand: LivenessDemand) -> Vec<u32> {
-        nodes.retain(|node| self.faults.iter().all(|fault| !fault.nodes.contains(node)));
-        let is_cut = |from, to: &u32| {
-            self.faults
-                .iter()
-                .flat_map(ActiveFault::links)
-                .any(|it| *it == (from, Endpoint::Node(*to)))
+    /// The cluster as far as the faults decide it.
+    fn state(&self, backend: &dyn FaultBackend, demand: LivenessDemand) -> ClusterState {
+        let active = |fault: &ActiveFault| timeline::ActiveFault {
+            id: fault.planned.id,
+            footprint: Some(fault.footprint.clone()),
+            is_certain: false,
         };
-        // A node that can send but not receive keeps its followers, or deposes every new leader.
-        // Basic Raft is not live then.
-        let is_silenced = |node: &u32| {
-            !demand.do_partitions_leak && nodes.iter().all(|to| is_cut(Endpoint::Node(*node), to))
-        };
-        let frees_them = |fault: &ActiveFault| {
-            fault.record.scope().frees_the_others()
-                && (fault.links().next().is_none() || fault.nodes.iter().all(is_silenced))
-        };
-        // With very few clients, all writers can be cut off together with the leader.
-        let can_write = |client| {
-            !Routing::for_client(client, 1).only_reads()
-                && !nodes.iter().any(|to| is_cut(Endpoint::Client(client), to))
-        };
-        let can_serve = self.faults.iter().filter(|it| !it.planned.is_wait()).all(frees_them)
-            && (demand.is_for_leader || (0..self.clients).any(can_write));
-        if can_serve { nodes } else { Vec::new() }
+        ClusterState {
+            nodes: backend.nodes().into_iter().collect(),
+            faults: self.faults.iter().map(active).collect(),
+            do_partitions_leak: demand.do_partitions_leak,
+            ..ClusterState::default()
+        }
     }
 
     /// The longest outage for which the schedule does not wait.
@@ -245,6 +267,9 @@ mod tests {
             "pause-follower",
             "partition-leader-mute",
             "partition-leader-with-clients",
+            // The healthy leader reaches a majority.
+            "partition-bridge",
+            "link-delay-follower",
         ] {
             let ends =
                 [2_000, 7_000, 99_000].map(|to_ms| end(fault, stuck(1_000..to_ms), DEMAND, 4));
@@ -258,7 +283,7 @@ mod tests {
         for (fault, demand, clients) in [
             ("kill-majority", DEMAND, 4),
             ("partition-leader-deaf", DEMAND, 4),
-            ("partition-bridge", DEMAND, 4),
+            ("link-delay-leader", DEMAND, 4),
             ("partition-leader-with-clients", DEMAND, 2),
             ("partition-isolate-leader", leaking, 4),
         ] {
@@ -288,6 +313,6 @@ mod tests {
             backend.stalls_until_ms = until_ms;
             end("pause-leader", backend, DEMAND, 4)
         });
-        assert_eq!(ends, [19, 36]);
+        assert_eq!(ends, [19, 48]);
     }
 }

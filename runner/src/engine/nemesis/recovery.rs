@@ -4,8 +4,10 @@
 //! or replicating. A stalled cluster is therefore left alone, so that the checks can see the stall.
 
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::timeline::{Goal, Lag, reached_by_majority};
 
 use super::backend::FaultBackend;
+use crate::engine::cluster::ProcessState;
 
 /// A sequence waits at most this many elections for a cluster that is not known to be stalled.
 const ELECTIONS_TO_SERVE: u64 = 4;
@@ -24,14 +26,14 @@ pub(super) struct RecoveryWait {
     /// When the last fault ended.
     healed_ns: u64,
     begun_ns: u64,
-    /// The highest commit index at the beginning of the wait.
-    committed: u64,
+    /// How far the cluster had come at the beginning of the wait.
+    goal: Goal,
 }
 
 impl RecoveryWait {
     pub(super) fn begin(healed_ns: u64, backend: &dyn FaultBackend) -> Self {
-        let committed = commits(backend).into_iter().max().unwrap_or(0);
-        Self { healed_ns, begun_ns: backend.now_ns(), committed }
+        let begun_ns = backend.now_ns();
+        Self { healed_ns, begun_ns, goal: backend.view().progress(begun_ns) }
     }
 
     /// `is_faulted` says whether a fault is still active, which could explain a stall.
@@ -41,7 +43,14 @@ impl RecoveryWait {
         // This is `None` if the workload has no writes.
         let has_written =
             backend.acknowledged_writes().into_values().max().map(|at_ns| at_ns >= self.healed_ns);
-        if !is_faulted && (has_written == Some(false) || self.has_lagging_node(backend)) {
+        // A node that has crashed for good is reported anyway, and must not end the faults.
+        let is_stuck = |(node, lag): (u32, Lag)| {
+            lag.is_behind()
+                || lag == Lag::Silent
+                    && matches!(backend.process(node), ProcessState::Runs(_))
+                    && backend.failure(node).is_none()
+        };
+        if !is_faulted && (has_written == Some(false) || self.lagging(backend).any(is_stuck)) {
             return if waited_ms < timing.recovers_within_ms() {
                 Readiness::NotYet
             } else {
@@ -60,14 +69,11 @@ impl RecoveryWait {
         let waited_ms = (backend.now_ns() - self.begun_ns) / MILLISECOND;
         2 * waited_ms >= backend.timing().election_ms
             && backend.acknowledged_writes().into_values().any(|at_ns| at_ns >= self.healed_ns)
-            && self.has_lagging_node(backend)
+            && self.lagging(backend).any(|(_, lag)| lag.is_behind())
     }
 
-    fn has_lagging_node(&self, backend: &dyn FaultBackend) -> bool {
-        let commits = commits(backend);
-        let wanted = commits.iter().max().map_or(0, |highest| self.committed.min(*highest));
-        // A commit index of 0 means that the node does not report it.
-        commits.iter().any(|commit| (1..wanted).contains(commit))
+    fn lagging(&self, backend: &dyn FaultBackend) -> impl Iterator<Item = (u32, Lag)> {
+        backend.view().lagging(&backend.nodes(), self.goal, backend.now_ns()).into_iter()
     }
 
     /// Whether a poll has confirmed the leader, if the target reports one.
@@ -86,7 +92,7 @@ impl RecoveryWait {
 pub(super) enum Progress {
     /// The leader alone may be ahead, because some servers count its election as an entry.
     CaughtUp { leader: u32 },
-    /// A member has committed less than a majority has.
+    /// A member is behind a majority.
     Lagging,
     /// The status has no commit index.
     Unreported,
@@ -98,18 +104,13 @@ pub(super) fn progress_since(since_ns: u64, backend: &dyn FaultBackend) -> Optio
     let (leader, _) = view.leader(now_ns)?;
     let members = view.members(backend.nodes().into_iter(), now_ns);
     let commit = |node| view.answers.get(node).filter(|it| it.0 >= since_ns).map(|it| it.1.commit);
-    let mut commits: Vec<u64> = members.iter().map(commit).collect::<Option<_>>()?;
-    commits.sort_unstable();
-    Some(match *commits.last()? {
-        0 => Progress::Unreported,
-        _ if commits[0] < commits[(commits.len() - 1) / 2] => Progress::Lagging,
-        _ => Progress::CaughtUp { leader },
+    let commits: Vec<u64> = members.iter().map(commit).collect::<Option<_>>()?;
+    if *commits.iter().max()? == 0 {
+        return Some(Progress::Unreported);
+    }
+    let goal = Goal { commit: reached_by_majority(commits), ..view.progress(now_ns) };
+    Some(match view.lagging(&members, goal, now_ns).iter().any(|(_, lag)| lag.is_behind()) {
+        true => Progress::Lagging,
+        false => Progress::CaughtUp { leader },
     })
-}
-
-/// The commit indexes of the members that answer status polls.
-fn commits(backend: &dyn FaultBackend) -> Vec<u64> {
-    let (view, now_ns) = (backend.view(), backend.now_ns());
-    let members = view.members(backend.nodes().into_iter(), now_ns);
-    view.fresh(now_ns).filter(|(node, _)| members.contains(node)).map(|(_, it)| it.commit).collect()
 }

@@ -76,6 +76,7 @@ impl Supervisor {
             }
             (own.restarts, own.due_ns) = (own.restarts + 1, None);
             if backend.start(node).is_ok() {
+                active.note_start(node);
                 restarted.push((node, failure));
             }
         }

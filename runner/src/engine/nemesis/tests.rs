@@ -128,7 +128,11 @@ impl FaultBackend for FakeBackend {
             0 => PollInterval::default(),
             every_ms => PollInterval::every(Duration::from_millis(every_ms)),
         };
-        ClusterView { answers: reported.map(|node| answer(&node)).collect(), pace }
+        ClusterView {
+            answers: reported.map(|node| answer(&node)).collect(),
+            pace,
+            ..ClusterView::default()
+        }
     }
 
     fn leaders_since(&self, _since_ns: u64) -> Vec<LeaderChange> {

@@ -4,6 +4,7 @@
 //! converged states watches this view.
 
 pub(crate) mod replicas;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,10 +21,11 @@ use crate::engine::node::node_name;
 use crate::engine::observe::replicas::Replicas;
 use crate::engine::record::{HistoryWriter, Recorder};
 use whitewater_processes::monotonic_ns;
-use whitewater_target::{BoxFuture, LeaderHint, NodeStatus, Probe, StateHash, StatusFields};
+use whitewater_target::{BoxFuture, LeaderHint, NodeStatus, Probe, StateHash};
 
-/// A node that does not respond within this time is paused, dead or overloaded.
-const POLL_DEADLINE: Duration = Duration::from_millis(300);
+use view::POLL_DEADLINE;
+pub(crate) use view::{ClusterView, PollInterval};
+
 /// The timeout for a poll after the workload has stopped.
 const FINAL_DEADLINE: Duration = Duration::from_secs(1);
 /// How long an idle cluster may take to converge. The states after this time count as final.
@@ -31,92 +33,6 @@ const CONVERGE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The vote of a status that leaves it out. 0 means that the node has not voted.
 pub(crate) const VOTE_UNKNOWN: u64 = u64::MAX;
-
-/// How often nodes are polled.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PollInterval {
-    /// The interval between two polls of one node.
-    every: Duration,
-}
-
-impl PollInterval {
-    pub(crate) fn every(every: Duration) -> Self {
-        Self { every }
-    }
-
-    /// Whether an election could fit between two polls, while the next poll is still soon enough to
-    /// wait for.
-    pub(crate) fn is_slow(self) -> bool {
-        (POLL_DEADLINE..=Duration::from_secs(2)).contains(&self.every)
-    }
-}
-
-impl Default for PollInterval {
-    /// The bundled server's elections take at least 300 ms, so this interval misses none.
-    fn default() -> Self {
-        Self::every(Duration::from_millis(75))
-    }
-}
-
-/// The latest status of each node.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ClusterView {
-    pub(crate) pace: PollInterval,
-    /// The time and content of each node's latest response.
-    pub(crate) answers: BTreeMap<u32, (u64, NodeStatus)>,
-}
-
-impl ClusterView {
-    /// The leader and its term. If several nodes claim to be leader, the highest term wins.
-    pub(crate) fn leader(&self, now_ns: u64) -> Option<(u32, u64)> {
-        self.fresh(now_ns)
-            .filter(|(_, status)| status.is_leader())
-            .max_by_key(|(_, status)| status.term)
-            .map(|(node, status)| (node, status.term))
-    }
-
-    /// The responses from the last two polls. Older ones are stale.
-    pub(crate) fn fresh(&self, now_ns: u64) -> impl Iterator<Item = (u32, &NodeStatus)> {
-        let oldest = now_ns.saturating_sub((2 * self.pace.every + POLL_DEADLINE).as_nanos() as u64);
-        self.answers
-            .iter()
-            .filter(move |(_, (time_ns, _))| *time_ns >= oldest)
-            .map(|(node, (_, status))| (*node, status))
-    }
-
-    /// Whether all `nodes` respond and agree on the leader and term, as far as the target reports
-    /// those.
-    pub(crate) fn is_healthy(&self, nodes: usize, reported: StatusFields, now_ns: u64) -> bool {
-        let Some((leader, term)) = self.leader(now_ns) else { return false };
-        let follow = |status: &NodeStatus| {
-            // If the status is parsed from logs, a follower may not have logged the current term.
-            let is_unnamed = reported.in_log && status.term < term && !status.is_leader();
-            (!reported.term || status.term == term || is_unnamed)
-                && (!reported.leader || status.leader == Some(leader))
-        };
-        self.fresh(now_ns).filter(|(_, status)| follow(status)).count() == nodes
-    }
-
-    /// The given nodes that are cluster members according to the leader, or all of them if
-    /// membership is unknown. A removed node receives no entries, so its state cannot be compared.
-    pub(crate) fn members(&self, nodes: impl Iterator<Item = u32>, now_ns: u64) -> Vec<u32> {
-        let led = self.leader(now_ns).and_then(|(leader, _)| self.answers.get(&leader));
-        let members = led.map(|(_, status)| &status.members).filter(|it| !it.voters.is_empty());
-        nodes.filter(|node| members.is_none_or(|members| members.contains(*node))).collect()
-    }
-
-    /// Whether all `nodes` respond, have applied every committed entry, and are at the same index.
-    pub(crate) fn is_settled(&self, nodes: usize, now_ns: u64) -> bool {
-        let mut applied: Vec<u64> = Vec::new();
-        for (_, status) in self.fresh(now_ns) {
-            if status.applied < status.commit {
-                return false;
-            }
-            applied.push(status.applied);
-        }
-        applied.len() == nodes && applied.windows(2).all(|pair| pair[0] == pair[1])
-    }
-}
 
 /// Converts a node's status to the form in which it is recorded.
 pub(crate) fn to_status_poll(
@@ -345,6 +261,9 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
             shared.record_event((node, boot), sent_ns, &status);
             shared.note_leader(node, &status);
             shared.view.send_modify(|view| {
+                if let Some(fact) = view.note_status(node, &status) {
+                    shared.recorder.event(fact.event());
+                }
                 view.answers.insert(node, (monotonic_ns(), status));
             });
         }
@@ -438,48 +357,5 @@ impl Shared {
             self.watch.leader.set(node);
             leaders.push(LeaderChange { at_ns: monotonic_ns(), node, term: status.term });
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn view(answers: &[(u32, u64, &str, u64, Option<u32>)]) -> ClusterView {
-        let answer = |&(node, at_ns, role, term, leader): &(u32, u64, &str, u64, Option<u32>)| {
-            (node, (at_ns, NodeStatus { role: role.into(), term, leader, ..Default::default() }))
-        };
-        ClusterView { answers: answers.iter().map(answer).collect(), ..ClusterView::default() }
-    }
-
-    const NOW: u64 = 10_000_000_000;
-
-    #[test]
-    fn a_deposed_or_unresponsive_leader_is_ignored() {
-        let two = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "leader", 8, Some(2))]);
-        assert_eq!(two.leader(NOW), Some((2, 8)));
-        let silent = view(&[(1, NOW - 2_000_000_000, "leader", 7, Some(1))]);
-        assert_eq!(silent.leader(NOW), None);
-    }
-
-    #[test]
-    fn health_needs_every_node_behind_one_leader() {
-        let mut healthy = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "follower", 7, Some(1))]);
-        assert!(healthy.is_healthy(2, StatusFields::ALL, NOW));
-        assert!(!healthy.is_healthy(3, StatusFields::ALL, NOW), "one node does not respond");
-        healthy.answers.get_mut(&2).unwrap().1.leader = None;
-        let leads = StatusFields { leads: true, ..StatusFields::default() };
-        assert!(healthy.is_healthy(2, leads, NOW), "the target does not report the leader");
-        assert!(!healthy.is_healthy(2, StatusFields::ALL, NOW));
-    }
-
-    #[test]
-    fn a_cluster_is_settled_when_all_nodes_applied_everything() {
-        let mut view = view(&[(1, NOW, "leader", 7, Some(1)), (2, NOW, "follower", 7, Some(1))]);
-        assert!(view.is_settled(2, NOW));
-        view.answers.get_mut(&2).unwrap().1.commit = 5;
-        assert!(!view.is_settled(2, NOW));
-        view.answers.get_mut(&2).unwrap().1.applied = 5;
-        assert!(!view.is_settled(2, NOW));
     }
 }

@@ -10,6 +10,7 @@ mod extension;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use whitewater_checker::internal::timeline::Goal;
 use whitewater_checker::internal::{MILLISECOND, UNSTABLE_LEADER_CHANGES};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::run::strength::PhaseMinimum;
@@ -205,6 +206,8 @@ pub(crate) struct Phases<'a> {
     since: Tally,
     /// The highest commit index at the start of the recovery.
     committed: Option<u64>,
+    /// The last entry of a majority when the clients last stopped.
+    stored: Option<u64>,
     /// The final reads, until they start.
     reads: Vec<Operation>,
     pub(crate) log: PhaseLog,
@@ -266,6 +269,7 @@ impl<'a> Phases<'a> {
             extended_ns: None,
             since: Tally::default(),
             committed: None,
+            stored: None,
             reads: Vec::new(),
             log: PhaseLog::default(),
         }
@@ -372,13 +376,8 @@ impl<'a> Phases<'a> {
     fn await_agreement(&mut self, input: PhaseInput, is_late: bool) -> Option<PhaseInstruction> {
         let has_hashes = self.reported.applied
             || input.view.answers.values().any(|(_, it)| it.state_hash.is_some());
-        let behind = self.laggards(&input);
-        let is_settled = behind.is_empty() && (!has_hashes || self.is_settled(input));
-        // If its reads are forwarded and it has no state hash, no check would notice such a node.
-        let behind = behind.into_iter().filter(|_| is_late);
-        self.log.incomplete.extend(behind.map(|it| {
-                    format!("at the end, {it}; check its log, and raise `[times] restart` if it only needs more time")
-                }));
+        let is_settled =
+            self.laggards(&input).is_empty() && (!has_hashes || self.is_settled(input));
         self.poll(is_settled, is_late)
     }
 
@@ -559,8 +558,8 @@ impl<'a> Phases<'a> {
         history: &mut impl HistoryWriter,
     ) -> Option<PhaseInstruction> {
         let (now_ns, is_healthy) = (input.now_ns, was_healthy || self.is_healthy(input));
-        let commits = input.view.fresh(now_ns).map(|(_, status)| status.commit);
-        self.committed = self.committed.or(commits.max());
+        let has_answers = input.view.fresh(now_ns).next().is_some();
+        self.committed = self.committed.or(has_answers.then(|| input.view.progress(now_ns).commit));
         let has_served = self.has_served(shared, |minimum| minimum.after);
         let is_over = match has_served {
             // An extension is only for the operations.
@@ -630,20 +629,14 @@ impl<'a> Phases<'a> {
         Some(self.sweep(changes, Awaited::Changes, now_ns, shared))
     }
 
-    /// Describes each member that has not reached the commit index from the start of the recovery.
-    fn laggards(&self, input: &PhaseInput) -> Vec<String> {
-        let (view, now_ns, committed) = (&input.view, input.now_ns, self.committed.unwrap_or(0));
-        let members = view.members(input.nodes.iter().copied(), now_ns);
-        // A commit index of 0 means that the target does not report it. Without a leader, no node
-        // can catch up.
-        let behind = view.fresh(now_ns).filter(|(node, status)| {
-            let is_led = members.contains(node) && view.leader(now_ns).is_some();
-            is_led && (1..committed).contains(&status.commit)
-        });
-        behind
-            .map(|(node, it)| {
-                format!("n{node} had committed only {} of {committed} entries", it.commit)
-            })
+    /// Describes each member that is behind. The verdict is left to the `liveness` check.
+    fn laggards(&mut self, input: &PhaseInput) -> Vec<String> {
+        let stored = *self.stored.get_or_insert_with(|| input.view.progress(input.now_ns).stored);
+        let goal = Goal { commit: self.committed.unwrap_or(0), stored };
+        let lagging = input.view.lagging(&input.nodes, goal, input.now_ns).into_iter();
+        lagging
+            .filter(|it| it.1.is_behind())
+            .map(|(node, lag)| format!("n{node} {}", lag.words()))
             .collect()
     }
 
@@ -737,6 +730,7 @@ impl<'a> Phases<'a> {
         history: &mut impl HistoryWriter,
     ) -> PhaseInstruction {
         shared.work = Work::Nothing;
+        self.stored = None;
         self.log.begin("quiesce", None, history);
         self.order(PhaseCommand::AbortClients, Awaited::Agreement, now_ns + self.quiesce_ns())
     }

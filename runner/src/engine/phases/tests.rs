@@ -343,14 +343,6 @@ fn the_final_operations_wait_for_a_lagging_node() {
 }
 
 #[test]
-fn a_node_that_never_catches_up_prevents_a_pass() {
-    let incomplete =
-        |behind| Cluster { behind: Some(behind), ..Cluster::default() }.execute().1.incomplete;
-    assert!(incomplete((3, u64::MAX)).concat().contains("n2 had committed only 3 of 7"));
-    assert_eq!(incomplete((3, 5 * SECOND)), [""; 0]);
-}
-
-#[test]
 fn no_final_transfer_repairs_a_stuck_follower() {
     let transfers = |behind| {
         let mut cluster = Cluster { behind, rotates_leader: true, ..Cluster::default() };

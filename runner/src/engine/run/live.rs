@@ -312,11 +312,12 @@ impl Run<'_> {
             self.progress.fault(&note);
             match note {
                 FaultUpdate::Burst(burst) => self.clients.with_shared(|it| it.burst = Some(burst)),
-                FaultUpdate::Outage(span) => {
-                    self.clients.with_shared(|it| it.patience.outage_ns = span)
+                FaultUpdate::Outage(watch) => {
+                    self.clients.with_shared(|it| it.patience.outage = watch)
                 }
                 FaultUpdate::Load(load) => self.clients.with_shared(|it| it.load = load),
                 FaultUpdate::Begins(_)
+                | FaultUpdate::Fact(_)
                 | FaultUpdate::Injected(_)
                 | FaultUpdate::Over(_)
                 | FaultUpdate::Incomplete(_)

@@ -31,6 +31,7 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_checker::internal::{FaultCoverage, MILLISECOND};
 use whitewater_checker::recording::starvation::Starvation;
 use whitewater_checker::store::run_folder::{LOGS, RUNNER_LOG};
@@ -194,11 +195,12 @@ async fn drive(
         progress.info(&summary);
         context.environment.fault_tier += &format!("; {summary}");
         // A partition that some traffic bypassed may have had no effect, which prevents a pass.
-        log.incomplete.extend(unblocked_traffic(
-            &config.plan,
-            &dial_stats.undeclared(),
-            &dial_stats.uninspected(),
-        ));
+        let leak =
+            unblocked_traffic(&config.plan, &dial_stats.undeclared(), &dial_stats.uninspected());
+        if let Some(reason) = leak {
+            context.recorder.event(ClusterFact::PartitionsLeak {}.event());
+            log.incomplete.push(reason);
+        }
     }
     log.notes.extend(workload::adaptation_note(&config.plan.workload));
     log.notes.extend(config.plan.describe_choices());

@@ -75,6 +75,12 @@ impl RunEvent<'_> {
                 Some((*text).to_owned())
             }
             RunEvent::FaultInjected(record) => Some(fault_line("fault", record)),
+            RunEvent::FaultHealed(record)
+                if record.started_at_ns.is_some() && record.healed_at_ns.is_none() =>
+            {
+                let why = record.effects.join("; ");
+                Some(format!("could not heal {} {}: {why}", record.id, record.name))
+            }
             RunEvent::FaultHealed(record) => Some(fault_line("healed", record)),
             RunEvent::Heartbeat(snapshot) => Some(snapshot.to_string()),
             RunEvent::Started { .. }
@@ -147,6 +153,7 @@ impl Progress {
             FaultUpdate::Over(record) => self.report(RunEvent::FaultHealed(record)),
             FaultUpdate::Info(text) | FaultUpdate::Incomplete(text) => self.info(text),
             FaultUpdate::Begins(_)
+            | FaultUpdate::Fact(_)
             | FaultUpdate::Burst(_)
             | FaultUpdate::Load(_)
             | FaultUpdate::Outage(_) => {}

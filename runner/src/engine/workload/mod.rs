@@ -35,6 +35,7 @@ pub(crate) use client::{Call, Client, ClientSetup, IdlePeriod, Input, Instructio
 pub(crate) use custom::{CustomOperation, CustomWorkload};
 pub(crate) use driver::{ClientPool, Worker};
 pub(crate) use generator::{ColdKeys, DataKinds};
+pub(crate) use patience::OutageWatch;
 pub(crate) use plan::{
     ClientPlan, WorkloadError, WorkloadPlan, adapt_to_target, adaptation_note, kinds,
 };

@@ -6,6 +6,7 @@
 //! They are also lengthened during an outage, so that a server that a fault has only slowed down is not taken for stuck.
 
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::timeline::NodeSet;
 
 const WINDOW_NS: u64 = 1_500 * MILLISECOND;
 /// The timeouts are lengthened if more than one request in this many times out.
@@ -18,12 +19,26 @@ const OUTAGE_SHARE: u64 = 4;
 /// The limit for that, as a multiple of the operation deadline.
 const OUTAGE_FACTOR_MAX: u64 = 5;
 
+/// An outage for whose end the schedule waits.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OutageWatch {
+    /// When the wait began.
+    pub(crate) since_ns: u64,
+    /// When the outage will have exceeded the liveness bound.
+    pub(crate) exceeds_bound_ns: u64,
+    pub(crate) bound_ns: u64,
+    /// The nodes that must serve.
+    pub(crate) healthy: NodeSet,
+    /// The client that gives those nodes the whole bound for a write.
+    pub(crate) patient_client: Option<u32>,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Patience {
     /// Set during the warm-up of a real run.
     pub(crate) is_measuring: bool,
-    /// While the schedule waits for a healthy majority to serve: since when, and when the bound will have passed.
-    pub(crate) outage_ns: Option<(u64, u64)>,
+    /// Set while the schedule waits for a healthy majority to serve.
+    pub(crate) outage: Option<OutageWatch>,
     level: usize,
     /// The start of the current window. The first one begins with the first success.
     since_ns: Option<u64>,
@@ -53,19 +68,38 @@ impl Patience {
         FACTORS[self.level] * deadline
     }
 
-    /// The time for which a request that starts now is awaited.
-    pub(super) fn for_request(&self, now_ns: u64, deadline_ns: u64, is_write: bool) -> u64 {
-        let outage_ns = match self.outage_ns {
-            None => 0,
+    /// The time for which a request that starts now is awaited. `write` is its client and node, unless it is a read.
+    pub(super) fn for_request(
+        &self,
+        now_ns: u64,
+        deadline_ns: u64,
+        write: Option<(u32, u32)>,
+    ) -> u64 {
+        let outage_ns = match (self.outage, write) {
             // Reads keep their short timeouts, which shows the checker that the clients were not stalled.
-            Some(_) if !is_write => 0,
+            (None, _) | (_, None) => 0,
+            // Only a write that was given the whole bound shows that the server is stuck and not slow.
+            (Some(it), Some((client, node)))
+                if it.patient_client == Some(client) && it.healthy.contains(node) =>
+            {
+                it.bound_ns
+            }
             // Waits get short again near the bound, so that a recovery just before it is seen in time.
-            Some((from_ns, to_ns)) => {
-                (now_ns.saturating_sub(from_ns).min(to_ns.saturating_sub(now_ns)) / OUTAGE_SHARE)
+            (Some(it), Some(_)) => {
+                let (waited_ns, left_ns) = (
+                    now_ns.saturating_sub(it.since_ns),
+                    it.exceeds_bound_ns.saturating_sub(now_ns),
+                );
+                (waited_ns.min(left_ns) / OUTAGE_SHARE)
                     .clamp(deadline_ns, OUTAGE_FACTOR_MAX * deadline_ns)
             }
         };
         self.least(deadline_ns).max(outage_ns)
+    }
+
+    /// Whether a request that is awaited for this long has the whole bound of the present outage.
+    pub(super) fn is_whole_bound(&self, patience_ns: u64) -> bool {
+        self.outage.is_some_and(|it| patience_ns >= it.bound_ns)
     }
 
     /// A sentence for the user, if the timeouts were lengthened.
@@ -94,12 +128,21 @@ mod tests {
 
     #[test]
     fn writes_are_awaited_longest_in_the_middle_of_the_bound() {
-        let patience = Patience { outage_ns: Some((100, 2_000)), ..Patience::default() };
+        let (healthy, patient_client) = (NodeSet::from_iter([1_u32, 2]), Some(2));
+        let outage = OutageWatch {
+            since_ns: 100,
+            exceeds_bound_ns: 2_000,
+            bound_ns: 1_950,
+            healthy,
+            patient_client,
+        };
+        let patience = Patience { outage: Some(outage), ..Patience::default() };
         assert_eq!(
-            [100, 200, 900, 1_990].map(|now| patience.for_request(now, 10, true)),
+            [100, 200, 900, 1_990].map(|now| patience.for_request(now, 10, Some((0, 1)))),
             [10, 25, 50, 10]
         );
-        assert_eq!(patience.for_request(900, 10, false), 0);
-        assert_eq!(Patience::default().for_request(900, 10, true), 0);
+        assert_eq!([1, 3].map(|node| patience.for_request(100, 10, Some((2, node)))), [1_950, 10]);
+        assert_eq!(patience.for_request(900, 10, None), 0);
+        assert_eq!(Patience::default().for_request(900, 10, Some((0, 1))), 0);
     }
 }

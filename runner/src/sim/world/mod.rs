@@ -122,6 +122,8 @@ pub(super) struct World<'a> {
     held: Vec<Vec<Arrival>>,
     /// The messages that wait on each held link, oldest first.
     in_transit: BTreeMap<DirectedLink, Vec<SimEvent>>,
+    /// What the polls have shown so far. It has no responses.
+    polled: ClusterView,
     pub(super) events: u64,
 }
 
@@ -148,6 +150,7 @@ impl<'a> World<'a> {
             rng,
             held: hosts.iter().map(|_| Vec::new()).collect(),
             in_transit: BTreeMap::new(),
+            polled: ClusterView::default(),
             events: 0,
             hosts,
             build,
@@ -555,6 +558,9 @@ impl<'a> World<'a> {
             if let Some(status) = self.node_status(host) {
                 let poll = to_status_poll(node_of(host), self.now_ns, &status, false);
                 self.recording.status.push(poll);
+                if let Some(fact) = self.polled.note_status(node_of(host), &status) {
+                    self.recording.at(self.now_ns).event(fact.event());
+                }
             }
         }
         self.queue.push(self.now_ns + POLL_NS, SimEvent::Poll);

@@ -6,6 +6,7 @@ use std::mem;
 
 use tokio::sync::oneshot;
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::timeline::{ClusterFact, NodeSet};
 use whitewater_disk::LossKind;
 use whitewater_raft::event::{Event, Record};
 use whitewater_raft::{MembershipChange, NodeId, Status};
@@ -130,6 +131,7 @@ impl World<'_> {
                 // The simulated server is never too slow for the usual timeouts.
                 FaultUpdate::Outage(_) => {}
                 FaultUpdate::Begins(_)
+                | FaultUpdate::Fact(_)
                 | FaultUpdate::Injected(_)
                 | FaultUpdate::Incomplete(_)
                 | FaultUpdate::Info(_) => {}
@@ -300,6 +302,7 @@ impl FaultBackend for World<'_> {
         };
         ClusterView {
             answers: self.nodes().into_iter().filter_map(answer).collect(),
+            reported: self.polled.reported.clone(),
             ..ClusterView::default()
         }
     }
@@ -380,6 +383,9 @@ impl FaultBackend for World<'_> {
         let machine = &mut self.hosts[host_of(node)];
         machine.volume.wipe();
         machine.joins = true;
+        self.recording
+            .at(self.now_ns)
+            .event(ClusterFact::Wiped { nodes: NodeSet::of(node) }.event());
         Ok(())
     }
 

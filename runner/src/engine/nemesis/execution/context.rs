@@ -36,6 +36,7 @@ impl Context<'_> {
         let is_down = matches!(self.backend.process(node), ProcessState::Down(_));
         self.backend.start(node)?;
         if is_down {
+            self.active.note_start(node);
             self.active.started.push((self.backend.now_ns(), node));
         }
         Ok(())

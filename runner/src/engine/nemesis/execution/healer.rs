@@ -24,7 +24,8 @@ impl Healer {
         active_acts.acts.retain(|(_, act)| {
             !removed.iter().any(|node| *act == Act::Kill(*node) || act.member() == Some(*node))
         });
-        let acts = active_acts.acts.clone();
+        let mut acts = active_acts.acts.clone();
+        acts.extend(active_acts.unhealed.drain(..).map(|(_, act)| (0, act)));
         removed.into_iter().for_each(|node| active_acts.hold_down(0, node));
         for (fault, act) in acts {
             let mut context = Context { backend, active: active_acts, fault, at_once: false };

@@ -1,5 +1,6 @@
 //! Injects a fault that is due: chooses its nodes, and begins its record or records why it was skipped.
 
+use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 
@@ -43,12 +44,18 @@ impl Injector {
             effects: waiting.trigger_description(now_ns).into_iter().collect(),
             ..self.record(waiting)
         };
-        match planned.is_wait() {
-            true => record.effective_at_ns = Some(now_ns),
-            false => self.notes.push(FaultUpdate::Begins(record.clone())),
-        }
+        record.effective_at_ns = planned.is_wait().then_some(now_ns);
         self.injected += 1;
-        let mut active = ActiveFault::new(self.injected, planned, resolved, record, backend);
+        let mut active =
+            ActiveFault::new(self.injected, planned, (resolved, self.clients), record, backend);
+        if !planned.is_wait() {
+            let footprint = ClusterFact::Footprint {
+                fault: planned.id,
+                footprint: (*active.footprint).clone(),
+            };
+            self.notes
+                .extend([FaultUpdate::Fact(footprint), FaultUpdate::Begins(active.record.clone())]);
+        }
         // The node is already writing its files.
         active.at_once |= trigger_event.is_some_and(|trigger_event| {
             matches!(

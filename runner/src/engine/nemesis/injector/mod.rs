@@ -234,18 +234,14 @@ impl Injector {
         };
         self.outage.step(&situation, backend);
         let is_waiting = self.outage.is_waiting();
-        let LivenessDemand { is_for_leader, do_partitions_leak, .. } = self.outage.demand;
-        for fault in &mut self.live {
-            fault.is_prolonged = is_waiting;
-            fault.is_silencing |= is_for_leader && !do_partitions_leak && fault.silences(backend);
-        }
-        let lack = if is_for_leader {
+        self.live.iter_mut().for_each(|fault| fault.is_prolonged = is_waiting);
+        let lack = if self.outage.demand.is_for_leader {
             "has no leader; waiting until it has one"
         } else {
             "acknowledges no writes; waiting until it does"
         };
         if is_waiting != was_waiting {
-            self.notes.push(FaultUpdate::Outage(self.outage.span(backend)));
+            self.notes.push(FaultUpdate::Outage(self.outage.watch(backend)));
         }
         if let Some(bound_ms) = self.outage.demand.bound_ms.filter(|_| is_waiting && !was_waiting) {
             self.notes.push(FaultUpdate::Info(format!(

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
+use whitewater_checker::internal::timeline::{ClusterFact, NodeSet};
 use whitewater_checker::internal::{FaultCoverage, MILLISECOND};
 use whitewater_disk::LossKind;
 use whitewater_processes::monotonic_ns;
@@ -336,6 +337,8 @@ impl FaultBackend for &RealBackend {
     }
 
     fn wipe(&mut self, node: u32) -> Result<(), BackendError> {
+        // A wipe that fails may still have deleted something.
+        self.cluster.recorder().event(ClusterFact::Wiped { nodes: NodeSet::of(node) }.event());
         Ok(self.cluster.wipe(node)?)
     }
 

@@ -4,6 +4,7 @@
 //! `info` claims nothing, and only weakens the check.
 
 use serde_json::Value;
+use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_checker::recording::attempt::Attempt;
 use whitewater_history::event::{Event, EventType, ObservedValue};
 use whitewater_target::{Answer, Answered, ClientError, Committed, Next};
@@ -104,6 +105,10 @@ impl Client {
         let event = Event { error: Some(error.reason), ..invocation.event(self.process, kind) };
         context.history.event(event);
         if outcome == Outcome::Info {
+            if context.shared.patience.is_whole_bound(invocation.patience_ns) {
+                let invoked_at_ns = invocation.invoked_at_ns;
+                context.history.event(ClusterFact::PatientWrite { invoked_at_ns }.event());
+            }
             // The write stays open forever, and a process has only one open operation. The same
             // holds for a session, so both are retired.
             self.process += self.process_step;

@@ -117,8 +117,10 @@ impl Client {
         let prefers_leader =
             operation.action == Action::Read && self.rng.one_in(LEADER_ONLY_ONCE_IN);
         let progress = OperationProgress::new(&operation.action, operation.method);
+        let node = operation.node.unwrap_or(self.node);
+        let write = is_write.then_some((self.setup.number, node));
         let patience_ns =
-            context.shared.patience.for_request(context.now_ns, self.setup.deadline_ns, is_write);
+            context.shared.patience.for_request(context.now_ns, self.setup.deadline_ns, write);
         let mut invocation = Invocation {
             origin,
             change: progress.change(&operation.action).unwrap_or_default(),
@@ -129,7 +131,7 @@ impl Client {
             trusts_errors: self.is_trusting && is_write && origin == Origin::Load,
             deadline_ns: context.now_ns + self.setup.deadline_ns.max(patience_ns),
             patience_ns,
-            node: operation.node.unwrap_or(self.node),
+            node,
             invoked_at_ns: 0,
             attempts: 0,
             may_have_taken_effect: false,
