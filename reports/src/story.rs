@@ -8,7 +8,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::internal::KeyTimes;
 use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::internal::evidence_check;
-use whitewater_checker::internal::{ELECTIONS, EXECUTION, ExactRun, OUTAGE};
+use whitewater_checker::internal::{Checked, ELECTIONS, EXECUTION, ExactRun, RequiredProgress};
 use whitewater_checker::internal::{RunAdvice, StartedBy};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::run::{custom, ranking};
@@ -24,6 +24,7 @@ use crate::explanation::correlation::{self, Correlation};
 use crate::explanation::damaged_key;
 use crate::explanation::needed::Needed;
 use crate::explanation::pattern::Pattern;
+use crate::explanation::undecided::unknown_and_next;
 use crate::format::words::{
     Clock, clean, counted, dotted, duration, group_by_key, listed, thousands,
 };
@@ -46,6 +47,8 @@ pub(crate) struct Story<'a> {
     pub(crate) needed: Option<Needed>,
     pub(crate) pattern: Option<Pattern>,
     pub(crate) errors: Option<ErrorDigest>,
+    /// When the cluster had to make progress.
+    pub(crate) progress: Option<RequiredProgress>,
     pub(crate) started_by: StartedBy,
     /// Groups failures with the same cause. It contains no values, times or node numbers.
     pub(crate) signature: Option<String>,
@@ -131,6 +134,7 @@ impl<'a> Story<'a> {
             needed: None,
             pattern: None,
             errors: None,
+            progress: None,
             started_by: StartedBy::Flags,
             crash_signature: main.map(ranking::full_signature).filter(|full| {
                 signature.as_ref().is_some_and(|short| full.starts_with(&format!("{short}/")))
@@ -152,7 +156,9 @@ impl<'a> Story<'a> {
             return self;
         }
         self.started_by = RunAdvice::read(folder).started_by;
-        self.pattern = Pattern::read(folder, record, statistics);
+        let Checked { progress, occurrences } = Checked::read(folder);
+        self.progress = progress;
+        self.pattern = Pattern::read(folder, record, statistics, &occurrences);
         // Watches and leases have clients of their own, which are not in the history.
         match self.finding.and_then(witness_file) {
             Some(_) => self.compare_nodes(record, statistics),
@@ -325,9 +331,14 @@ pub(crate) fn tagline(record: &RunRecord) -> String {
     // A title states what should be true, so on its own it would read as the opposite.
     let subject = match (record.verdict, check.name.as_str()) {
         (Verdict::Violation, _) => format!("violated: {}", short_title(check)),
-        (Verdict::Undecided, _) if finding.anomaly == OUTAGE => "undecided".to_owned(),
-        (Verdict::Undecided, "run") => "undecided: the run is incomplete".to_owned(),
-        (Verdict::Undecided, _) => format!("undecided: {}", short_title(check)),
+        (Verdict::Undecided, name) => {
+            let key = finding.key.as_ref().map(|key| format!("key {key}"));
+            return dotted([
+                Some(unknown_and_next(name, &finding.anomaly, &short_title(check))),
+                key,
+                cut,
+            ]);
+        }
         (_, "run") => "the run could not be executed".to_owned(),
         _ => format!("not checked: {}", short_title(check)),
     };

@@ -7,3 +7,5 @@ pub(crate) mod damaged_key;
 pub(crate) mod isolation;
 pub(crate) mod needed;
 pub(crate) mod pattern;
+pub(crate) mod progress;
+pub(crate) mod undecided;

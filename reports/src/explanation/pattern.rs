@@ -1,6 +1,6 @@
 //! Says what the wrong responses of a run share: the node, the period, and the faults at both its ends.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use whitewater_checker::internal::StaleRead;
@@ -9,15 +9,16 @@ use whitewater_checker::recording::target::Reads;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::run_folder::{PlanOutline, RunRecord};
 use whitewater_checker::store::statistics::{InForce, Statistics};
-use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::analysis::{CheckResult, CheckState};
+use whitewater_history::internal::{NodeOccurrences, Occurrences};
 
-use super::correlation::{blocked_operation, leads, nodes_hit};
-use crate::format::words::{Clock, counted, duration, group_by_key, listed, thousands};
+use super::correlation::{leads, nodes_hit};
+use crate::format::words::{Clock, counted, duration, listed, thousands};
 
 /// A fault that begins within this time after the last occurrence may have ended them.
 const END_REACH_NS: u64 = 1_000_000_000;
 /// A node with this percentage of the occurrences is described on its own.
-const DOMINANT_PERCENT: usize = 80;
+const DOMINANT_PERCENT: u64 = 80;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pattern {
@@ -32,12 +33,49 @@ pub(crate) struct Pattern {
     pub(crate) fault: Option<u32>,
 }
 
-/// A stale read or a finding.
-struct Occurrence {
-    node: String,
-    key: Option<String>,
-    at_ns: u64,
-    outdated_ns: Option<u64>,
+/// All stale reads of a run, or all findings of a check.
+#[derive(Default)]
+struct Subject {
+    noun: &'static str,
+    occurrences: Occurrences,
+    /// The number of keys that they concern, or 0 if that is not known.
+    keys: usize,
+    /// For each node, the earliest write that one of its stale reads missed.
+    outdated_ns: BTreeMap<String, u64>,
+}
+
+impl Subject {
+    fn of_reads(reads: Vec<StaleRead>) -> Subject {
+        let keys = reads.iter().map(|it| &it.key).collect::<BTreeSet<_>>().len();
+        let mut subject = Subject { noun: "stale reads", keys, ..Subject::default() };
+        for read in reads {
+            if let Some(node) = read.node.clone() {
+                let earliest_ns = subject.outdated_ns.entry(node).or_insert(read.outdated_ns);
+                *earliest_ns = read.outdated_ns.min(*earliest_ns);
+            }
+            subject.occurrences.add(read.node.map(|node| (node, read.at_ns)));
+        }
+        subject
+    }
+
+    /// `None` if some findings are neither listed nor counted in `stored`, because the listed ones say nothing about them.
+    fn of_findings(check: &CheckResult, stored: Option<&Occurrences>) -> Option<Subject> {
+        let mut subject = Subject { noun: "findings", ..Subject::default() };
+        if check.unlisted > 0 {
+            // The file may be from an earlier check of the run.
+            let total = check.findings.len() as u64 + check.unlisted;
+            subject.occurrences = stored.filter(|it| it.total() == total)?.clone();
+        } else {
+            check.findings.iter().for_each(|it| subject.occurrences.add_finding(it));
+            subject.keys = check
+                .findings
+                .iter()
+                .filter_map(|it| it.key.as_ref())
+                .collect::<BTreeSet<_>>()
+                .len();
+        }
+        Some(subject)
+    }
 }
 
 impl Pattern {
@@ -46,6 +84,7 @@ impl Pattern {
         folder: &Path,
         record: &RunRecord,
         statistics: &Statistics,
+        stored: &BTreeMap<String, Occurrences>,
     ) -> Option<Pattern> {
         let (check, _) =
             ranking::leading(&record.analysis).filter(|it| it.0.state == CheckState::Broken)?;
@@ -55,48 +94,43 @@ impl Pattern {
             && target.is_none_or(|it| it.promises.reads == Reads::Linearizable)
             && ranking::known_findings(&record.analysis).is_none_or(|it| it.findings.is_empty());
         let reads = if counts_reads { StaleRead::read_all(folder) } else { Vec::new() };
-        let of_read = |it: StaleRead| {
-            Some(Occurrence {
-                node: it.node?,
-                key: Some(it.key),
-                at_ns: it.at_ns,
-                outdated_ns: Some(it.outdated_ns),
-            })
+        let subject = match reads.len() {
+            0 | 1 => Subject::of_findings(check, stored.get(&check.name))?,
+            _ => Subject::of_reads(reads),
         };
-        let (mut all, noun): (Vec<_>, _) = match reads.len() {
-            0 | 1 => (check.findings.iter().filter_map(of_finding).collect(), "listed findings"),
-            _ => (reads.into_iter().filter_map(of_read).collect(), "stale reads"),
-        };
-        all.sort_by_key(|it| it.at_ns);
-        (all.len() > 1).then(|| describe(&all, noun, statistics, Clock(record.origin_ns)))
+        let Occurrences { others, .. } = subject.occurrences;
+        (subject.occurrences.total() - others > 1)
+            .then(|| describe(&subject, statistics, Clock(record.origin_ns)))
     }
 }
 
-/// Only a finding that points to one node is an occurrence.
-fn of_finding(finding: &Finding) -> Option<Occurrence> {
-    let node = match (blocked_operation(finding), &finding.nodes[..]) {
-        (Some(blocked), _) => blocked.node.clone()?,
-        (None, [only]) => only.clone(),
-        _ => return None,
+/// The count, the nodes and their periods.
+fn summary(subject: &Subject, by_node: &[(&String, &NodeOccurrences)], clock: Clock) -> String {
+    let (total, others) = (subject.occurrences.total(), subject.occurrences.others);
+    let keys = if subject.keys > 0 {
+        format!(" of {}", counted(subject.keys as u64, "key"))
+    } else {
+        String::new()
     };
-    Some(Occurrence { node, key: finding.key.clone(), at_ns: finding.at_ns?, outdated_ns: None })
+    let period = |own: &NodeOccurrences| clock.period((own.first_ns, own.last_ns));
+    let share = |(node, own): &(&String, &NodeOccurrences)| {
+        format!("{} from {node} at {}", thousands(own.count), period(own))
+    };
+    let rest = (others > 0).then(|| format!("{} that point to no single node", thousands(others)));
+    let nodes = match (by_node, &rest) {
+        ([(node, own)], None) => format!(", all from {node}, at {}", period(own)),
+        _ => format!(": {}", listed(&by_node.iter().map(share).chain(rest).collect::<Vec<_>>())),
+    };
+    format!("{} {}{keys}{nodes}.", thousands(total), subject.noun)
 }
 
-fn describe(all: &[Occurrence], noun: &str, statistics: &Statistics, clock: Clock) -> Pattern {
-    let by_node = group_by_key(all.iter().map(|it| (it.node.as_str(), it)));
-    let span = |own: &[&Occurrence]| (own[0].at_ns, own[own.len() - 1].at_ns);
-    let dominant = by_node.iter().find(|(_, own)| own.len() * 100 >= all.len() * DOMINANT_PERCENT);
-    let (node, own) = dominant.unwrap_or(&by_node[0]);
-    let period = span(own);
-    let keys = all.iter().filter_map(|it| it.key.as_ref()).collect::<BTreeSet<_>>().len() as u64;
-    let keys = if keys > 0 { format!(" of {}", counted(keys, "key")) } else { String::new() };
-    let share = |(node, own): &(&str, Vec<&Occurrence>)| {
-        format!("{} from {node} at {}", thousands(own.len() as u64), clock.period(span(own)))
-    };
-    let nodes = match by_node.len() {
-        1 => format!(", all from {node}, at {}", clock.period(period)),
-        _ => format!(": {}", listed(&by_node.iter().map(share).collect::<Vec<_>>())),
-    };
+fn describe(subject: &Subject, statistics: &Statistics, clock: Clock) -> Pattern {
+    let mut by_node = Vec::from_iter(&subject.occurrences.nodes);
+    by_node.sort_by_key(|(_, own)| own.first_ns);
+    let total = subject.occurrences.total();
+    let dominant = by_node.iter().find(|(_, own)| own.count * 100 >= total * DOMINANT_PERCENT);
+    let (node, own) = *dominant.unwrap_or(&by_node[0]);
+    let period = (own.first_ns, own.last_ns);
     let before = last_fault_on(statistics, node, period.0);
     let mut circumstances = Vec::from_iter(match before {
         Some(fault) => {
@@ -104,7 +138,7 @@ fn describe(all: &[Occurrence], noun: &str, statistics: &Statistics, clock: Cloc
         }
         None => dominant.map(|_| format!("No fault had hit {node} before the first of them.")),
     });
-    let outdated_ns = own.iter().filter_map(|it| it.outdated_ns).min();
+    let outdated_ns = subject.outdated_ns.get(node).copied();
     circumstances
         .extend(outdated_ns.and_then(|at_ns| deposed(statistics, clock, node, (at_ns, period.0))));
     let mut later = faults_on(statistics, node).filter(|(_, (from_ns, _))| *from_ns > period.0);
@@ -118,13 +152,15 @@ fn describe(all: &[Occurrence], noun: &str, statistics: &Statistics, clock: Cloc
         spans.any(|it| leads(it) && (it.start_ns..=it.end_ns).contains(&at_ns))
     };
     let end = end.filter(|(_, (from_ns, _))| !leads_at(period.1) || leads_at(*from_ns));
+    // A finding without a single node may involve this one.
+    let end = end.filter(|_| subject.occurrences.others == 0);
     circumstances.extend(
         end.map(|(fault, _)| format!("There were none from {node} after {}.", named(fault))),
     );
     Pattern {
-        summary: format!("{} {noun}{keys}{nodes}.", thousands(all.len() as u64)),
+        summary: summary(subject, &by_node, clock),
         circumstances,
-        node: (*node).to_owned(),
+        node: node.clone(),
         period,
         fault: before.map(|(fault, _)| fault.id),
     }

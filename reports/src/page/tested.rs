@@ -4,6 +4,7 @@ use whitewater_checker::store::statistics::{NAMED_SITUATIONS, Operation, Outcome
 use whitewater_history::analysis::{CheckResult, CheckState};
 
 use super::untested::untested;
+use crate::explanation::progress;
 use crate::format::html::{Html, facts, heading, prose, some, table, tag, td, text, tr};
 use crate::format::palette::state_style;
 use crate::format::words::{counted, duration, thousands};
@@ -12,12 +13,17 @@ use crate::picture::{Claim, with_claims};
 use crate::story::{Story, checks_in_words, sorted};
 
 pub(super) fn tested(run: &Run, story: &Story<'_>) -> Html {
+    let progress = story.progress.as_ref().map(|it| ("liveness", progress::summary(it).into()));
     let tested = [
         heading("What was tested", ""),
         tag("p", "The verdict covers only this recorded run:"),
         facts(
             "dl",
-            amounts(run).into_iter().filter(|_| !run.has_only_checks()).chain(coordination(run)),
+            amounts(run)
+                .into_iter()
+                .filter(|_| !run.has_only_checks())
+                .chain(coordination(run))
+                .chain(progress),
         ),
     ];
     let parts = [

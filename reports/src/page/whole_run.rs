@@ -10,11 +10,13 @@ use flate2::Compression;
 use flate2::write::DeflateEncoder;
 use serde_json::{Value, json};
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::timeline::Exemption;
 use whitewater_checker::store::statistics::{NodeRoles, Operation, Outcome, percentile};
 use whitewater_history::analysis::Finding;
 use whitewater_history::event::{EventType, Process};
 
 use crate::explanation::correlation::blocked_operation;
+use crate::explanation::progress;
 use crate::format::html::{Html, each, section as section_of, tag, text};
 use crate::format::palette::fault_look;
 use crate::format::words::{Clock, counted, duration, shortened, thousands};
@@ -34,7 +36,7 @@ pub(super) fn section(run: &Run, story: &Story<'_>, note: &str) -> Html {
     let signs = signs.lines().take(if run.is_history() { 4 } else { usize::MAX });
     let signs = signs.map(|sign| Html::drawn(sign.to_owned()));
     let inside = [
-        tag("div#static-run.scroll", draw(run, story.finding)),
+        tag("div#static-run.scroll", draw(run, story)),
         Html::drawn(include_str!("../../templates/explorer.html").to_owned()),
         each("ul.legend", signs).with("aria-label", "Legend"),
     ];
@@ -86,6 +88,7 @@ pub(super) fn data(run: &Run, story: &Story<'_>, columns: &str, count: usize) ->
         "keys": recording.keys,
         "nodes": recording.nodes,
         "faults": faults,
+        "exemptions": Vec::from_iter(exemptions(story).iter().map(|it| json!([seconds(it.from_ns), seconds(it.to_ns), progress::reason(it)]))),
         "lanes": lanes,
         "mark": marks,
         "witness": witness,
@@ -98,6 +101,11 @@ pub(super) fn data(run: &Run, story: &Story<'_>, columns: &str, count: usize) ->
         "<script type=\"application/json\" id=\"meta\">{meta}</script>\n\
          <script type=\"application/octet-stream\" id=\"columns\">{columns}</script>"
     ))
+}
+
+/// The periods in which progress was not required.
+fn exemptions<'a>(story: &'a Story<'_>) -> &'a [Exemption] {
+    story.progress.as_ref().map_or(&[], |it| &it.exemptions)
 }
 
 /// Each span as `[from, to, kind, term]`.
@@ -151,17 +159,18 @@ const BIN: f64 = (RIGHT - LEFT) / BINS as f64;
 /// The maximum number of faults drawn.
 const FAULTS_MAX: usize = 200;
 
-fn draw(run: &Run, finding: Option<&Finding>) -> Html {
+fn draw(run: &Run, story: &Story<'_>) -> Html {
     let from_ns = run.record.origin_ns.min(run.recording.first_ns);
     let window = (from_ns, run.recording.last_ns.max(from_ns + 1));
     let ruler = Ruler::plain(window, COLUMNS);
     let faults = faults_shown(&run.statistics, &ruler, FAULTS_MAX);
     let mut drawing = Drawing::new(&ruler, Clock(run.record.origin_ns), &faults);
     drawing.nodes(run.statistics.nodes.iter(), &run.statistics.nodes);
+    drawing.exemptions(exemptions(story));
     latency(&mut drawing, run, window);
     rate(&mut drawing, run, window);
     let is_violation = run.record.verdict == Verdict::Violation;
-    let at_ns = finding.and_then(|finding| finding.at_ns);
+    let at_ns = story.finding.and_then(|finding| finding.at_ns);
     drawing.moment(at_ns, if is_violation { " · violation" } else { "" });
     let description = "Faults, the role and term of each node, latency and operations per second over the run. \
          The tables on this page contain the same data.";

@@ -4,6 +4,7 @@
 //! A finding with a witness shows its operations. A finding without one, such as two leaders or a
 //! panic, shows the roles of all nodes around that time.
 
+use whitewater_checker::internal::timeline::Exemption;
 use whitewater_checker::store::statistics::{
     InForce, NodeRoles, Operation, Outcome, Recording, Span, State,
 };
@@ -15,6 +16,7 @@ use super::{
     Bar, Claim, Client, Picture, Placed, Side, is_blocked, kind, lay_out, operations, with_claims,
 };
 use crate::explanation::correlation::{leads, term_after};
+use crate::explanation::progress;
 use crate::format::html::Html;
 use crate::format::palette::fault_look;
 use crate::format::svg::Svg;
@@ -156,6 +158,28 @@ impl<'a> Drawing<'a> {
     pub(crate) fn name(&mut self, name: &str, minor: &str) {
         self.svg.text("name", LEFT - 14.0, self.y + 17.0, "end", name);
         self.svg.text("minor", LEFT - 14.0, self.y + 32.0, "end", minor);
+    }
+
+    /// Shades the periods in which progress was not required, in a lane of their own.
+    pub(crate) fn exemptions(&mut self, exemptions: &[Exemption]) {
+        if exemptions.is_empty() {
+            return;
+        }
+        self.name("progress", "not required");
+        let top = self.y + 8.0;
+        for exemption in exemptions {
+            let (left, reason) = (self.x(exemption.from_ns), progress::reason(exemption));
+            let width = (self.x(exemption.to_ns) - left).max(1.0);
+            let title =
+                format!("{reason} · {}", self.clock.period((exemption.from_ns, exemption.to_ns)));
+            self.svg.group("exempt", &title, false, |svg| {
+                svg.rect("bar", left, top, width, 20.0);
+                if width > COLUMN * reason.len() as f64 {
+                    svg.text("minor", left + 5.0, top + 14.0, "start", &reason);
+                }
+            });
+        }
+        self.y += 40.0;
     }
 
     /// Draws how many writes and reads succeeded, and how many requests did not, over time.

@@ -2,6 +2,7 @@
 
 use crate::explanation::causes::known_in_words;
 use crate::explanation::isolation::{isolation_lines, recorded_lines};
+use crate::explanation::progress;
 use crate::format::palette::{state_style, verdict_style};
 use crate::format::words::{Clock, dotted, duration, thousands};
 use crate::load::Run;
@@ -72,6 +73,9 @@ fn head(run: &Run, story: &Story<'_>) -> String {
     if !story.correlation.sentences.is_empty() {
         let sentences = plain(&story.correlation.sentences.join(" "));
         text.push_str(&format!("\n**Where to look** (correlation, not proof): {sentences}\n"));
+    }
+    if let Some(progress) = &story.progress {
+        text.push_str(&format!("\n**Liveness:** {}.\n", plain(&progress::summary(progress))));
     }
     let facts = dotted([
         run.record.known_seed().map(|seed| format!("seed `{seed}`")),

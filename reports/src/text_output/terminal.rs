@@ -17,6 +17,7 @@ use whitewater_history::analysis::{Finding, Witness};
 use crate::TerminalStyle;
 use crate::explanation::causes::known_in_words;
 use crate::explanation::isolation::{self, isolation_lines, recorded_lines};
+use crate::explanation::progress;
 use crate::format::palette::verdict_style;
 use crate::format::words::{Clock, clean, counted, duration, plain, shortened, thousands, wrapped};
 use crate::load::Run;
@@ -67,6 +68,7 @@ fn render(
     if record.verdict == Verdict::Pass && !record.analysis.checks.is_empty() {
         notes.push(checks_in_words(&record.analysis));
         notes.extend(isolation::satisfied(&record.analysis));
+        notes.extend(story.progress.as_ref().map(progress::summary));
         notes.extend(liveness_untested(record));
         notes.extend(families_untested_briefly(record, statistics));
         let evidence = evidence_check(&record.analysis).filter(|it| !it.summary.is_empty());
@@ -106,14 +108,19 @@ fn head(
     let length =
         [word, &scenario, &result, &took].iter().map(|text| text.chars().count()).sum::<usize>();
     let painted_word = painted(word, ink(record.verdict), style);
+    // What is unknown, and what to do about it, always comes first.
+    let is_undecided = record.verdict == Verdict::Undecided;
     // The spaces and brackets between the parts take nine columns.
-    if length + 9 <= style.width {
+    if length + 9 <= style.width && !is_undecided {
         return vec![format!("{painted_word}  {scenario}   {result}  [{took}]")];
     }
-    let mut lines =
-        wrapped(&format!("{scenario} [{took}]"), style.width.saturating_sub(word.len() + 2));
+    let (first, second) = match (format!("{scenario} [{took}]"), is_undecided) {
+        (scenario, true) => (result, scenario),
+        (scenario, false) => (scenario, result),
+    };
+    let mut lines = wrapped(&first, style.width.saturating_sub(word.len() + 2));
     lines[0] = format!("{painted_word}  {}", lines[0]);
-    let more = wrapped(&result, style.width - 2);
+    let more = wrapped(&second, style.width - 2);
     let indented = lines.drain(1..).chain(more).map(|line| format!("  {line}")).collect::<Vec<_>>();
     lines.extend(indented);
     lines

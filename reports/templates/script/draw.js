@@ -121,6 +121,23 @@ function drawFaults() {
   foreground(lane);
 }
 
+// Shades the periods in which progress was not required. A reason is written out if it fits.
+function drawExemptions() {
+  const lane = canvas("#lane-exempt"), { g, width, height, x } = lane;
+  for (const [from, to, reason] of meta.exemptions) {
+    const left = Math.max(x(from), 0), right = Math.min(x(to), width);
+    if (right < left) continue;
+    g.globalAlpha = 0.3;
+    g.fillStyle = colours.muted;
+    g.fillRect(left, 8, Math.max(1, right - left), height - 16);
+    g.globalAlpha = 1;
+    g.fillStyle = colours.ink;
+    const text = [reason, reason.split(" (")[0]].find((it) => g.measureText(it).width + 8 < right - left);
+    if (text) g.fillText(text, left + 4, 24);
+  }
+  foreground(lane);
+}
+
 function drawRoles() {
   const rows = Math.max(1, meta.lanes.length);
   one("#lane-roles").dataset.height ??= rows * 24 + 6;

@@ -4,9 +4,10 @@
 const SHORTEST = Math.min(0.001, (meta.to - meta.from) / 1000);
 
 function start(data) {
-  const tip = one("#tip"), lanes = ["#lane-faults", "#lane-roles", "#lane-latency", "#lane-rate"].map(one);
+  const tip = one("#tip"), lanes = ["#lane-faults", "#lane-roles", "#lane-exempt", "#lane-latency", "#lane-rate"].map(one);
   one("#explorer").hidden = false;
   one("#lane-faults").parentElement.hidden = !meta.faults.length;
+  one("#lane-exempt").parentElement.hidden = !meta.exemptions.length;
   one("#jump").parentElement.hidden = !meta.mark;
   one("#jump").textContent = meta.mark?.name ?? "";
   one("#lane-names").replaceChildren(...meta.lanes.map(({ node }) => {
@@ -20,6 +21,7 @@ function start(data) {
     queued = false;
     readColours();
     drawFaults();
+    drawExemptions();
     drawRoles();
     drawLatency(data);
     drawRate(data);
@@ -168,6 +170,8 @@ function describe(data, time, lane, y) {
   for (const fault of meta.faults)
     if (fault.from <= time && time <= fault.to)
       lines.push(`fault ${fault.id}: ${fault.name} (${fault.nodes.join(" ")})`);
+  for (const [from, to, reason] of meta.exemptions)
+    if (from <= time && time < to) lines.push("progress not required: " + reason);
   for (const { node, spans } of meta.lanes) {
     const span = spans.find(([from, to]) => from <= time && time < to);
     if (span) lines.push(`${node} ${span[2]} t${span[3]}`);
