@@ -42,5 +42,6 @@ mod sim;
 mod sql;
 mod stores;
 mod stuck;
+mod timeline;
 mod triage;
 mod wrapper;

@@ -1,6 +1,7 @@
 //! End-to-end tests of the simulator: runs are deterministic, the correct server passes, mutants
 //! are caught, and a failing seed leaves a run folder that can be checked and read.
 
+mod inserted_bugs;
 mod partial_events;
 mod small_plans;
 

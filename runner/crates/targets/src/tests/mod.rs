@@ -32,7 +32,8 @@ const HANDOVER: &str = "handover.txt";
 
 /// Keys that no case can test, by the test under `runner/` in which they change the outcome. A key is named by its
 /// definition in `schema.json`, or else by its path.
-const TESTED_ELSEWHERE: [(&str, &str); 9] = [
+const TESTED_ELSEWHERE: [(&str, &str); 10] = [
+    ("only_a_custom_fault_that_disrupts_its_node_excuses_an_outage", "Fault.disrupts"),
     ("the_build_runs_in_the_folder_of_the_target_file", "build Build.command Build.program"),
     ("a_failed_build_reports_its_output_or_the_missing_program", "Build.timeout"),
     ("a_double_vote_is_found_once_the_ids_are_mapped", "Events.trace Events.trace.node_id"),
@@ -50,7 +51,7 @@ const TESTED_ELSEWHERE: [(&str, &str); 9] = [
 /// Keys that the engine acts on, and whose effect no test shows yet.
 const UNTESTED: &str = "
     order stop stop_within panics sync_first_boot Statuses.every Times.election Times.liveness Promises.reads
-    Fault.disrupts Fault.may_exit Fault.nodes lease.ttl lease.lock_delay hosts.agent hosts.dir hosts.nft
+    Fault.may_exit Fault.nodes lease.ttl lease.lock_delay hosts.agent hosts.dir hosts.nft
     Events.guarantees Events.trace.guarantees Events.trace.events
     known known.signature known.reason known.owner known.link known.expires
     skip skip.kill skip.pause skip.partition skip.link skip.loss skip.membership skip.transfer skip.swap

@@ -1,0 +1,144 @@
+//! A pass accounts for every node and every second. The server is a small Raft store, with one change at a time.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::deterministic;
+use crate::harness::{Bench, finish, small_cluster};
+use crate::misbehaviour::has_python;
+
+const TARGET: &str = r#"
+ports = ["http", "raft"]
+command = "python3 -B {here}/raft_variants.py {id} {host} {http} {raft} {all.peer} VARIANT"
+[lists]
+peer = "{id}={host}:{raft}"
+[choices]
+cold_keys = [0]
+value_bytes = [0]
+[client.http]
+read = { get = "/kv/{key}", absent = { status = 404 } }
+write = { put = "/kv/{key}", body = "{value}" }
+[status.http]
+get = "/status"
+leads = "/leads"
+leader = "/leader"
+term = "/term"
+commit = "/commit"
+last_index = "/last_index"
+[times]
+liveness = "4s"
+"#;
+const BACKUP: &str = "[faults.backup]\nstart = { put = '/backup' }\nstop = { delete = '/backup' }\nnodes = 'leader'\n";
+const MEMBERS: &str = "[admin.members]\nvoters = '/voters'\nindex = '/members_index'\n\
+    [admin]\nadd = { put = '/members/{member.id}' }\nremove = { delete = '/members/{member.id}' }\n";
+
+fn bench() -> Option<Bench> {
+    deterministic::bench().filter(|_| has_python())
+}
+
+/// Runs a program. Returns the exit code, and the signature of each finding.
+fn run(bench: &Bench, variant: &str, more_of_target: &str, program: &str) -> (i32, Vec<String>) {
+    let _slots = small_cluster();
+    for (name, text) in [
+        ("raft_store.py", include_str!("../targets/raft_store.py")),
+        ("raft_variants.py", include_str!("../targets/raft_variants.py")),
+        ("t.toml", &(TARGET.replace("VARIANT", variant) + more_of_target)),
+        ("it.faults", program),
+    ] {
+        fs::write(bench.path(name), text).unwrap();
+    }
+    let line = "run --deterministic --target t.toml --program it.faults --nodes 3 --seed 1 --rate 40 --clients 4 --keys 3";
+    let outcome = finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line);
+    eprintln!("{}{}", outcome.stderr, outcome.stdout);
+    let (record, mut found) = (bench.record(), Vec::new());
+    for check in record["analysis"]["checks"].as_array().unwrap() {
+        let signature =
+            |it: &Value| format!("{}/{}", check["name"], it["anomaly"]).replace('"', "");
+        found.extend(check["findings"].as_array().unwrap().iter().map(signature));
+    }
+    (outcome.exit, found)
+}
+
+#[track_caller]
+fn assert_finds((exit, found): (i32, Vec<String>), expected_exit: i32, signature: &str) {
+    assert!(exit == expected_exit && found.iter().any(|it| it == signature), "{exit}: {found:?}");
+}
+
+#[test]
+fn a_node_that_never_rejoins_prevents_a_pass() {
+    let Some(bench) = bench() else { return };
+    assert_finds(
+        run(&bench, "hermit", "", "kill chosen at-once for 1s"),
+        1,
+        "liveness/no-catch-up",
+    );
+}
+
+#[test]
+fn a_follower_that_lacks_the_last_entry_is_found_by_its_last_index() {
+    let Some(bench) = bench() else { return };
+    assert_finds(
+        run(&bench, "stingy", "", "kill chosen at-once for 1s then 2s"),
+        1,
+        "liveness/no-catch-up",
+    );
+}
+
+#[test]
+fn a_lone_survivor_must_not_elect_itself_and_the_time_without_a_majority_is_shown() {
+    let Some(bench) = bench() else { return };
+    let found = run(&bench, "optimist", "", "kill leader+chosen at-once for 2s then 2s");
+    assert_finds(found, 1, "election-quorum/elected-by-minority");
+    let progress = &serde_json::from_str::<Value>(&bench.read("checked.json")).unwrap()["progress"];
+    assert_eq!(progress["exemptions"][0]["reason"], "no-majority");
+    assert!((0.3..0.7).contains(&progress["share"].as_f64().unwrap()), "{progress}");
+    assert!(bench.read("report.html").contains("no healthy majority (n"));
+}
+
+#[test]
+fn the_cluster_must_serve_while_a_member_is_removed() {
+    let Some(bench) = bench() else { return };
+    assert_finds(run(&bench, "sulking", MEMBERS, "remove chosen for 3s"), 1, "liveness/no-service");
+}
+
+#[test]
+fn a_node_that_is_wiped_to_undo_a_fault_starts_its_terms_again() {
+    let Some(bench) = bench() else { return };
+    let admin = format!("{MEMBERS}rejoin = 'start-empty-then-add'\nrejoin_arguments = 'join'");
+    let program = "kill leader at-once for 2s then 1s\nmembership-cut-off-leader for 2s then 1s";
+    assert_eq!(run(&bench, "", &admin, program), (0, vec![]));
+    assert!(bench.read("history.jsonl").contains(r#""f":"wiped""#));
+}
+
+#[test]
+fn only_a_custom_fault_that_disrupts_its_node_excuses_an_outage() {
+    let Some(bench) = bench() else { return };
+    let with = |disrupts| {
+        run(
+            &bench,
+            "busy",
+            &format!("{BACKUP}disrupts = {disrupts}"),
+            "custom leader named backup for 5s then 3s",
+        )
+    };
+    assert_finds(with(false), 1, "liveness/no-service");
+    assert_eq!(with(true), (0, vec![]));
+}
+
+#[test]
+fn a_failed_stop_request_is_sent_again_and_otherwise_prevents_a_pass() {
+    let Some(bench) = bench() else { return };
+    let with = |variant| run(&bench, variant, BACKUP, "custom leader named backup for 1s then 1s");
+    assert_eq!(with("sticky 1"), (0, vec![]));
+    assert_finds(with("sticky 9"), 3, "healing/unhealed");
+}
+
+#[test]
+fn a_write_is_given_the_whole_bound_before_its_server_is_called_stuck() {
+    let Some(bench) = bench() else { return };
+    let with = |variant| run(&bench, variant, "", "kill chosen at-once for 6s then 2s");
+    let (exit, found) = with("thorough 1.5");
+    assert_ne!(exit, 1, "{found:?}");
+    assert_finds(with("thorough 3600"), 1, "liveness/no-change");
+}

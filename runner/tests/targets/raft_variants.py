@@ -1,0 +1,89 @@
+"""Variants of the store in `raft_store.py`. The first option after its arguments selects one."""
+
+import asyncio
+import sys
+import time
+
+from raft_store import Node
+
+
+class Hermit(Node):
+    """After a restart it answers status requests, but ignores its peers and never campaigns."""
+
+    def receive(self, *message):
+        if not self.restarted:
+            super().receive(*message)
+
+    def may_campaign(self):
+        return not self.restarted and super().may_campaign()
+
+
+class Stingy(Node):
+    """As leader, it never sends its newest entry to a follower whose connection has once broken."""
+
+    def __init__(self):
+        super().__init__()
+        self.first_links = {}
+
+    def entries_for(self, peer):
+        link = self.links.get(peer)
+        if link is None or self.first_links.setdefault(peer, link) is link:
+            return super().entries_for(peer)
+        return self.log[self.next[peer] : -1]
+
+
+class Optimist(Node):
+    """After the first term, it needs a majority only of the nodes to which it is connected."""
+
+    def has_won(self):
+        return 2 * len(self.votes) > 1 + len(self.links) if self.term > 1 else super().has_won()
+
+
+class Sulking(Node):
+    """It serves no client while a member is missing."""
+
+    async def handle(self, method, path, body):
+        if path.startswith("/kv/") and len(self.voters) < len(self.founders):
+            return 421, "a member is missing"
+        return await super().handle(method, path, body)
+
+
+class Busy(Node):
+    """It serves no client during a backup."""
+
+    is_backing_up = False
+
+    async def handle(self, method, path, body):
+        if path == "/backup":
+            self.is_backing_up = method == "PUT"
+            return 200, "done"
+        if path.startswith("/kv/") and self.is_backing_up:
+            return 421, "busy"
+        return await super().handle(method, path, body)
+
+
+class Sticky(Node):
+    """It refuses as many requests to end a backup as its second option says."""
+
+    refused = 0
+
+    async def handle(self, method, path, body):
+        if path != "/backup":
+            return await super().handle(method, path, body)
+        self.refused += method == "DELETE"
+        return (500, "not now") if 0 < self.refused <= int(self.options[1]) else (200, "done")
+
+
+class Thorough(Node):
+    """It waits for as many seconds as its second option says to have each write on every node."""
+
+    async def write(self, key, value):
+        until, index = time.monotonic() + float(self.options[1]), len(self.log) + 1
+        response = await super().write(key, value)
+        while self.role == "leader" and min(self.match.values()) < index and time.monotonic() < until:
+            await asyncio.sleep(0.1)
+        return response
+
+
+VARIANTS = {it.__name__.lower(): it for it in [Hermit, Stingy, Optimist, Sulking, Busy, Sticky, Thorough]}
+asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())
