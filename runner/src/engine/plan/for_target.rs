@@ -553,6 +553,49 @@ mod tests {
     }
 
     #[test]
+    fn a_skipped_family_is_left_out_with_its_reason() {
+        let planned = |target: &dyn Target| {
+            let plan = generate_plan(&options(&[]), target, 1).unwrap();
+            [plan.families, plan.extras].concat()
+        };
+        let usual = planned(&*target(""));
+        assert!(usual.iter().any(|it| it == MEMBERSHIP.name), "{usual:?}");
+        for family in nemesis::FAMILIES {
+            let skipping = target(&format!("skip.{} = 'not yet'", family.name));
+            let reason = family.omitted_reason(&*skipping, StartedBy::Flags);
+            assert_eq!(reason.as_deref(), Some("the target file opts out: not yet"));
+            let rest: Vec<_> = usual.iter().filter(|it| *it != family.name).cloned().collect();
+            assert_eq!(planned(&*skipping), rest);
+        }
+    }
+
+    fn completed(keys: &str) -> Plan {
+        let (target, options) = (target(keys), options(&["kill"]));
+        complete_plan(generate_plan(&options, &*target, 1).unwrap(), &options, &*target).unwrap()
+    }
+
+    #[test]
+    fn a_known_entry_of_the_target_file_covers_its_signature_until_it_expires() {
+        let entry = |day: &str| {
+            let keys = format!(
+                "known = [{{ signature = 'a/b', reason = 'old', owner = 'ada', link = 'l', expires = '{day}' }}]"
+            );
+            completed(&keys).known.remove(0)
+        };
+        let valid = entry("2999-01-31");
+        assert!(valid.matches("a/b") && !valid.matches("a/c"));
+        assert_eq!(valid.details(), "old, owner ada, until 2999-01-31, l");
+        assert!(!entry("2001-01-31").matches("a/b"));
+    }
+
+    #[test]
+    fn the_times_of_the_target_file_set_the_liveness_bound() {
+        let bound = |keys| completed(keys).bounds.unwrap().service_within_ms.unwrap();
+        assert_eq!(bound("times.liveness = '7s'"), 7_000);
+        assert!(bound("times.election = '20s'") > bound("times.election = '1s'"));
+    }
+
+    #[test]
     fn a_target_without_a_trace_gets_a_change_on_a_cut_off_leader() {
         let plan = generate_plan(&options(&[MEMBERSHIP.name]), &*target(""), 1).unwrap();
         assert!(plan.faults.iter().any(|it| it.fault == "membership-cut-off-leader"));

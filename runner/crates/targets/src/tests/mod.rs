@@ -32,7 +32,17 @@ const HANDOVER: &str = "handover.txt";
 
 /// Keys that no case can test, by the test under `runner/` in which they change the outcome. A key is named by its
 /// definition in `schema.json`, or else by its path.
-const TESTED_ELSEWHERE: [(&str, &str); 10] = [
+const TESTED_ELSEWHERE: [(&str, &str); 13] = [
+    (
+        "a_skipped_family_is_left_out_with_its_reason",
+        "skip skip.kill skip.pause skip.partition skip.link skip.loss skip.membership skip.transfer skip.swap
+         skip.power skip.disk skip.corruption skip.clock skip.custom",
+    ),
+    (
+        "a_known_entry_of_the_target_file_covers_its_signature_until_it_expires",
+        "known known.signature known.reason known.owner known.link known.expires",
+    ),
+    ("the_times_of_the_target_file_set_the_liveness_bound", "Times.election Times.liveness"),
     ("only_a_custom_fault_that_disrupts_its_node_excuses_an_outage", "Fault.disrupts"),
     ("the_build_runs_in_the_folder_of_the_target_file", "build Build.command Build.program"),
     ("a_failed_build_reports_its_output_or_the_missing_program", "Build.timeout"),
@@ -50,12 +60,9 @@ const TESTED_ELSEWHERE: [(&str, &str); 10] = [
 
 /// Keys that the engine acts on, and whose effect no test shows yet.
 const UNTESTED: &str = "
-    order stop stop_within panics sync_first_boot Statuses.every Times.election Times.liveness Promises.reads
+    order stop stop_within panics sync_first_boot Statuses.every Promises.reads
     Fault.may_exit Fault.nodes lease.ttl lease.lock_delay hosts.agent hosts.dir hosts.nft
-    Events.guarantees Events.trace.guarantees Events.trace.events
-    known known.signature known.reason known.owner known.link known.expires
-    skip skip.kill skip.pause skip.partition skip.link skip.loss skip.membership skip.transfer skip.swap
-    skip.power skip.disk skip.corruption skip.clock skip.custom";
+    Events.guarantees Events.trace.guarantees Events.trace.events";
 
 const BETWEEN_CASES: &str = "====\n";
 const BEFORE_TRANSCRIPT: &str = "----\n";
