@@ -574,9 +574,10 @@ fn client_checks(
         };
         // Without a fault, that phase is like any other.
         let least = least.map(|it| if observed.faults.is_empty() { 0 } else { it });
-        let circumstances =
-            Circumstances::new(&observed.faults, Starvation::from_history(Some(history)))
-                .requiring(began_ns(history, "faults").zip(began_ns(history, "recovery")), least);
+        let timeline = observed.timeline();
+        let circumstances = Circumstances::new(&observed.faults, timeline.starvation.clone())
+            .with_unhealed(&timeline.unhealed)
+            .requiring(began_ns(history, "faults").zip(began_ns(history, "recovery")), least);
         checks.extend(coordination::assess(
             &COORDINATION.to_string(),
             &observed.coordination,

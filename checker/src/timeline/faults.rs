@@ -20,6 +20,8 @@ pub(super) struct TimedFault {
     pub(super) certain: Option<Span>,
     /// The nodes that it may have wiped without a record of that.
     pub(super) may_wipe: NodeSet,
+    /// Whether it had an effect, and its own healing failed.
+    pub(super) is_unhealed: bool,
 }
 
 pub(super) fn timed_faults(sources: &Sources<'_>, nodes: NodeSet) -> Vec<TimedFault> {
@@ -54,7 +56,9 @@ pub(super) fn timed_faults(sources: &Sources<'_>, nodes: NodeSet) -> Vec<TimedFa
         // A partition that blocked nothing may have missed the nodes' traffic.
         let has_worked = fault.effective && fault.status == FaultStatus::Installed;
         let certain = certain.filter(|_| has_worked);
-        Some(TimedFault { id: fault.id, footprint, span: (from_ns, to_ns), certain, may_wipe })
+        let (span, is_unhealed) =
+            ((from_ns, to_ns), fault.effective && fault.healed_at_ns.is_none());
+        Some(TimedFault { id: fault.id, footprint, span, certain, may_wipe, is_unhealed })
     };
     sources.faults.iter().filter_map(timed).collect()
 }

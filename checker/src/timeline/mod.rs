@@ -59,6 +59,8 @@ pub(crate) struct Timeline {
     loads: Vec<(String, Span)>,
     /// When nodes lost their data. Older releases did not record the moment.
     wipes: Vec<(NodeSet, Span)>,
+    /// When a fault whose healing failed may have been in effect.
+    pub(crate) unhealed: Vec<Span>,
     /// The nodes that were removed for good.
     pub(crate) left: NodeSet,
     /// Whether a service that the nodes share may have chosen their leader.

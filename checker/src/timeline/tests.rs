@@ -128,6 +128,7 @@ fn timeline(
         id: 1,
         scope: Some(scope),
         nodes: vec!["n1".into()],
+        effective: true,
         started_at_ns: Some(10 * S),
         healed_at_ns: healed_s.map(|it| it * S),
         ..FaultRecord::default()
@@ -151,7 +152,10 @@ fn a_fault_that_could_not_be_healed_ends_with_its_process_or_with_the_final_heal
     let recovery = nemesis(30, "phase", json!({ "name": "recovery" }));
     let unhealed = at(40, Fact::Unhealed { trouble: String::new() }.event());
     let end_s = |events: &[Event], restarts| {
-        timeline(failpoint(), None, events, restarts).exemptions((0, 50 * S))[0].to_ns / S
+        let timeline = timeline(failpoint(), None, events, restarts);
+        let to_ns = timeline.exemptions((0, 50 * S))[0].to_ns;
+        assert_eq!(timeline.unhealed[0].1.min(50 * S), to_ns);
+        to_ns / S
     };
     assert_eq!(end_s(&[given_up.clone(), recovery.clone()], &[20]), 20);
     assert_eq!(end_s(&[given_up.clone(), recovery.clone()], &[]), 30);

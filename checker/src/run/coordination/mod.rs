@@ -27,7 +27,7 @@ use whitewater_history::internal::{Assessment, Problem, SHOWN_MAX, ensure_memory
 
 use crate::recording::coordination::{Entry, Record};
 use crate::recording::fault::{FaultRecord, Scope};
-use crate::recording::spans::{Span, union};
+use crate::recording::spans::{Span, overlap_ns, union};
 use crate::recording::starvation::{Starvation, unproven};
 pub(crate) use anomalies::CHECKS;
 use anomalies::{Examined, Results, Violation};
@@ -48,7 +48,8 @@ pub(crate) struct Circumstances {
     /// The periods of clock faults, sorted and disjoint.
     skewed: Vec<Span>,
     starvation: Starvation,
-    has_unhealed_fault: bool,
+    /// When a fault whose healing failed may have been in effect.
+    unhealed: Vec<Span>,
     is_whole_run: bool,
     /// The phase of the faults, and how many operations of a kind the plan requires in it.
     required: Option<(Span, u64)>,
@@ -59,14 +60,17 @@ impl Circumstances {
         let of_clocks = faults.iter().filter(|it| it.scope() == Scope::Clock);
         let skewed = of_clocks
             .filter_map(|it| Some((it.injected_at_ns()?, it.healed_at_ns.unwrap_or(u64::MAX))));
-        let has_unhealed_fault = faults.iter().any(|it| it.effective && it.healed_at_ns.is_none());
         Self {
             skewed: union(skewed.collect()),
             starvation,
-            has_unhealed_fault,
+            unhealed: Vec::new(),
             is_whole_run: true,
             required: None,
         }
+    }
+
+    pub(crate) fn with_unhealed(self, unhealed: &[Span]) -> Self {
+        Self { unhealed: unhealed.to_vec(), ..self }
     }
 
     /// Adds the plan's minimum of successes during the `faults`.
@@ -78,9 +82,10 @@ impl Circumstances {
         let Some((span, bound_ns)) = violation.overdue else {
             return Problem::new(CheckState::Broken, finding);
         };
+        let is_unhealed = self.unhealed.iter().any(|it| overlap_ns(*it, span) > 0);
         match self.starvation.excuse(span, bound_ns) {
             Some(stalls) => Problem::new(CheckState::Undecided, unproven(finding, &stalls)),
-            None if self.has_unhealed_fault => inconclusive(format!(
+            None if is_unhealed => inconclusive(format!(
                 "{} But one fault is not known to have been healed.",
                 finding.headline
             )),

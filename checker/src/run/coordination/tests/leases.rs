@@ -160,7 +160,7 @@ fn each_check_agrees_with_brute_force_with_and_without_a_clock_fault() {
 }
 
 #[test]
-fn a_stalled_machine_makes_a_stuck_lock_undecided() {
+fn a_stall_or_a_fault_that_is_still_in_effect_makes_a_stuck_lock_undecided() {
     let records = records(
         &[Lease {
             calls: vec![Call { sent: 12, ended: 13, is_ok: Some(false) }],
@@ -175,15 +175,15 @@ fn a_stalled_machine_makes_a_stuck_lock_undecided() {
     }
     .event();
     stall.time_ns = 7 * SECOND;
-    let state = |starvation| {
-        assess("test", &records, &Circumstances::new(&[], starvation), Duration::MAX)
-            .unwrap()
-            .pop()
-            .unwrap()
-            .state
+    let state = |starvation, unhealed: &[_]| {
+        let circumstances = Circumstances::new(&[], starvation).with_unhealed(unhealed);
+        assess("test", &records, &circumstances, Duration::MAX).unwrap().pop().unwrap().state
     };
+    assert_eq!(state(Starvation::default(), &[]), CheckState::Broken);
+    assert_eq!(state(Starvation::from_events([&stall]), &[]), CheckState::Undecided);
+    assert_eq!(state(Starvation::default(), &[(0, u64::MAX)]), CheckState::Undecided);
     assert_eq!(
-        [Starvation::default(), Starvation::from_events([&stall])].map(state),
-        [CheckState::Broken, CheckState::Undecided]
+        state(Starvation::default(), &[(0, 1), (60 * SECOND, u64::MAX)]),
+        CheckState::Broken
     );
 }
