@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use crate::deterministic;
-use crate::harness::{Bench, finish, small_cluster};
+use crate::harness::{Bench, finish, one_core};
 use crate::misbehaviour::has_python;
 
 const TARGET: &str = r#"
@@ -39,7 +39,7 @@ fn bench() -> Option<Bench> {
 
 /// Runs a program. Returns the exit code, and the signature of each finding.
 fn run(bench: &Bench, variant: &str, more_of_target: &str, program: &str) -> (i32, Vec<String>) {
-    let _slots = small_cluster();
+    let _slots = one_core();
     for (name, text) in [
         ("raft_store.py", include_str!("../targets/raft_store.py")),
         ("raft_variants.py", include_str!("../targets/raft_variants.py")),
