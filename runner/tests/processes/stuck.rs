@@ -81,13 +81,11 @@ fn a_short_pause_is_kept_until_it_is_a_violation() {
     assert_eq!(pause_briefly(&bench, "--deterministic"), 1);
 }
 
-/// The verdict depends on whether the machine stalled, but the wait does not.
+/// If the machine stalls, the wait gets longer, and the verdict stays.
 #[test]
 fn a_short_pause_is_kept_beyond_the_bound_in_real_time() {
     let Some(bench) = has_python().then(Bench::new) else { return };
-    let exit = pause_briefly(&bench, "");
-    let has_stalled = bench.read("run.json").contains(r#""held-up""#);
-    assert!(exit == 1 || exit == 3 && has_stalled, "exit code {exit}");
+    assert_eq!(pause_briefly(&bench, ""), 1);
 }
 
 #[test]
