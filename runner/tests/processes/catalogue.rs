@@ -31,11 +31,14 @@ fn execute(sequences: &[Vec<Value>], nodes: u32, flags: &str) {
     // On a busy machine a short fault may have no effect. The run then repeats a required one for longer.
     let names: BTreeSet<_> = faults.iter().filter_map(|it| it["fault"].as_str()).collect();
     let required_faults: Vec<_> = names.iter().map(|name| json!({"fault": name})).collect();
+    // A follower's backlog must be far larger than the least that counts as a burst. A snapshot of four keys is not.
+    let needs_backlog = faults.iter().any(|it| it["trigger"]["on"] == "catch-up");
+    let (rate, snapshot_entries) = if needs_backlog { (150, 100_000) } else { (50, 40) };
     let plan = json!({
-        "schema_version": 2, "seed": 1, "nodes": nodes, "snapshot_entries": 40,
+        "schema_version": 2, "seed": 1, "nodes": nodes, "snapshot_entries": snapshot_entries,
         "time_ms": (sequences.len() as u64 + 2) * FAULT_MS,
         "workload": {
-            "name": "append", "clients": 6, "keys": 4, "rate": 50, "operation_deadline_ms": 1_000,
+            "name": "append", "clients": 6, "keys": 4, "rate": rate, "operation_deadline_ms": 1_000,
             "operations_per_key": 300, "unknown_per_key": 20, "scrutiny": {"burst_clients": 4},
         },
         "families": required, "extras": extras, "faults": faults,
