@@ -84,7 +84,7 @@ pub enum Reason {
     ClientsCutOff,
     /// An older release did not record what a fault does.
     UnknownFault,
-    /// The clients were told to stop.
+    /// The clients were stopped.
     NoLoad,
     /// The machine stalled the run.
     HostStall,

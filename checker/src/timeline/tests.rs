@@ -202,7 +202,7 @@ fn a_member_is_compared_only_by_the_fields_that_it_has_reported() {
     assert_eq!(
         lag(Standing { commit: 8, ..follower }, blank, goal),
         None,
-        "the next entry tells it"
+        "it learns the commit index with the next entry"
     );
     let short = Standing { commit: 8, stored: 8, ..follower };
     assert_eq!(lag(short, blank, goal), Some(Lag::Log { has: 8, wanted: 9 }));

@@ -208,7 +208,7 @@ fn an_inserted_bug_is_no_pass_unless_raft_allows_it_there() {
         .iter()
         .filter(|it| it.needs != Requirement::OtherBuild && it.scope != Scope::Other);
     let mut decided = std::collections::BTreeMap::<String, u32>::new();
-    // No server can tell a truncated log from a short one.
+    // No server can distinguish a truncated log from a short one.
     let faults = families.flat_map(|it| it.faults).filter(|it| it.slug != "corruption-cut-random");
     for (seed, fault) in (1..).zip(faults) {
         let nodes = fault.nodes_min().max(3 + seed as u32 % 3);

@@ -457,7 +457,7 @@ fn an_idle_follower_must_not_stay_behind_a_majority() {
     assert_eq!(
         found(|at_s| if at_s < 10 { [89; 3] } else { [90, 90, 89 + at_s / 21] }, &[]),
         "",
-        "the next entry tells it"
+        "it learns the commit index with the next entry"
     );
 }
 

@@ -257,7 +257,7 @@ impl MessageChannel for Echo {
     }
 }
 
-/// A part of what the target tells the engine.
+/// A part of what the engine reads from the target.
 fn handover(target: &dyn Target, part: &str) -> String {
     let (profile, capabilities) = (target.profile(), target.capabilities());
     match part {
