@@ -1,4 +1,4 @@
-//! Lets `cargo run` and `cargo test --workspace` share one build. This crate has no code.
+//! Lets `cargo run --profile test` and `cargo test --workspace` share one build. This crate has no code.
 //!
 //! The dependencies of the tests enable extra features in a few crates that nearly everything uses,
 //! and Cargo would then compile the whole workspace a second time. This crate's manifest enables the
