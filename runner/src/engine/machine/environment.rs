@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::fs;
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -146,11 +147,28 @@ pub(crate) fn digest_of_all(files: &BTreeMap<PathBuf, String>) -> String {
 /// program.
 pub(crate) fn digest(file: &Path) -> Option<String> {
     let bytes = fs::metadata(file).ok()?.len();
-    (bytes <= PROGRAM_BYTES_MAX).then(|| fs::read(file).ok().map(digest_of))?
+    (bytes <= PROGRAM_BYTES_MAX).then(|| digest_of_stream(fs::File::open(file).ok()?).ok())?
+}
+
+/// Every run does this, and a development build has over 100 MB. A small buffer stays in the cache.
+fn digest_of_stream(source: impl Read) -> io::Result<String> {
+    let mut source = BufReader::with_capacity(1 << 17, source);
+    let (mut hasher, mut length) = (crc32fast::Hasher::new(), 0);
+    while let part @ [_, ..] = source.fill_buf()? {
+        let count = part.len();
+        hasher.update(part);
+        source.consume(count);
+        length += count;
+    }
+    Ok(digest_text(length, hasher.finalize()))
 }
 
 pub(crate) fn digest_of(bytes: Vec<u8>) -> String {
-    format!("{:08x}{:08x}", bytes.len(), crc32fast::hash(&bytes))
+    digest_text(bytes.len(), crc32fast::hash(&bytes))
+}
+
+fn digest_text(length: usize, checksum: u32) -> String {
+    format!("{length:08x}{checksum:08x}")
 }
 
 /// The name of the CI system and a link to the job, if running in CI.
