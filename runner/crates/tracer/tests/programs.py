@@ -19,7 +19,7 @@ import threading
 import time
 from pathlib import Path
 
-LIBC = ctypes.CDLL(None)
+LIBC = ctypes.CDLL(None, use_errno=True)
 HOUR = 3600
 
 
@@ -194,6 +194,28 @@ def locks():
     print(shared.acquire(timeout=0.05))
     fcntl.flock(file, fcntl.LOCK_UN)
     print(shared.acquire())
+
+
+def lock_cycle():
+    """Two processes wait for each other's lock. Exactly one of them is refused."""
+    file, is_locked = os.memfd_create("lock"), multiprocessing.Semaphore(0)
+    fcntl.lockf(file, fcntl.LOCK_EX, 1, 0)
+    if os.fork() == 0:
+        fcntl.lockf(file, fcntl.LOCK_EX, 1, 1)
+        is_locked.release()
+        os._exit(attempt(fcntl.lockf, file, fcntl.LOCK_EX, 1, 0) is not None)
+    is_locked.acquire()
+    errors = attempt(fcntl.lockf, file, fcntl.LOCK_EX, 1, 1) is not None
+    fcntl.lockf(file, fcntl.LOCK_UN)
+    print("refused:", errors + os.WEXITSTATUS(os.wait()[1]))
+
+
+def rename_old_folder():
+    os.chdir(os.environ["HOME"])
+    os.mkdir("new")
+    os.rename("new", "newer")
+    assert attempt(os.rename, "newer", "/dev/shm/newer") == "EXDEV"
+    os.rename("old", "older")
 
 
 def timerfd():
@@ -457,6 +479,14 @@ def refuse_invalid_calls():
     assert LIBC.prctl(seccomp, ctypes.c_long(2), struct.pack("HP", len(program), ctypes.addressof(code))) == 0
 
 
+def sendmmsg(connection):
+    data = ctypes.create_string_buffer(b"x")
+    part = ctypes.create_string_buffer(struct.pack("PN", ctypes.addressof(data), 1))
+    header = ctypes.create_string_buffer(struct.pack("PIPN", 0, 0, ctypes.addressof(part), 1), 64)
+    if LIBC.sendmmsg(connection.fileno(), header, 1, 0) < 0:
+        raise OSError(ctypes.get_errno(), "sendmmsg")
+
+
 def writes_after_a_reset():
     refuse_invalid_calls()
     file, (pipe, into_pipe) = os.open(sys.executable, os.O_RDONLY), os.pipe()
@@ -469,6 +499,7 @@ def writes_after_a_reset():
         "sendto": lambda it: it.sendto(b"x", ("127.0.0.1", 9)),
         "sendmsg": lambda it: it.sendmsg([b"x"]),
         "sendmsg to": lambda it: it.sendmsg([b"", b"x", b"y"], [], 0, ("127.0.0.1", 9)),
+        "sendmmsg": sendmmsg,
         "sendfile": lambda it: os.sendfile(it.fileno(), file, 0, 1),
         "splice": lambda it: os.splice(pipe, it.fileno(), 1),
     }

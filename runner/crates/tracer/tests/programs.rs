@@ -51,8 +51,12 @@ fn become_tracer() {
 
 /// Compares the execution with the previous one in this folder.
 fn traced(folder: &Path, program: &str, seed: u64) -> Result<(String, Summary), String> {
+    execute(Command::new(std::env::current_exe().unwrap()), settings(folder, seed), program)
+}
+
+fn settings(folder: &Path, seed: u64) -> Settings {
     let (turns, earlier) = (folder.join("turns"), folder.join("earlier"));
-    let settings = Settings {
+    Settings {
         seed,
         stall_max_ns: 5_000_000,
         spin_limit_ms: 2_000,
@@ -62,9 +66,16 @@ fn traced(folder: &Path, program: &str, seed: u64) -> Result<(String, Summary), 
         turns,
         memory_limit: Some(64 << 20),
         ..Settings::default()
-    };
+    }
+}
+
+fn execute(
+    mut tracer: Command,
+    settings: Settings,
+    program: &str,
+) -> Result<(String, Summary), String> {
     let job = serde_json::to_string(&(settings, program)).unwrap();
-    let output = Command::new(std::env::current_exe().unwrap()).env(JOB, job).output().unwrap();
+    let output = tracer.env(JOB, job).output().unwrap();
     let result: Result<Summary, String> =
         serde_json::from_slice(&output.stderr).unwrap_or_else(|_| panic!("{output:?}"));
     Ok((String::from_utf8(output.stdout).unwrap(), result?))
@@ -89,8 +100,18 @@ fn repeated(program: &str, seed: u64) -> Option<String> {
 }
 
 #[test]
-fn programs_get_the_same_results_as_from_linux() {
-    let programs = "sockets socket_options transfer signals signalfd job_control children locks robust_mutex spin_lock aio file_times closed_epolls";
+fn sockets_and_files_give_the_same_results_as_in_linux() {
+    assert_same_as_linux("sockets socket_options transfer aio file_times closed_epolls");
+}
+
+#[test]
+fn signals_and_locks_give_the_same_results_as_in_linux() {
+    assert_same_as_linux(
+        "signals signalfd job_control children locks lock_cycle robust_mutex spin_lock",
+    );
+}
+
+fn assert_same_as_linux(programs: &str) {
     for (program, seed) in programs.split(' ').zip(1..) {
         let Some(output) = repeated(program, seed) else { return };
         assert_eq!(
@@ -155,6 +176,18 @@ fn a_divergence_has_its_time_and_process() {
     let moment = traced(folder.path(), "outside_input", 1).unwrap().1.divergence.unwrap();
     assert_eq!((moment.at_ns - whitewater_tracer::START_NS) / 1_000_000_000, 7);
     assert!(moment.label.starts_with("python"), "{moment:?}");
+}
+
+#[test]
+fn a_change_that_only_the_overlay_refuses_is_an_error() {
+    let (Some(folder), Some(home)) = (folder(), folder()) else { return };
+    fs::create_dir(home.path().join("old")).unwrap();
+    let settings = Settings { private: vec![home.path().into()], ..settings(folder.path(), 1) };
+    // The real root can rename such a folder.
+    let mut tracer = Command::new("unshare");
+    tracer.arg("-Ur").arg(std::env::current_exe().unwrap()).env("HOME", home.path());
+    let error = execute(tracer, settings, "rename_old_folder").unwrap_err();
+    assert!(error.contains("renamed a folder that existed") && error.contains("/old,"), "{error}");
 }
 
 #[test]

@@ -45,6 +45,8 @@ const CONDITIONAL: &[(i64, u32, Test)] = &[
     // These choose the process that gets SIGIO. The second is `F_SETOWN_EX`.
     (SYS_fcntl, 1, Test::Is(F_SETOWN)),
     (SYS_fcntl, 1, Test::Is(15)),
+    // This can wait for a lock.
+    (SYS_fcntl, 1, Test::Is(F_SETLKW)),
     (SYS_mmap, 2, Test::Is(PROT_READ | PROT_EXEC)),
     (SYS_rt_sigaction, 0, Test::Is(SIGSEGV)),
     (SYS_rt_sigaction, 0, Test::Is(libc::SIGTRAP)),

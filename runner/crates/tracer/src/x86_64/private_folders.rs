@@ -58,7 +58,16 @@ impl PrivateFolders {
     }
 
     pub(super) fn contains(&self, path: &Path) -> bool {
-        path.ancestors().find_map(|it| self.0.get(it)) == Some(&true)
+        self.mount_of(path).is_some_and(|(_, is_private)| *is_private)
+    }
+
+    /// Whether two paths are in the same mounted folder.
+    pub(super) fn are_in_the_same(&self, one: &Path, other: &Path) -> bool {
+        self.mount_of(one) == self.mount_of(other)
+    }
+
+    fn mount_of(&self, path: &Path) -> Option<(&PathBuf, &bool)> {
+        path.ancestors().find_map(|it| self.0.get_key_value(it))
     }
 }
 

@@ -189,6 +189,8 @@ pub(super) struct Call {
     pub(super) signal_mask: Option<u64>,
     /// The signals that it waits for.
     pub(super) awaited_signals: u64,
+    /// The process whose lock it waits for, and when that last held it.
+    pub(super) lock_holder: Option<(Pid, i64)>,
     /// For a write that filled its buffer: all its data.
     pub(super) write: Option<Vec<u8>>,
 }

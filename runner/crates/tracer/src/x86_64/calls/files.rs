@@ -47,10 +47,33 @@ impl Tracer<'_> {
         if thread.call.is_repeated {
             return Ok(Step::Return(thread.registers.rax as i64));
         } else if !changes_data(thread) {
-            return Ok(Step::Execute);
+            let private = changed_path(thread).filter(|it| self.private_folders.contains(it));
+            return private.map_or(Ok(Step::Execute), |it| self.change_private(thread, &it));
         }
         thread.registers.rax = self.execute(thread)? as u64;
         Ok(Step::Delay(self.now + self.delays.file_change()))
+    }
+
+    /// Without root, an overlay refuses two changes that the real folder would accept. No error would be fair to the program.
+    fn change_private(&mut self, thread: &Thread, path: &Path) -> Handled {
+        let [_, second, third, fourth, ..] = thread.arguments();
+        let result = self.execute(thread)?;
+        let change = match -result as i32 {
+            EOVERFLOW => "changed a file or folder that has another owner or group",
+            EXDEV => {
+                let new = match thread.number() {
+                    SYS_rename => resolve(thread, AT_FDCWD as u64, second),
+                    _ => resolve(thread, third, fourth),
+                };
+                if !self.private_folders.are_in_the_same(path, &new) {
+                    return Ok(Step::Return(result));
+                }
+                "renamed a folder that existed before the run"
+            }
+            _ => return Ok(Step::Return(result)),
+        };
+        let what = format!("{change} ({}, in a private folder)", path.display());
+        Err(self.uncontrolled(&thread.process, what))
     }
 
     pub(super) fn map_code(&mut self, thread: &Thread) -> Handled {
@@ -130,15 +153,30 @@ impl Tracer<'_> {
 
 /// Whether a call may create, truncate, rename or remove a file in the execution's folder.
 pub(super) fn changes_data(thread: &Thread) -> bool {
-    let [first, second, third, ..] = thread.arguments();
-    let path = match thread.number() {
-        SYS_open if second as i32 & (O_CREAT | O_TRUNC) == 0 => return false,
-        SYS_openat if third as i32 & (O_CREAT | O_TRUNC) == 0 => return false,
-        SYS_open | SYS_creat | SYS_unlink | SYS_rename => resolve(thread, AT_FDCWD as u64, first),
-        SYS_openat | SYS_unlinkat | SYS_renameat | SYS_renameat2 => resolve(thread, first, second),
-        _ => return false,
+    let [_, second, third, ..] = thread.arguments();
+    let changes = match thread.number() {
+        SYS_open => second as i32 & (O_CREAT | O_TRUNC) != 0,
+        SYS_openat => third as i32 & (O_CREAT | O_TRUNC) != 0,
+        number => ![SYS_mkdir, SYS_mkdirat].contains(&number),
     };
-    path.starts_with(crate::FOLDER)
+    changes && changed_path(thread).is_some_and(|it| it.starts_with(crate::FOLDER))
+}
+
+/// The path that a call may create, open for writing, rename or remove.
+fn changed_path(thread: &Thread) -> Option<PathBuf> {
+    const WRITES: i32 = O_CREAT | O_TRUNC | O_WRONLY | O_RDWR;
+    let [first, second, third, ..] = thread.arguments();
+    match thread.number() {
+        SYS_open if second as i32 & WRITES == 0 => None,
+        SYS_openat if third as i32 & WRITES == 0 => None,
+        SYS_open | SYS_creat | SYS_mkdir | SYS_unlink | SYS_rename => {
+            Some(resolve(thread, AT_FDCWD as u64, first))
+        }
+        SYS_openat | SYS_mkdirat | SYS_unlinkat | SYS_renameat | SYS_renameat2 => {
+            Some(resolve(thread, first, second))
+        }
+        _ => None,
+    }
 }
 
 /// The path in a call's arguments. It does not follow links.

@@ -6,6 +6,7 @@ mod control;
 mod descriptors;
 mod files;
 mod futex;
+mod locks;
 mod machine;
 mod signalfd;
 mod signals;
@@ -162,6 +163,7 @@ impl Tracer<'_> {
             SYS_io_submit => self.submit_io(thread),
             SYS_io_destroy => self.destroy_io(thread),
             SYS_io_getevents => self.await_io(thread),
+            SYS_fcntl if thread.arguments()[1] as i32 == F_SETLKW => self.await_lock(thread),
             SYS_signalfd | SYS_signalfd4 | SYS_fcntl | SYS_rt_sigaction => {
                 signals::note_setup(thread)
             }
