@@ -59,6 +59,12 @@ fn shim(name: &'static str, exit: i32, expected: &'static [&'static str]) -> Cas
     Case { command, client, ..case(name, exit, expected) }
 }
 
+/// A shim in the shell, which starts within the time of a request even on a busy machine.
+fn shell_shim(name: &'static str, script: &str, expected: &'static [&'static str]) -> Case {
+    let client = format!("\n[client.shim]\ncommand = ['sh', '-c', '''{script}''']\n");
+    Case { client, ..shim(name, 2, expected) }
+}
+
 /// Turns a case into a run. If a violation is expected, the run stops at the first stale read.
 fn running(case: Case) -> Case {
     let first = if case.exit == 1 { " --fail-fast=linearizability/stale-read" } else { "" };
@@ -217,9 +223,9 @@ fn talkers() -> Vec<Case> {
 
 fn shims() -> Vec<Case> {
     vec![
-        shim(
+        shell_shim(
             "dies",
-            2,
+            "read x; echo cannot reach the server >&2; exit 1",
             &[
                 "the shim exited during a request (exit status: 1); its stderr: “cannot reach \
                  the server”",
@@ -239,26 +245,26 @@ fn shims() -> Vec<Case> {
                 ],
             )
         },
-        shim(
+        shell_shim(
             "hangs",
-            2,
+            "exec sleep 3600",
             &[
                 "the shim did not respond within 1000 ms",
                 "outcome unknown",
                 "line 5, [client.…]: check the program",
             ],
         ),
-        shim(
-            "floods",
-            2,
+        shell_shim(
+            "floods-after-a-slow-start",
+            "sleep 1.2; exec yes INFO still connecting",
             &[
                 "lines that are not responses (last: “INFO still connecting”)",
                 "line 5, [client.…]: check the program",
             ],
         ),
-        shim(
-            "stderr",
-            2,
+        shell_shim(
+            "stderr-after-a-slow-start",
+            r#"sleep 1.2; while read x; do echo '{"id": 1, "ok": true}' >&2; done"#,
             &[
                 "the shim did not respond within 1000 ms; its stderr: “",
                 "\"ok\": true",

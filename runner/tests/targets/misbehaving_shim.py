@@ -5,7 +5,6 @@
 
 import json
 import sys
-import time
 
 
 def asked(request):
@@ -29,19 +28,13 @@ def asked(request):
 
 
 def main(habit):
-    def say(line, to=sys.stdout):
-        print(line if isinstance(line, str) else json.dumps(line), file=to, flush=True)
+    def say(line):
+        print(line if isinstance(line, str) else json.dumps(line), flush=True)
 
     count = 0
     for line in sys.stdin:
         request, count = json.loads(line), count + 1
         own = request["id"]
-        if habit == "hangs":
-            time.sleep(3600)
-        while habit == "floods":
-            say("INFO still connecting")
-        if habit == "dies":
-            sys.exit("cannot reach the server")
         answer = {"id": own} | asked(request)
         if habit == "dies-sometimes" and count % 5 == 0 and request["op"] == "write":
             sys.exit("lost the connection")
@@ -50,7 +43,7 @@ def main(habit):
         if habit == "out-of-order":
             say({"id": own + 1000, "value": "of another", "ok": True})
             say({"id": own - 1, "value": "of another", "ok": True})
-        say(answer, sys.stderr if habit == "stderr" else sys.stdout)
+        say(answer)
 
 
 if __name__ == "__main__":
