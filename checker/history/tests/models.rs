@@ -132,6 +132,11 @@ fn play(model: ModelKind, operations: usize, seed: u64) -> Events {
 }
 
 fn verdict(events: &Events, model: ModelKind) -> Verdict {
+    checked(events, model).0
+}
+
+/// The verdict, and how many configurations the searches visited.
+fn checked(events: &Events, model: ModelKind) -> (Verdict, u64) {
     let mut text = String::new();
     for (time, (process, kind, f, value)) in events.iter().enumerate() {
         text.push_str(&format!(
@@ -145,7 +150,7 @@ fn verdict(events: &Events, model: ModelKind) -> Verdict {
         check_reader("played", Box::new(Cursor::new(text.into_bytes())), &options)
             .expect("a played history is well formed");
     assert_ne!(analysis.verdict, Verdict::Undecided, "{report:?}");
-    analysis.verdict
+    (analysis.verdict, report.slowest.iter().map(|key| key.configurations).sum())
 }
 
 /// Changes the last suitable result into one that no order can explain.
@@ -185,8 +190,6 @@ fn simulated_histories_pass_unless_a_result_is_changed() {
 #[test]
 fn long_lists_and_queues_are_decided_by_their_own_order() {
     for model in [append::KIND, queue::KIND] {
-        let begun = std::time::Instant::now();
-        assert_eq!(verdict(&play(model, 2000, 1), model), Verdict::Pass);
-        assert!(begun.elapsed() < Duration::from_secs(10), "{}: not linear", model.word());
+        assert_eq!(checked(&play(model, 2000, 1), model), (Verdict::Pass, 0), "{}", model.word());
     }
 }

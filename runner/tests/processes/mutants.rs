@@ -1,5 +1,10 @@
 //! Mutants running as real processes must be detected and correctly explained.
 
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::deterministic;
 use crate::harness::{Bench, one_core};
 
 /// Makes a deposed leader serve reads. It is paused until the writes have ended and the other nodes have
@@ -53,4 +58,25 @@ fn a_mutation_test_finds_a_mutant_in_one_run_and_the_page_links_to_its_report() 
     assert_eq!(row["real"][0]["check"], "answered-after-commit");
     let report = format!("{}/report.html", row["real"][0]["run"].as_str().unwrap());
     assert!(bench.read("../power.html").contains(&report));
+}
+
+/// This mutant needs a race, which about one election in fifteen has. So the test repeats the faults of its targeted run on
+/// the virtual clock, until the first violation.
+#[test]
+fn a_vote_that_a_slow_disk_delays_into_a_later_election_is_found() {
+    let Some(bench) = deterministic::bench() else { return };
+    let mut plan: Value =
+        serde_json::from_str(include_str!("../../plans/stale-vote-counted.json")).unwrap();
+    let fault = |index: u64| {
+        let mut fault = plan["faults"][index as usize % 2].clone();
+        fault["at_ms"] = json!(fault["at_ms"].as_u64().unwrap() + index / 2 * 2_200);
+        fault["id"] = json!(index + 1);
+        fault
+    };
+    plan["faults"] = (0..200).map(fault).collect();
+    (plan["time_ms"], plan["workload"]["rate"]) = (json!(221_000), json!(40));
+    fs::write(bench.path("plan.json"), plan.to_string()).unwrap();
+    let flags = "--deterministic --mutant stale-vote-counted --fail-fast";
+    bench.run_decided(&format!("--plan {} {flags}", bench.path("plan.json").display())).expect(1);
+    assert_eq!(bench.record()["signature"], "vote-once/vote-never-given");
 }

@@ -174,12 +174,12 @@ fn a_status_command_sees_the_emulated_disk_under_power_faults() {
     if !has_python() || !power.contains(r#""lacking":null"#) {
         return eprintln!("skipped: {power}");
     }
-    let keys = "[status.command]\nrun = 'stat -f -c %T {dir}'\nleads = '^fuse'\n";
+    // The file system stays mounted while the node is down, so the command also looks for the node.
+    let run = "['bash', '-c', ': </dev/tcp/{host}/{http} && stat -f -c %T {dir}']";
+    let keys = &format!("[status.command]\nrun = {run}\nleads = '^fuse'\n");
     let line = "run --target t.toml --nodes 1 --time 4s --seed 1 --faults power --rate 100";
-    let outcome = tried(&bench, "mount", "plain", keys, line);
-    // The run starts only if the status command prints the FUSE file system type. It may end
-    // undecided, because this command also succeeds while the node is down.
-    assert!(matches!(outcome.exit, 0 | 3), "{outcome:?}");
+    // The run starts only if the status command prints the FUSE file system type.
+    tried(&bench, "mount", "plain", keys, line).expect(0);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The oracle tries every revision for every write, and replays each watch against that sequence of changes.
 
+use rayon::prelude::*;
+
 use super::*;
 use crate::recording::coordination::KeyChange;
 
@@ -226,11 +228,10 @@ fn records(writes: &[Write], watches: &[Watch], is_healed: bool) -> Vec<Record> 
 
 #[test]
 fn the_verdict_is_that_of_brute_force() {
-    let (mut valid, mut decisive) = (0, BTreeSet::new());
-    for seed in 0..20_000 {
+    let check = |seed: u64| {
         let random = &mut Random::new(seed);
-        let (writes, is_healed) = (writes(random), seed % 4 == 0);
-        let watches = [(); 2].map(|()| watch(random, &writes, seed % 3 == 0));
+        let (writes, is_healed) = (writes(random), seed.is_multiple_of(4));
+        let watches = [(); 2].map(|()| watch(random, &writes, seed.is_multiple_of(3)));
         let records = records(&writes, &watches, is_healed);
         let (found, is_valid) = (
             anomalies(&records, &Circumstances::default()),
@@ -247,9 +248,11 @@ fn the_verdict_is_that_of_brute_force() {
             "seed {seed}: {found:?}\n{}",
             shown(&records)
         );
-        valid += u32::from(is_valid);
-        decisive.extend(found.first().filter(|_| found.len() == 1).cloned());
-    }
+        (u32::from(is_valid), found.first().filter(|_| found.len() == 1).cloned())
+    };
+    let results: Vec<_> = (0..20_000).into_par_iter().map(check).collect();
+    let valid: u32 = results.iter().map(|it| it.0).sum();
+    let decisive = BTreeSet::from_iter(results.into_iter().filter_map(|it| it.1));
     assert!((4_000..16_000).contains(&valid), "{valid}");
     assert_eq!(decisive.len(), 13, "each anomaly must decide some verdict alone: {decisive:?}");
 }
