@@ -73,18 +73,7 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
         sentences.extend(answered_by(&statistics.nodes, clock, operation, span));
     } else if let Some(until_ns) = finding.until_ns.filter(|_| OUTAGES.contains(&&*finding.anomaly))
     {
-        let leaders =
-            leaders_during(&statistics.nodes, (at_ns, until_ns)).into_iter().take(LEADERS_MAX);
-        let leaders: Vec<String> = leaders
-            .map(|(node, span)| {
-                format!("{} at {}", led(node, &span), clock.period((span.start_ns, span.end_ns)))
-            })
-            .collect();
-        let leaders = if leaders.is_empty() {
-            "no running node was seen to lead".to_owned()
-        } else {
-            listed(&leaders)
-        };
+        let leaders = who_led(&statistics.nodes, clock, (at_ns, until_ns));
         // A target without a status never shows a leader.
         if statistics.nodes.iter().flat_map(|it| &it.spans).any(leads) {
             sentences.push(format!(
@@ -181,6 +170,26 @@ pub(crate) fn leaders_during(
         .collect();
     led.sort_by_key(|(_, it)| std::cmp::Reverse(it.end_ns - it.start_ns));
     led
+}
+
+/// Says which nodes led during an outage. Only the longest leaderships get their times.
+fn who_led(nodes: &[NodeRoles], clock: Clock, (from_ns, to_ns): (u64, u64)) -> String {
+    let mut longest = leaders_during(nodes, (from_ns, to_ns));
+    let shorter = longest.split_off(longest.len().min(LEADERS_MAX));
+    // A leader that the outage began or ended with did not lead in it.
+    let is_inside = |it: &Span| leads(it) && from_ns < it.start_ns && it.end_ns < to_ns;
+    let is_among =
+        |list: &[(&str, Span)], node: &NodeRoles| list.iter().any(|it| it.0 == node.node);
+    let others = nodes.iter().filter(|it| is_among(&shorter, it) || it.spans.iter().any(is_inside));
+    let others =
+        Vec::from_iter(others.filter(|it| !is_among(&longest, it)).map(|it| it.node.clone()));
+    let with_time = |(node, span): &(&str, Span)| {
+        format!("{} at {}", led(node, span), clock.period((span.start_ns, span.end_ns)))
+    };
+    let mut parts = Vec::from_iter(longest.iter().map(with_time));
+    let how = if parts.is_empty() { "only briefly" } else { "for less time" };
+    parts.extend((!others.is_empty()).then(|| format!("{} led {how}", listed(&others))));
+    if parts.is_empty() { "no running node was seen to lead".to_owned() } else { listed(&parts) }
 }
 
 /// Lists the last faults that hit a node.
@@ -459,6 +468,20 @@ mod tests {
         assert_eq!(
             (described("Nothing."), described("Active at its start: fault 1 (pause: n3).")),
             (1, 0)
+        );
+    }
+
+    #[test]
+    fn brief_leaders_of_an_outage_are_named() {
+        let said = |nodes: &[NodeRoles]| who_led(nodes, Clock(0), (10 * S, 100 * S));
+        assert_eq!(said(&[roles("n1", 1, 0, 11)]), "no running node was seen to lead");
+        assert_eq!(
+            said(&[roles("n1", 2, 20, 21), roles("n2", 3, 30, 31)]),
+            "n1 and n2 led only briefly"
+        );
+        assert!(
+            said(&[roles("n1", 2, 20, 60), roles("n2", 3, 70, 71)])
+                .ends_with("n2 led for less time")
         );
     }
 
