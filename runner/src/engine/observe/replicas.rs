@@ -137,8 +137,9 @@ impl Replicas {
         }
         let is_equal = self.keys.values().all(are_equal);
         self.record_differences(history);
-        let index =
-            |status: &NodeStatus| if status.applied > 0 { status.applied } else { status.commit };
+        // If other nodes have an applied index, 0 means that a node has applied nothing.
+        let has_applied = statuses.values().any(|it| it.applied > 0);
+        let index = |status: &NodeStatus| if has_applied { status.applied } else { status.commit };
         let highest = statuses.values().map(index).max().unwrap_or(0);
         for (node, status) in statuses.iter_mut().filter(|(node, _)| self.nodes.contains(node)) {
             let mut hasher = DefaultHasher::new();
@@ -206,6 +207,19 @@ mod tests {
         let (hashes, history) = compared(1, &[1, 2, 3], Duration::from_secs(600)).await;
         assert!(hashes.iter().all(|hash| hash.is_some() && *hash == hashes[0]), "{hashes:?}");
         assert!(history.is_empty());
+    }
+
+    #[tokio::test]
+    async fn the_commit_index_replaces_the_applied_index_only_if_no_node_has_one() {
+        for (applied, expected) in [(0, [9, 9]), (8, [8, 0])] {
+            let status = |applied| NodeStatus { commit: 9, applied, ..NodeStatus::default() };
+            let mut statuses = BTreeMap::from([(1, status(applied)), (2, status(0))]);
+            let (reader, keys) = (Lagging(u32::MAX.into()), ["k2".to_owned()]);
+            Replicas::read(&reader, &[1, 2], &keys, Duration::ZERO)
+                .await
+                .record(&mut statuses, &mut Vec::new());
+            assert_eq!([statuses[&1].applied, statuses[&2].applied], expected);
+        }
     }
 
     #[tokio::test]
