@@ -485,7 +485,7 @@ fn check_all(
     };
     let promises = observed.bounds.unwrap_or_default();
     let mut raft = RaftChecks::new(&promises, timeline.starvation, observed.history.is_some());
-    let note = |event: &ReadEvent| event.iter().for_each(|it| observed.last_indexes.observe(&it.1));
+    let note = |event: &ReadEvent| event.iter().for_each(|it| observed.poll_details.observe(&it.1));
     raft.events(context, events.inspect(note))?;
     let history = observed.history();
     // Without terms, two leaders in successive polls are an ordinary election.

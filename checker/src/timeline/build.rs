@@ -51,6 +51,7 @@ impl Timeline {
                 _ => {}
             }
         }
+        state.never_voters = never_voters(nodes, &changes);
         timeline.wipes.retain(|(nodes, _)| !nodes.is_empty());
         // The sort is stable, so a fault of no length begins before it ends.
         changes.sort_by_key(|(at_ns, _)| *at_ns);
@@ -87,6 +88,19 @@ fn changes<'a>(sources: &Sources<'a>, faults: &'a [TimedFault]) -> Vec<(u64, Cha
     let traced = sources.memberships.iter();
     changes.extend(traced.map(|(at_ns, node, members)| (*at_ns, Change::Traced(*node, members))));
     changes
+}
+
+/// The nodes that no leader listed as voters, that never led, and whose membership no fault changed.
+fn never_voters(nodes: NodeSet, changes: &[(u64, Change<'_>)]) -> NodeSet {
+    if !changes.iter().any(|(_, it)| matches!(it, Change::Voters(_))) {
+        return NodeSet::EMPTY;
+    }
+    let may_vote = changes.iter().map(|(_, change)| match change {
+        Change::Voters(own) | Change::Leads(own, _) => *own,
+        Change::FaultBegins(fault) => fault.footprint.as_ref().map_or(nodes, |it| it.changing),
+        _ => NodeSet::EMPTY,
+    });
+    nodes - may_vote.collect()
 }
 
 /// `traced` has the latest membership in each node's trace.

@@ -34,6 +34,7 @@ pub struct Reported {
     term: bool,
     leader: bool,
     commit: bool,
+    applied: bool,
     stored: bool,
 }
 
@@ -46,6 +47,7 @@ impl Reported {
             // A leader names itself even if the target has no such field.
             leader: self.leader || standing.leader.is_some_and(|it| it != standing.node),
             commit: self.commit || standing.commit > 0,
+            applied: self.applied || standing.applied > 0,
             stored: self.stored || standing.stored > 0,
         }
     }
@@ -54,7 +56,7 @@ impl Reported {
 /// How far a member must have come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Goal {
-    /// It must know that this index is committed. Some leaders send their commit index only together
+    /// It must know that this index is committed, and have applied it. Some leaders send their commit index only together
     /// with entries, so there must have been a write since.
     pub commit: u64,
     /// It must have this entry, if it reports its last index.
@@ -88,6 +90,15 @@ pub enum Lag {
         /// The goal.
         wanted: u64,
     },
+    /// It has not applied entries that it knows to be committed.
+    Applied {
+        /// Its applied index.
+        has: u64,
+        /// The goal.
+        wanted: u64,
+    },
+    /// It was a voter, and the leader no longer lists it as one.
+    Demoted,
     /// It is in another term than the leader, or does not know the leader.
     NotFollowing,
 }
@@ -108,6 +119,8 @@ impl Lag {
             Some(Lag::Commit { has: own.commit, wanted: commit })
         } else if reported.stored && own.position() < stored {
             Some(Lag::Log { has: own.position(), wanted: stored })
+        } else if reported.applied && own.applied < commit.min(leader.applied) {
+            Some(Lag::Applied { has: own.applied, wanted: commit.min(leader.applied) })
         } else {
             let is_astray = reported.term && leader.term > 0 && own.term != leader.term
                 || reported.leader && own.node != leader.node && own.leader != Some(leader.node);
@@ -115,9 +128,9 @@ impl Lag {
         }
     }
 
-    /// Whether the node lacks entries, or does not know that they are committed.
+    /// Whether the node lacks entries, does not know that they are committed, or has not applied them.
     pub fn is_behind(self) -> bool {
-        matches!(self, Lag::Commit { .. } | Lag::Log { .. })
+        matches!(self, Lag::Commit { .. } | Lag::Log { .. } | Lag::Applied { .. })
     }
 
     /// Completes a sentence that begins with the node's name.
@@ -128,6 +141,10 @@ impl Lag {
             Lag::Log { has, wanted } => {
                 format!("had only {has} of the {wanted} entries of a majority")
             }
+            Lag::Applied { has, wanted } => {
+                format!("had applied only {has} of {wanted} committed entries")
+            }
+            Lag::Demoted => "was no longer a voter".to_owned(),
             Lag::NotFollowing => "did not follow the leader".to_owned(),
         }
     }

@@ -27,6 +27,8 @@ pub struct ClusterState {
     pub stopped: NodeSet,
     /// The nodes that the leader does not list as voters.
     pub non_voters: NodeSet,
+    /// The nodes that are voters at no time of the run, such as permanent learners.
+    pub never_voters: NodeSet,
     /// The nodes that report being leader.
     pub leaders: NodeSet,
     /// The faults that have begun and are not healed.
@@ -148,8 +150,8 @@ impl ClusterState {
     /// Whether these nodes are a majority in every configuration that may be in force.
     pub fn is_quorum(&self, nodes: NodeSet) -> bool {
         match &self.traced_voters[..] {
-            // A node that may be a voter makes the majority larger, so all nodes count.
-            [] => nodes.is_majority_of(self.nodes),
+            // A node that may be a voter makes the majority larger, so it counts.
+            [] => nodes.is_majority_of(self.nodes - self.never_voters),
             traced => traced.iter().all(|voters| nodes.is_majority_of(*voters)),
         }
     }
@@ -167,6 +169,11 @@ impl ClusterState {
             true => self.nodes,
             false => self.non_voters | self.changing(),
         }
+    }
+
+    /// The nodes that are voters at some time of the run, but not now.
+    pub(crate) fn demoted(&self) -> NodeSet {
+        self.non_voters - self.never_voters
     }
 
     /// The nodes whose removal is committed, and that the runner has not begun to add again.

@@ -147,6 +147,21 @@ fn failpoint() -> (Scope, Footprint) {
 }
 
 #[test]
+fn a_node_that_never_votes_does_not_count_towards_the_size_of_the_cluster() {
+    let is_excused = |lists: &[&[u64]]| {
+        let listed =
+            |(second, nodes)| at(second, ClusterFact::Voters { nodes: set(nodes) }.event());
+        let events = Vec::from_iter((1..).zip(lists.iter().copied()).map(listed));
+        let paused = Footprint { paused: set(&[1]), ..Footprint::default() };
+        let timeline = timeline((Scope::ProcessPaused, paused), Some(20), &events, &[]);
+        timeline.state_at(15 * S).duty().is_err()
+    };
+    assert!(!is_excused(&[&[2]]));
+    // An earlier configuration may still be in force on some node.
+    assert!(is_excused(&[&[1, 2], &[2]]));
+}
+
+#[test]
 fn a_fault_that_could_not_be_healed_ends_with_its_process_or_with_the_final_healing() {
     let given_up = nemesis(12, "heal", json!({ "fault": 1 }));
     let recovery = nemesis(30, "phase", json!({ "name": "recovery" }));

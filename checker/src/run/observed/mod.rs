@@ -11,11 +11,11 @@ mod ending;
 mod final_reads;
 mod final_state;
 mod interception;
-mod last_indexes;
 mod leader_changes;
 mod liveness;
 mod minority;
 mod outside;
+mod poll_details;
 mod processes;
 mod recovery;
 pub(crate) mod scenario;
@@ -50,10 +50,10 @@ use crate::timeline::{Sources, Timeline};
 pub use ending::HOST_LOST;
 pub(crate) use ending::{CUT_OFF, Ending, has_found};
 use final_reads::FinalReads;
-use last_indexes::LastIndexes;
 pub use liveness::UNSTABLE_LEADER_CHANGES;
 pub(crate) use liveness::required_progress;
 pub(crate) use minority::review_quorum;
+use poll_details::PollDetails;
 pub(crate) use processes::link_consequences;
 pub(crate) use strength::RunRequirements;
 use strength::required_faults::RequiredFaults;
@@ -97,7 +97,7 @@ pub(crate) struct Observed {
     pub(crate) traced: u32,
     /// The node states reconstructed from the traces.
     pub(crate) nodes: Nodes,
-    pub(crate) last_indexes: LastIndexes,
+    pub(crate) poll_details: PollDetails,
     /// Built from the other fields when it is first needed.
     pub(crate) timeline: OnceLock<Timeline>,
 }

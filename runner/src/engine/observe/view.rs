@@ -47,6 +47,8 @@ pub(crate) struct ClusterView {
     pub(crate) reported: BTreeMap<u32, Reported>,
     /// The latest voters that a leader has reported as committed, and that leader's term.
     pub(crate) voters: (u64, NodeSet),
+    /// The nodes that were among those voters earlier, but are not now.
+    pub(crate) demoted: NodeSet,
 }
 
 impl ClusterView {
@@ -61,6 +63,7 @@ impl ClusterView {
             return None;
         }
         let (_, before) = std::mem::replace(&mut self.voters, (status.term, nodes));
+        self.demoted = (self.demoted | before) - nodes;
         (before != nodes).then_some(ClusterFact::Voters { nodes })
     }
 

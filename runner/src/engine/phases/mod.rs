@@ -10,7 +10,7 @@ mod extension;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use whitewater_checker::internal::timeline::Goal;
+use whitewater_checker::internal::timeline::{Goal, Lag};
 use whitewater_checker::internal::{MILLISECOND, UNSTABLE_LEADER_CHANGES};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::run::strength::PhaseMinimum;
@@ -629,13 +629,16 @@ impl<'a> Phases<'a> {
         Some(self.sweep(changes, Awaited::Changes, now_ns, shared))
     }
 
-    /// Describes each member that is behind. The verdict is left to the `liveness` check.
+    /// Describes each member that is behind or has lost its vote. The verdict is left to the `liveness` check.
     fn laggards(&mut self, input: &PhaseInput) -> Vec<String> {
         let stored = *self.stored.get_or_insert_with(|| input.view.progress(input.now_ns).stored);
         let goal = Goal { commit: self.committed.unwrap_or(0), stored };
         let lagging = input.view.lagging(&input.nodes, goal, input.now_ns).into_iter();
+        // Some servers demote a silent node, and promote it again once it has been stable for a while.
+        let demoted = input.nodes.iter().filter(|it| input.view.demoted.contains(**it));
         lagging
             .filter(|it| it.1.is_behind())
+            .chain(demoted.map(|it| (*it, Lag::Demoted)))
             .map(|(node, lag)| format!("n{node} {}", lag.words()))
             .collect()
     }

@@ -450,7 +450,7 @@ fn exposing_run(mutant: Mutant) -> (u64, u64) {
         Mutant::LeadsOn | Mutant::PurgeBeforeDurable => (2, 10_000),
         Mutant::NoLogCheck => (4, 10_000),
         Mutant::NoPrevCheck => (9, 10_000),
-        Mutant::SnapshotOldMembers => (2, 30_000),
+        Mutant::SnapshotOldMembers => (6, 30_000),
         _ => (1, 10_000),
     }
 }
@@ -560,7 +560,7 @@ fn reports_contain_no_debug_output_and_list_faults_in_time_order() {
 enum WrongDetection {
     #[error(
         "{mutant} was missed; find a seed for `exposing_run` with \
-         `whitewater sim --nodes 5 --time {time_ms}ms --mutant {mutant}`"
+         `whitewater sim --nodes 5 --time {time_ms}ms --rate 200 --faults kill,partition,pause --mutant {mutant}`"
     )]
     Missed { mutant: &'static str, time_ms: u64 },
     #[error("{mutant}: no small plan exposes it")]

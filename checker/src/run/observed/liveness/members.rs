@@ -1,8 +1,9 @@
 //! Every member must work, not only a majority: it catches up even if no client writes, and follows
 //! the leader at the end of the run.
 //!
-//! Many leaders only resend entries when they have a new one, which a steady load hides. So the
-//! times without clients are examined, and only a node that does not move at all is a violation.
+//! Many leaders only resend entries when they have a new one, which a steady load hides. So a node
+//! that does not move at all while the clients are stopped is a violation. Under load it may be
+//! receiving one snapshot after another, so that is undecided.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,7 @@ use crate::timeline::member::{Goal, Lag, Reported, Standing, reached_by_majority
 /// A member must have been seen working within this time before the end. A single poll could fall
 /// into an election.
 const ENDING_NS: u64 = 3_000_000_000;
+const NO_CATCH_UP: &str = "no-catch-up";
 
 /// A status poll, reduced to what it says about its node as a member.
 #[derive(Clone, Copy)]
@@ -32,6 +34,15 @@ struct Sighting {
     time_ns: u64,
     leads: bool,
     standing: Standing,
+}
+
+/// A period in which a healthy node stayed at one index, behind a healthy leader and a majority.
+#[derive(Clone, Copy)]
+struct Stay {
+    node: NodeId,
+    span: Span,
+    lag: Lag,
+    leader: NodeId,
 }
 
 /// What the polls of a run say about its members.
@@ -47,13 +58,21 @@ pub(super) struct Members<'a> {
 impl<'a> Members<'a> {
     pub(super) fn new(observed: &'a Observed, history: &'a History) -> Members<'a> {
         let polls = observed.status.iter().flatten();
-        let sightings =
-            Vec::from_iter(polls.filter_map(|(line, it)| sighting(observed, *line, it)));
-        let mut reported = BTreeMap::<NodeId, Reported>::new();
-        for Sighting { standing, .. } in &sightings {
-            let own = reported.entry(standing.node).or_default();
-            *own = own.with(standing);
+        let mut sightings = Vec::<Sighting>::new();
+        let (mut reported, mut applied) = (BTreeMap::<NodeId, Reported>::new(), BTreeMap::new());
+        for (line, poll) in polls {
+            let Some(mut now) = sighting(observed, *line, poll) else { continue };
+            let Standing { node, .. } = now.standing;
+            // A final poll has the index of the state hash instead.
+            if poll.is_final {
+                now.standing.applied = applied.get(&node).copied().unwrap_or(0);
+            }
+            applied.insert(node, now.standing.applied);
+            let own = reported.entry(node).or_default();
+            *own = own.with(&now.standing);
+            sightings.push(now);
         }
+        sightings.sort_by_key(|it| it.time_ns);
         Members {
             observed,
             history,
@@ -66,38 +85,61 @@ impl<'a> Members<'a> {
     /// The violations, and the findings that stalls of the host may explain. The clients were
     /// stopped during `idle`.
     pub(super) fn stuck(&self, idle: &[Span], bound_ns: u64) -> [Vec<Finding>; 2] {
-        let timeline = self.observed.timeline();
         let [mut broken, mut late] = [Vec::new(), Vec::new()];
-        for span in idle.iter().filter(|it| it.1 - it.0 > bound_ns) {
-            let announced = self.announced_commit(span.0);
-            for node in self.reported.keys() {
-                let mut own = timeline.undisturbed(NodeSet::of(*node), *span);
-                own.retain(|it| it.1 - it.0 > bound_ns);
-                let stays =
-                    own.into_iter().filter_map(|it| self.longest_stay(*node, it, announced));
-                for (stay, lag, leader) in stays.filter(|(it, ..)| it.1 - it.0 > bound_ns) {
-                    // Released signatures name `final-state` for such a node, so it is not repeated.
-                    if self.reported_stuck.contains(*node)
-                        && !matches!(lag, Lag::Commit { has: 1.., .. })
-                    {
-                        continue;
-                    }
-                    let finding = no_catch_up(*node, (stay, bound_ns), lag, leader);
-                    match timeline.starvation.excuse(stay, bound_ns) {
-                        None => broken.push(finding),
-                        Some(stalls) => late.push(unproven(finding, &stalls)),
-                    }
-                }
+        for stay in self.stays(idle, bound_ns) {
+            // Released signatures name `final-state` for such a node, so it is not repeated.
+            if self.reported_stuck.contains(stay.node)
+                && !matches!(stay.lag, Lag::Commit { has: 1.., .. })
+            {
+                continue;
+            }
+            let finding = no_catch_up(&stay, bound_ns);
+            match self.observed.timeline().starvation.excuse(stay.span, bound_ns) {
+                None => broken.push(finding),
+                Some(stalls) => late.push(unproven(finding, &stalls)),
             }
         }
         [broken, late]
     }
 
+    /// A finding for each time that a follower stood still during `writing`, unless one of `reported` names it.
+    pub(super) fn left_behind(
+        &self,
+        writing: &[Span],
+        bound_ns: u64,
+        reported: &[Finding],
+    ) -> Vec<Finding> {
+        let is_new = |stay: &Stay| {
+            let is_same = |it: &Finding| it.anomaly == NO_CATCH_UP && it.nodes == [name(stay.node)];
+            !self.reported_stuck.contains(stay.node) && !reported.iter().any(is_same)
+        };
+        let is_long =
+            |it: &Stay| self.observed.timeline().starvation.counted_ns(it.span) > bound_ns;
+        let stays = self.stays(writing, bound_ns).into_iter().filter(is_long).filter(is_new);
+        stays.map(|it| left_behind(&it)).collect()
+    }
+
+    /// The stays within these spans that are longer than the bound.
+    fn stays(&self, spans: &[Span], bound_ns: u64) -> Vec<Stay> {
+        let is_long = |span: &Span| span.1 - span.0 > bound_ns;
+        let mut found = Vec::new();
+        for span in spans.iter().copied().filter(is_long) {
+            let announced = self.announced_commit(span.1);
+            for node in self.reported.keys() {
+                let own = self.observed.timeline().undisturbed(NodeSet::of(*node), span);
+                let own = own.into_iter().filter(is_long);
+                found.extend(own.filter_map(|it| self.longest_stay(*node, it, announced)));
+            }
+        }
+        found.retain(|it| is_long(&it.span));
+        found
+    }
+
     /// The commit index from before the last write. Some leaders send their commit index only
     /// together with entries, so a follower that has every entry need not know a later one.
-    fn announced_commit(&self, idle_ns: u64) -> u64 {
+    fn announced_commit(&self, before_ns: u64) -> u64 {
         let writes = writes(self.history.operations.iter()).filter(|it| it.outcome == Outcome::Ok);
-        let last_ns = writes.map(|it| it.invoked_at_ns).filter(|it| *it < idle_ns).max();
+        let last_ns = writes.map(|it| it.invoked_at_ns).filter(|it| *it < before_ns).max();
         self.highest_commit(last_ns.unwrap_or(0))
     }
 
@@ -105,16 +147,10 @@ impl<'a> Members<'a> {
         self.during((0, before_ns)).map(|it| it.standing.commit).max().unwrap_or(0)
     }
 
-    /// The longest time in `span` for which a node stayed at one index, behind a healthy leader and
-    /// a majority. Also returns how far behind it was, and that leader.
-    fn longest_stay(
-        &self,
-        node: NodeId,
-        span: Span,
-        announced: u64,
-    ) -> Option<(Span, Lag, NodeId)> {
+    /// A node's longest stay within `span`.
+    fn longest_stay(&self, node: NodeId, span: Span, announced: u64) -> Option<Stay> {
         let mut latest = BTreeMap::new();
-        let (mut first, mut longest) = (None::<&Sighting>, None::<(Span, Lag, NodeId)>);
+        let (mut first, mut longest) = (None::<&Sighting>, None::<Stay>);
         for now in self.during(span) {
             latest.insert(now.standing.node, now);
             if now.standing.node != node {
@@ -130,12 +166,14 @@ impl<'a> Members<'a> {
                 stored: reached_by_majority(all().map(|it| it.position())),
             };
             let lag = leader.and_then(|it| self.lag(now, it, goal)).filter(|it| it.is_behind());
-            let place = |it: &Sighting| (it.standing.commit, it.standing.position());
+            let place =
+                |it: &Sighting| (it.standing.commit, it.standing.applied, it.standing.position());
             first = lag.map(|_| first.filter(|it| place(it) == place(now)).unwrap_or(now));
             if let (Some(first), Some(lag), Some(leader)) = (first, lag, leader)
-                && longest.is_none_or(|(it, ..)| it.1 - it.0 < now.time_ns - first.time_ns)
+                && longest.is_none_or(|it| it.span.1 - it.span.0 < now.time_ns - first.time_ns)
             {
-                longest = Some(((first.time_ns, now.time_ns), lag, leader.standing.node));
+                let (span, leader) = ((first.time_ns, now.time_ns), leader.standing.node);
+                longest = Some(Stay { node, span, lag, leader });
             }
         }
         longest
@@ -153,7 +191,11 @@ impl<'a> Members<'a> {
         };
         // Without any leader the cluster as a whole is down, which other checks report.
         let Some(leader) = leader_among(self.during(window)) else { return Vec::new() };
+        let demoted = self.observed.timeline().state_at(u64::MAX).demoted();
         let finding = |node: NodeId| {
+            if demoted.contains(node) {
+                return Some(not_working(node, Lag::Demoted, window, [leader].into_iter()));
+            }
             let (mut last, mut leader_then) = (None, leader);
             for now in self.during(window) {
                 leader_then = if now.leads { now } else { leader_then };
@@ -184,7 +226,8 @@ impl<'a> Members<'a> {
     }
 
     fn during(&self, (from_ns, to_ns): Span) -> impl Iterator<Item = &Sighting> {
-        self.sightings.iter().filter(move |it| (from_ns..to_ns).contains(&it.time_ns))
+        let first = self.sightings.partition_point(|it| it.time_ns < from_ns);
+        self.sightings[first..].iter().take_while(move |it| it.time_ns < to_ns)
     }
 }
 
@@ -198,9 +241,8 @@ fn sighting(observed: &Observed, line: u32, poll: &StatusPoll) -> Option<Sightin
             term: if is_logged { 0 } else { poll.term },
             leader: poll.leader.as_deref().and_then(number),
             commit: poll.commit,
-            // A final poll has the index of the state hash instead.
-            applied: if poll.is_final { 0 } else { poll.applied },
-            stored: observed.last_indexes.at(node, poll.time_ns),
+            applied: poll.applied,
+            stored: observed.poll_details.at(node, poll.time_ns).last_index,
         },
         // The indexes of different Raft groups cannot be compared.
         false => Standing { node, ..Standing::default() },
@@ -213,7 +255,35 @@ fn leader_among<'a>(sightings: impl Iterator<Item = &'a Sighting>) -> Option<&'a
     sightings.filter(|it| it.leads).max_by_key(|it| (it.standing.term, it.time_ns))
 }
 
-fn no_catch_up(node: NodeId, (stay, bound_ns): (Span, u64), lag: Lag, leader: NodeId) -> Finding {
+impl Stay {
+    fn finding(&self, anomaly: &str, headline: &str, explanation: String) -> Finding {
+        Finding {
+            at_ns: Some(self.span.0),
+            until_ns: Some(self.span.1),
+            nodes: vec![name(self.node)],
+            ..Finding::new(anomaly, headline, explanation)
+        }
+    }
+}
+
+fn left_behind(stay: &Stay) -> Finding {
+    let Stay { node, span, lag, leader } = stay;
+    let explanation = format!(
+        "n{node} {}, and did not advance for {}. It was connected to the leader n{leader}, and no fault \
+         affected either of them. Check its log. If it was only receiving snapshots, lower `--rate` or \
+         raise `[times] liveness`.",
+        lag.words(),
+        seconds(span.1 - span.0),
+    );
+    stay.finding(
+        "left-behind",
+        "A follower stood still while the clients were writing.",
+        explanation,
+    )
+}
+
+fn no_catch_up(stay: &Stay, bound_ns: u64) -> Finding {
+    let Stay { node, lag, leader, .. } = stay;
     let explanation = format!(
         "n{node} {}, and did not advance for more than {}. It was connected to the leader n{leader}, no \
          fault affected either of them, and the clients were stopped. If a catch-up may take that long \
@@ -222,12 +292,7 @@ fn no_catch_up(node: NodeId, (stay, bound_ns): (Span, u64), lag: Lag, leader: No
         seconds(bound_ns),
     );
     let headline = "A follower did not catch up while the cluster was idle.";
-    Finding {
-        at_ns: Some(stay.0),
-        until_ns: Some(stay.1),
-        nodes: vec![name(node)],
-        ..Finding::new("no-catch-up", headline, explanation)
-    }
+    stay.finding(NO_CATCH_UP, headline, explanation)
 }
 
 fn not_working<'a>(

@@ -118,11 +118,16 @@ fn of_clients(
     }
     idle.extend(wait_before_final_operations(history));
     let [stuck, maybe_stuck] = members.stuck(&idle, service_ms * MILLISECOND);
+    let without_writes = observed.timeline().load_spans(&[STOPPED, READ_ONLY]);
+    let writing = without([client_span(history)], &without_writes);
+    let reported = [&stuck[..], &maybe_stuck].concat();
+    let behind = members.left_behind(&writing, service_ms * MILLISECOND, &reported);
     let broken = [all.broken, writes.broken, stuck].concat();
     // A run that never got to its faults has no other explanation.
     let is_stuck_at_start = began_ns(history, "faults").is_none();
     let unstable = is_stuck_at_start.then(|| elections::unstable(observed, (0, u64::MAX)));
-    let late = [Vec::from_iter(unstable.flatten()), all.late, writes.late, maybe_stuck].concat();
+    let late =
+        [Vec::from_iter(unstable.flatten()), all.late, writes.late, maybe_stuck, behind].concat();
     match (broken.len() as u64, late.len() as u64) {
         (0, 0) => {
             return healed_too_soon(observed, history, service_ms)

@@ -14,6 +14,7 @@ use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use crate::recording::stored_fault::StoredFault;
 use crate::recording::target::TargetOutline;
+use crate::run::observed::poll_details::Details;
 use crate::run::observed::written::{
     S, add_fact, add_fault, clients, cut_off, fault, five, process,
 };
@@ -405,7 +406,9 @@ fn an_idle_follower_must_not_stay_behind_a_majority() {
     let found = |commits: fn(u64) -> [u64; 3], faults: &[FaultRecord]| {
         let poll = |at_s: u64, node: usize| {
             let role = if node == 0 { "leader" } else { "follower" };
-            let line = serde_json::json!({"node": format!("n{}", node + 1), "time_ns": at_s * S, "role": role, "term": 1, "commit": commits(at_s)[node], "applied": 0});
+            // The nodes are level until shortly before the clients stop.
+            let commit = commits(at_s)[node].min(if at_s < 8 { 1 } else { u64::MAX });
+            let line = serde_json::json!({"node": format!("n{}", node + 1), "time_ns": at_s * S, "role": role, "term": 1, "commit": commit, "applied": 0});
             (0, serde_json::from_value(line).unwrap())
         };
         let status =
@@ -562,24 +565,67 @@ fn a_server_whose_writes_were_abandoned_may_only_be_slow() {
     assert_eq!(state(false, Some(((17, 19), "write 8 ok")), 2), CheckState::Broken);
 }
 
+/// A run with these polls, whose clients write in each second until its final phase.
+fn written(status: Vec<(u32, StatusPoll)>) -> Observed {
+    let mut events = Events::default();
+    for (at_s, phase) in [(0, "warm-up"), (28, "recovery"), (30, "final"), (31, "quiesce")] {
+        events.phase(at_s * S, phase);
+    }
+    (0..30)
+        .for_each(|at_s| events.operation((at_s * S, at_s * S + 1), &format!("write {at_s} ok")));
+    Observed {
+        history: Some(events.source()),
+        status: Some(status),
+        ..observed((0, 0), &Nodes::default(), PROMISES)
+    }
+}
+
+#[test]
+fn a_follower_must_not_stand_still_under_load() {
+    let frozen = |until_s: u64| {
+        let is_frozen = |second, node| node == 3 && (5..until_s).contains(&second);
+        let poll = |second, node, it| {
+            Some(if is_frozen(second, node) { StatusPoll { commit: 5, ..it } } else { it })
+        };
+        anomalies(&written(polls(poll)))
+    };
+    assert_eq!(frozen(25), (CheckState::Undecided, "left-behind".into()));
+    assert_eq!(frozen(9), (CheckState::Holds, String::new()));
+}
+
+#[test]
+fn a_follower_must_apply_what_it_has_committed() {
+    let applying = |limit: u64| {
+        anomalies(&written(polls(|second, node, it| {
+            let limit = if node == 3 && second > 25 { limit } else { u64::MAX };
+            Some(StatusPoll { applied: if it.is_final { 0 } else { it.commit.min(limit) }, ..it })
+        })))
+    };
+    assert_eq!(applying(0), (CheckState::Undecided, "member-not-working".into()));
+    assert_eq!(applying(26), (CheckState::Holds, String::new()));
+}
+
+#[test]
+fn a_voter_must_not_end_the_run_without_its_vote() {
+    let listed = |lists: [u64; 3]| {
+        let mut observed = written(polls(|_, _, it| Some(it)));
+        for (second, last) in (1..).zip(lists) {
+            add_fact(&mut observed, second, &ClusterFact::Voters { nodes: (1..=last).collect() });
+        }
+        anomalies(&observed).1
+    };
+    assert_eq!([[5, 4, 4], [5, 4, 5], [4, 4, 4]].map(listed), ["member-not-working", "", ""]);
+}
+
 #[test]
 fn every_node_must_end_the_run_as_a_working_member() {
     let found = |change: fn(StatusPoll) -> Option<StatusPoll>, last_index: u64| {
-        let mut events = Events::default();
-        for (at_s, phase) in [(0, "warm-up"), (28, "recovery"), (30, "final"), (31, "quiesce")] {
-            events.phase(at_s * S, phase);
-        }
-        (0..30).for_each(|at_s| events.operation((at_s * S, at_s * S + 1), "read null ok"));
-        let status =
-            polls(|second, node, it| if node == 3 && second >= 20 { change(it) } else { Some(it) });
-        let mut observed = Observed {
-            history: Some(events.source()),
-            status: Some(status),
-            ..observed((0, 0), &Nodes::default(), PROMISES)
-        };
-        observed.last_indexes.add(3, 0, last_index);
-        for node in [1, 2, 4] {
-            observed.last_indexes.add(node, 0, 27);
+        let mut observed =
+            written(polls(
+                |second, node, it| if node == 3 && second >= 27 { change(it) } else { Some(it) },
+            ));
+        for (node, last_index) in [(1, 27), (2, 27), (3, last_index), (4, 27)] {
+            observed.poll_details.add(node, 27 * S, Details { last_index, ..Details::default() });
         }
         let check = liveness(&observed);
         check

@@ -4,6 +4,10 @@
 //! between its last poll in an earlier term and its first as leader, and the timeline says whom it
 //! could reach then. Without a polled term, the votes may be older. A run without clients, which has
 //! no other way to see this bug, is then undecided.
+//!
+//! All of this assumes that a status is current. If one is known not to be, the votes may be older too.
+
+mod status_age;
 
 use std::collections::BTreeMap;
 
@@ -23,6 +27,8 @@ use crate::timeline::state::ClusterState;
 /// A removed node may win an election if it does not know that its removal is committed. It learns
 /// that with its first commit, and must then step down (Raft thesis, section 4.2.2).
 const STEPS_DOWN_WITHIN_NS: u64 = 3_000_000_000;
+const SUSPECTED: &str = "minority-suspected";
+const SUSPECTED_HEADLINE: &str = "A node seems to have become leader without a majority.";
 
 type Poll = (u32, StatusPoll);
 
@@ -52,7 +58,7 @@ pub(crate) fn review_quorum(observed: &Observed, checks: &mut [Assessment]) {
     }
 }
 
-fn first_problem(observed: &Observed) -> Option<Problem> {
+fn first_problem<'a>(observed: &'a Observed) -> Option<Problem> {
     let timeline = observed.timeline();
     // A log may not show the term of a campaign that began earlier.
     let is_polled = observed.target.as_ref().is_none_or(|it| it.tells_term && !it.logs_term);
@@ -60,12 +66,37 @@ fn first_problem(observed: &Observed) -> Option<Problem> {
         return None;
     }
     let elections = elections(observed.status.as_deref()?, timeline, is_polled);
-    elections.into_iter().find_map(|election| match is_polled {
-        true => without_majority(observed, election)
-            .or_else(|| while_removed(timeline, election))
-            .map(|it| Problem::new(CheckState::Broken, it)),
-        false => suspected(observed, election).map(|it| Problem::new(CheckState::Undecided, it)),
-    })
+    let age_ns = status_age::proven_age_ns(observed);
+    // The age is only a lower limit, so a margin is added.
+    let earlier = |it: Election<'a>| Election {
+        span: (it.span.0.saturating_sub(2 * age_ns), it.span.1),
+        ..it
+    };
+    let mut elections = elections.into_iter().map(earlier);
+    let undecided = |it| Problem::new(CheckState::Undecided, it);
+    if !is_polled {
+        return elections.find_map(|it| suspected(observed, it)).map(undecided);
+    }
+    let proof = |it| without_majority(observed, it).or_else(|| while_removed(observed, it));
+    match elections.clone().find_map(proof) {
+        Some(found) if age_ns == 0 => Some(Problem::new(CheckState::Broken, found)),
+        Some(found) => Some(undecided(from_old_status(found, age_ns))),
+        None => elections.find_map(|it| without_listed_majority(observed, it)).map(undecided),
+    }
+}
+
+fn from_old_status(finding: Finding, age_ns: u64) -> Finding {
+    let explanation = format!(
+        "{} This is not proven, because the status is not current: before the faults, it was at least {} old.",
+        finding.explanation,
+        seconds(age_ns)
+    );
+    Finding {
+        anomaly: SUSPECTED.into(),
+        headline: SUSPECTED_HEADLINE.into(),
+        explanation,
+        ..finding
+    }
 }
 
 /// What is known about one node while its polls are read in order.
@@ -144,6 +175,25 @@ fn without_majority(observed: &Observed, election: Election<'_>) -> Option<Findi
     ))
 }
 
+/// A winner that cannot have had a majority of the voters that it listed itself. That is no proof, because its
+/// log may have held a later membership, which it never committed.
+fn without_listed_majority(observed: &Observed, election: Election<'_>) -> Option<Finding> {
+    let (details, node, from_ns) =
+        (&observed.poll_details, election.node, election.before.1.time_ns);
+    let listed = details.at(node, from_ns).voters;
+    let is_steady = details.lists_until(node, from_ns, |it| it == listed) > election.led_until_ns;
+    let reached = observed.timeline().may_have_reached(election.node, election.span);
+    let explanation = format!(
+        "{} It listed {listed} as the voters, and can have had only {} of their votes, but became leader of \
+         term {}. Check that only the votes of voters are counted.",
+        reach(observed, election, reached),
+        (reached & listed).len(),
+        election.won.1.term
+    );
+    let is_too_few = election.span.0 < election.span.1 && !reached.is_majority_of(listed);
+    (is_steady && is_too_few).then(|| election.finding(SUSPECTED, SUSPECTED_HEADLINE, explanation))
+}
+
 /// Without a polled term, the fault must have hit a cluster with a leader and no other fault. An
 /// election is then unlikely to have been in progress.
 fn suspected(observed: &Observed, election: Election<'_>) -> Option<Finding> {
@@ -160,22 +210,31 @@ fn suspected(observed: &Observed, election: Election<'_>) -> Option<Finding> {
          older. Check how votes are counted.",
         reach(observed, election, voters)
     );
-    let headline = "A node seems to have become leader without a majority.";
-    Some(election.finding("minority-suspected", headline, explanation))
+    Some(election.finding(SUSPECTED, SUSPECTED_HEADLINE, explanation))
 }
 
 /// A node that won an election after its removal was committed, and kept leading.
-fn while_removed(timeline: &Timeline, election: Election<'_>) -> Option<Finding> {
-    // Another fault could keep it from committing anything.
-    let is_removed = |it: &ClusterState| {
-        it.removed().contains(election.node) && it.faults.len() == 1 && it.duty().is_ok()
+fn while_removed(observed: &Observed, election: Election<'_>) -> Option<Finding> {
+    let (timeline, node) = (observed.timeline(), election.node);
+    let span = (election.span.0, election.led_until_ns);
+    let holds_until = |holds: &dyn Fn(&ClusterState) -> bool| {
+        timeline.when(span, holds).first().filter(|it| it.0 == span.0).map_or(0, |it| it.1)
     };
-    let spans = timeline.when((election.span.0, election.led_until_ns), is_removed);
-    let (_, to_ns) = spans.first().filter(|it| it.0 == election.span.0)?;
-    let led = (election.won.1.time_ns, election.won.1.time_ns.max(*to_ns));
+    // While the node is being added again, only its own list shows that it has no vote yet.
+    let unlisted_ns =
+        observed.poll_details.lists_until(node, election.before.1.time_ns, |it| !it.contains(node));
+    let unlisted_ns = unlisted_ns.min(holds_until(&|it| it.non_voters.contains(node)));
+    let end_ns = unlisted_ns.max(holds_until(&|it| it.removed().contains(node)));
+    // Another fault could keep it from committing anything.
+    let can_commit = |it: &ClusterState| it.faults.len() == 1 && it.duty().is_ok();
+    let won_ns = election.won.1.time_ns;
+    let led = timeline
+        .when((won_ns, end_ns.max(won_ns)), can_commit)
+        .into_iter()
+        .max_by_key(|it| it.1 - it.0)?;
     let explanation = format!(
         "The removal of n{0} was committed. It then became leader of term {1}, and went on leading for {2} \
-         while it was not a member. An operator may switch off or wipe such a node at any time. Check \
+         while it was not a voter. An operator may switch off or wipe such a node at any time. Check \
          that only voters campaign, and that a leader steps down once its removal is committed.",
         election.node,
         election.won.1.term,

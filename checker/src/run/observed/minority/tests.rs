@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use whitewater_history::internal::written::Events;
 
+use super::super::poll_details::Details;
 use super::super::written::{S, add_fact, add_fault, cut_off, fault, five, process};
 use super::*;
 use crate::recording::cluster_fact::{ClusterFact, Cut, Footprint};
@@ -61,6 +62,27 @@ fn only_a_new_term_on_the_smaller_side_proves_it() {
     assert!(!is_found(&[1, 2, 3], 15, 14) && !is_found(&[2, 3], 15, 14));
     // Its votes may have been under way, or have come after the heal.
     assert!(!is_found(&[1], 15, 9) && !is_found(&[1], 15, 11) && !is_found(&[1], 20, 14));
+}
+
+#[test]
+fn a_status_that_is_known_to_be_old_proves_nothing() {
+    let with = |refreshed_s: u64, campaigns_s: u64| {
+        let mut observed = wins(campaigns_s, campaigns_s + 1..40);
+        let mut events = Events::default();
+        events.phase(0, "warm-up");
+        (0..9).for_each(|at| events.operation((at * S + 1, at * S + 2), &format!("write {at} ok")));
+        events.phase(9 * S, "faults");
+        observed.history = Some(events.source());
+        for (_, poll) in observed.status.iter_mut().flatten() {
+            poll.commit = 1 + poll.time_ns / S / refreshed_s;
+        }
+        add_fault(&mut observed, 10..30, cut_off(&[1]));
+        found(&observed)
+    };
+    assert_eq!(
+        [with(1, 14), with(4, 14), with(4, 24)],
+        ["elected-by-minority", "", "minority-suspected"]
+    );
 }
 
 #[test]
@@ -136,6 +158,47 @@ fn a_removed_node_may_win_but_must_not_keep_leading() {
     assert_eq!(with(15..18, &[2, 3, 4, 5]), "");
     assert_eq!(with(15..25, &[1, 2, 3, 4, 5]), "", "the removal was never committed");
     assert_eq!(with(29..40, &[2, 3, 4, 5]), "", "it was added again");
+}
+
+/// Makes n1 list these voters from this second on.
+fn list_voters(observed: &mut Observed, second: u64, voters: &[u64]) {
+    let voters = voters.iter().copied().collect();
+    observed.poll_details.add(1, second * S, Details { voters, ..Details::default() });
+}
+
+#[test]
+fn a_winner_needs_a_majority_of_the_voters_that_it_lists() {
+    let with = |later: &[u64]| {
+        let mut observed = wins(14, 15..20);
+        add_fault(&mut observed, 5..30, changing(&[3]));
+        add_fault(&mut observed, 10..20, cut_off(&[1, 2, 3]));
+        list_voters(&mut observed, 6, &[1, 2, 4, 5]);
+        list_voters(&mut observed, 17, later);
+        found(&observed)
+    };
+    assert_eq!(with(&[1, 2, 4, 5]), "minority-suspected");
+    assert_eq!([with(&[1, 2, 3, 4, 5]), with(&[])], [""; 2], "its log had a later membership");
+}
+
+#[test]
+fn a_learner_that_waits_for_its_promotion_must_not_keep_leading() {
+    let with = |listed_s: u64| {
+        let mut observed = wins(15, 15..25);
+        add_fault(&mut observed, 10..30, changing(&[1]));
+        let history = &mut observed.history.as_mut().unwrap().history;
+        history.nemesis.retain(|(_, event)| event.f != "in-force");
+        add_fact(&mut observed, 10, &ClusterFact::Voters { nodes: (2..=5_u64).collect() });
+        list_voters(&mut observed, 10, &[2, 3, 4, 5]);
+        list_voters(&mut observed, listed_s, &[1, 2, 3, 4, 5]);
+        // The old leader is away when the learner wins.
+        add_fault(
+            &mut observed,
+            12..17,
+            Footprint { paused: NodeSet::of(5_u64), ..Footprint::default() },
+        );
+        found(&observed)
+    };
+    assert_eq!([with(22), with(19)], ["removed-node-elected", ""]);
 }
 
 #[test]
