@@ -41,6 +41,8 @@ pub(crate) struct PendingRequest {
     /// The leader and term at the start.
     first: Option<(u32, u64)>,
     sent: Option<SentRequest>,
+    /// When a leader last reported a committed membership.
+    members_known_ns: Option<u64>,
     /// The most recent error response.
     last_error: String,
     /// For a transfer that must fail: how it started, and the commit index and time when the leader gave up.
@@ -74,6 +76,7 @@ impl PendingRequest {
             answer_within_ns: timing.admin_answers_within_ms() * MILLISECOND,
             first,
             sent: None,
+            members_known_ns: None,
             last_error: String::new(),
             begun: None,
             emptied: None,
@@ -212,8 +215,8 @@ impl PendingRequest {
     ) -> Option<Observation> {
         let now_ns = backend.now_ns();
         let committed = self.committed_members(backend);
-        let is_known = committed.is_some();
         if let Some((leader, members)) = committed {
+            self.members_known_ns = Some(now_ns);
             let Some(admin_request) = next_request(node, is_to_vote, &members) else {
                 let index = match members.index {
                     0 => String::new(),
@@ -232,14 +235,14 @@ impl PendingRequest {
                 self.send(leader, admin_request, backend);
             }
         }
-        match is_known {
-            true => self.timeout(node, is_to_vote, now_ns),
-            false => self.members_unknown(now_ns),
-        }
+        self.timeout_or_unknown(node, is_to_vote, now_ns)
     }
 
-    /// Gives up once it is late, if no leader reports a committed membership.
-    fn members_unknown(&self, now_ns: u64) -> Option<Observation> {
+    /// Gives up once it is late. The members are briefly unknown after every request, which is no reason to blame that.
+    fn timeout_or_unknown(&self, node: u32, is_to_vote: bool, now_ns: u64) -> Option<Observation> {
+        if self.members_known_ns.is_some_and(|it| now_ns - it < self.answer_within_ns) {
+            return self.timeout(node, is_to_vote, now_ns);
+        }
         let seconds = self.within_ns / 1_000_000_000;
         let error = self.last_error();
         let reason = format!("no leader reported a committed membership after {seconds} s{error}");
@@ -261,7 +264,7 @@ impl PendingRequest {
     fn rejoin_empty(&mut self, node: u32, context: &mut Context<'_>) -> Option<Observation> {
         let now_ns = context.backend.now_ns();
         let Some((_, members)) = self.committed_members(context.backend) else {
-            return self.members_unknown(now_ns);
+            return self.timeout_or_unknown(node, true, now_ns);
         };
         let is_member = members.contains(node);
         if !is_member && !self.is_wiped {
