@@ -161,6 +161,26 @@ fn a_release_that_ignores_the_holder_is_found() {
 }
 
 #[test]
+fn the_declared_times_of_a_lease_decide_the_verdict() {
+    let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
+    for (habit, times, anomaly) in [
+        ("short-leases", "'300ms'", None),
+        ("short-leases", "'1s'", Some("two-holders")),
+        ("lock-delay", "'300ms'\nlock_delay = '20s'", None),
+        ("lock-delay", "'300ms'", Some("never-released")),
+    ] {
+        let text =
+            polled(habit).replace("\"1s\"", times) + "[times]\nelection = '100ms'\nrestart = '3s'";
+        let flags =
+            "--nodes 1 --faults none --time 4s --clients 2 --rate 80 --deterministic --seed 1";
+        let run = bench
+            .run_decided(&format!("--target {} {flags} --workload lease", target(&bench, &text)));
+        run.expect(anomaly.is_some().into());
+        assert!(anomaly.is_none_or(|it| bench.read("run.json").contains(it)), "{habit}");
+    }
+}
+
+#[test]
 fn a_poll_that_is_never_woken_is_found() {
     let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
     for defect in ["never-wakes", "wakes-when-empty"] {

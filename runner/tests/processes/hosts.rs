@@ -186,6 +186,21 @@ fn hosts_that_cannot_be_used_are_explained() {
 }
 
 #[test]
+fn the_agent_the_folder_and_the_firewall_command_are_those_of_the_target_file() {
+    let Some(site) = Site::start() else { return };
+    let agent = format!("agent = '{WHITEWATER}'\n");
+    for (keys, part) in [
+        ("agent = 'no-such-agent'".to_owned(), "no-such-agent"),
+        (format!("{agent}dir = '/proc/no-such-folder'"), "/proc/no-such-folder"),
+        (format!("{agent}nft = 'no-such-firewall'"), "no-such-firewall"),
+    ] {
+        target(&site.bench, &format!("{CLIENT}{HOSTS}{keys}"));
+        let outcome = site.call("run --target t.toml --faults partition").expect(4);
+        assert!(outcome.stderr.contains(part), "{outcome:?}");
+    }
+}
+
+#[test]
 fn a_second_runner_moves_to_other_ports_and_gets_no_terminal() {
     let Some(site) = Site::start() else { return };
     let text = fs::read_to_string(site.bench.path("t.toml")).unwrap();

@@ -23,6 +23,7 @@ mod interception;
 mod interrupted;
 mod journal;
 mod json_fields;
+mod keys;
 mod library;
 mod line_coverage;
 mod maelstrom;

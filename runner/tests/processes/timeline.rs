@@ -103,6 +103,15 @@ fn the_cluster_must_serve_while_a_member_is_removed() {
 }
 
 #[test]
+fn a_node_whose_addition_is_acknowledged_but_ignored_is_named() {
+    let Some(bench) = bench() else { return };
+    let admin = format!("restart = '4s'\n{MEMBERS}");
+    assert_finds(run(&bench, "exclusive", &admin, "remove n2 for 1s"), 3, "healing/unhealed");
+    let record = bench.read("run.json");
+    assert!(record.contains("n2 is still not a voter") && !record.contains("no leader reported"));
+}
+
+#[test]
 fn a_node_that_is_wiped_to_undo_a_fault_starts_its_terms_again() {
     let Some(bench) = bench() else { return };
     let admin = format!("{MEMBERS}rejoin = 'start-empty-then-add'\nrejoin_arguments = 'join'");
@@ -124,6 +133,36 @@ fn only_a_custom_fault_that_disrupts_its_node_excuses_an_outage() {
     };
     assert_finds(with(false), 1, "liveness/no-service");
     assert_eq!(with(true), (0, vec![]));
+}
+
+#[test]
+fn only_a_custom_fault_that_may_exit_excuses_a_crash() {
+    let Some(bench) = bench() else { return };
+    let with = |may_exit| {
+        let fault = format!("[faults.backup]\nstart.put = '/backup'\nmay_exit = {may_exit}");
+        run(&bench, "fragile", &fault, "custom chosen named backup for 1s then 1s")
+    };
+    assert_finds(with(false), 1, "processes/unexpected-exit");
+    assert_eq!(with(true), (0, vec![]));
+}
+
+#[test]
+fn reads_from_followers_pass_only_if_they_are_declared_stale() {
+    let Some(bench) = bench() else { return };
+    let with = |promises| run(&bench, "local", promises, "isolate chosen for 2s");
+    assert_finds(with(""), 1, "linearizability/stale-read");
+    assert_eq!(with("[promises]\nreads = 'stale'"), (0, vec![]));
+}
+
+#[test]
+fn a_custom_fault_is_sent_to_the_kind_of_node_that_it_names() {
+    let Some(bench) = bench() else { return };
+    for (nodes, response) in [("leader", "returned 200"), ("follower", "returned 421")] {
+        let fault = format!("[faults.only-leader]\nstart.put = '/kv/own'\nnodes = '{nodes}'");
+        run(&bench, "", &fault, "custom-by-role named only-leader for 100ms");
+        let faults = bench.read("faults.jsonl");
+        assert!(faults.lines().all(|it| it.contains(response)), "{nodes}: {faults}");
+    }
 }
 
 #[test]

@@ -50,6 +50,8 @@ def lease(op, request):
     now = time.monotonic()
     if op == "lease_release" and defect == "releases-any":
         holder = request["lease_id"]
+    if op == "lease_acquire" and defect == "lock-delay" and holder and now < until + 20:
+        return {"error": 22}
     if (holder if now < until else None) != (
         None if op == "lease_acquire" else request["lease_id"]
     ):
@@ -57,8 +59,10 @@ def lease(op, request):
     ttl = 0 if op == "lease_release" else int(request["ttl_ms"]) / 1000
     if defect == "unusual":
         ttl /= 2
+    if defect == "short-leases":
+        ttl = min(ttl, 0.3)
     leases[request["key"]] = (
-        request["holder"],
+        request["holder"] if ttl else None,
         now + ttl,
         token + (defect != "same-token"),
     )

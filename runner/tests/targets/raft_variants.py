@@ -1,6 +1,7 @@
 """Variants of the store in `raft_store.py`. The first option after its arguments selects one."""
 
 import asyncio
+import os
 import sys
 import time
 
@@ -85,5 +86,30 @@ class Thorough(Node):
         return response
 
 
-VARIANTS = {it.__name__.lower(): it for it in [Hermit, Stingy, Optimist, Sulking, Busy, Sticky, Thorough]}
+class Exclusive(Node):
+    """It acknowledges a request to add a member, and does nothing."""
+
+    async def change_members(self, node, stays):
+        return (200, "") if stays else await super().change_members(node, stays)
+
+
+class Local(Node):
+    """Every node serves reads from its own state."""
+
+    async def handle(self, method, path, body):
+        if method == "GET" and path.startswith("/kv/"):
+            return (200, self.data[path[4:]]) if path[4:] in self.data else (404, "")
+        return await super().handle(method, path, body)
+
+
+class Fragile(Node):
+    """It crashes when a backup starts."""
+
+    async def handle(self, method, path, body):
+        if path == "/backup":
+            os._exit(1)
+        return await super().handle(method, path, body)
+
+
+VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

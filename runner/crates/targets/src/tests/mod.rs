@@ -32,7 +32,7 @@ const HANDOVER: &str = "handover.txt";
 
 /// Keys that no case can test, by the test under `runner/` in which they change the outcome. A key is named by its
 /// definition in `schema.json`, or else by its path.
-const TESTED_ELSEWHERE: [(&str, &str); 13] = [
+const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     (
         "a_skipped_family_is_left_out_with_its_reason",
         "skip skip.kill skip.pause skip.partition skip.link skip.loss skip.membership skip.transfer skip.swap
@@ -56,13 +56,19 @@ const TESTED_ELSEWHERE: [(&str, &str); 13] = [
         "neither_a_new_nor_a_stored_plan_replaces_a_node_unless_the_target_survives_that",
         "Promises.survives",
     ),
+    ("nodes_start_one_by_one_only_if_the_order_says_so", "order"),
+    ("a_node_gets_its_stop_signal_and_its_time_to_stop", "stop stop_within"),
+    ("a_logged_line_is_a_violation_only_if_it_is_listed", "panics"),
+    ("an_unsynced_setup_file_survives_only_if_the_first_boot_is_synced", "sync_first_boot"),
+    ("the_status_is_polled_at_its_interval", "Statuses.every"),
+    ("a_vote_without_a_campaign_is_found_only_in_a_complete_source", "Events.guarantees Events.trace.guarantees"),
+    ("a_declared_event_that_never_appears_is_reported", "Events.trace.events"),
+    ("reads_from_followers_pass_only_if_they_are_declared_stale", "Promises.reads"),
+    ("only_a_custom_fault_that_may_exit_excuses_a_crash", "Fault.may_exit"),
+    ("a_custom_fault_is_sent_to_the_kind_of_node_that_it_names", "Fault.nodes"),
+    ("the_declared_times_of_a_lease_decide_the_verdict", "lease.ttl lease.lock_delay"),
+    ("the_agent_the_folder_and_the_firewall_command_are_those_of_the_target_file", "hosts.agent hosts.dir hosts.nft"),
 ];
-
-/// Keys that the engine acts on, and whose effect no test shows yet.
-const UNTESTED: &str = "
-    order stop stop_within panics sync_first_boot Statuses.every Promises.reads
-    Fault.may_exit Fault.nodes lease.ttl lease.lock_delay hosts.agent hosts.dir hosts.nft
-    Events.guarantees Events.trace.guarantees Events.trace.events";
 
 const BETWEEN_CASES: &str = "====\n";
 const BEFORE_TRANSCRIPT: &str = "----\n";
@@ -168,7 +174,7 @@ async fn keys_with_an_effect() -> BTreeSet<String> {
 #[tokio::test]
 async fn every_key_of_the_schema_changes_an_outcome() {
     let (all, tested) = (schema::all_keys(), keys_with_an_effect().await);
-    let listed = TESTED_ELSEWHERE.iter().map(|(_, keys)| *keys).chain([UNTESTED]);
+    let listed = TESTED_ELSEWHERE.iter().map(|(_, keys)| *keys);
     let listed: BTreeSet<String> = listed.flat_map(str::split_whitespace).map(Into::into).collect();
     let rest = &all - &tested;
     let (missing, stale) = (&rest - &listed, &listed - &rest);
