@@ -15,11 +15,8 @@ import sys
 import time
 
 WITHIN = 1.5  # request timeout in seconds
-# The key has another value, or (since 2.11.10 and 2.12) another write to it is still in progress.
-WRONG_LAST_SEQUENCE = 10071, 10164
 NO_MESSAGE = 10037
 REPLICAS_MAX = 5
-OTHER_WITHIN = 0.2  # seconds to wait for a response from a second leader
 MADE_WITHIN = 25  # seconds to wait for the cluster to form
 NOT_SENT, UNKNOWN, MISMATCH = 11, 13, 22
 
@@ -67,17 +64,6 @@ class Connection:
             got = self.message()
             if got and got[0] == reply:
                 return got[1], got[2]
-
-    def other(self):
-        """Returns a second reply to the last request, or None after a timeout, which makes the connection unusable."""
-        self.socket.settimeout(OTHER_WITHIN)
-        try:
-            while True:
-                got = self.message()
-                if got and got[0] == f"{self.inbox}.{self.count}":
-                    return json.loads(got[2])
-        except OSError:
-            return None
 
     def message(self):
         words = self.file.readline().split()
@@ -143,14 +129,8 @@ class Bucket:
     def put(self, asked, value, headers=()):
         reply = self.ask(asked, self.subject(asked["key"]), value.encode(), headers)
         error = reply.get("error")
-        if error and error.get("err_code") in WRONG_LAST_SEQUENCE:
-            # Every server that believes it is the leader gets the message. A deposed one may reject it while the real one stores it.
-            other = self.connections[asked["node"]].other()
-            if other is None:
-                self.connections.pop(asked["node"]).socket.close()
-            if other is None or "error" in other:
-                raise Failed(MISMATCH, "the key's sequence number has changed")
-            return
+        # Even "wrong last sequence" leaves the outcome open. Every server that believes it is the leader gets the message,
+        # so a deposed one may reject it while the real one stores it, and dies before it responds.
         if error or "seq" not in reply:
             raise Failed(UNKNOWN, f"write: {reply}")
 

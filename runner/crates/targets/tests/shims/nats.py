@@ -12,7 +12,6 @@ KEPT = {"message": {"seq": 7, "data": "Mw=="}}  # 3
 class Nats(socketserver.StreamRequestHandler):
     kept = KEPT  # the response to a read
     said = None  # the response to a write
-    deposed = False  # whether a deposed leader rejects the write first
 
     def handle(self):
         self.wfile.write(b"INFO {}\r\n")
@@ -23,8 +22,6 @@ class Nats(socketserver.StreamRequestHandler):
             if words[0] in ("PUB", "HPUB"):
                 self.rfile.read(int(words[-1]) + 2)
                 is_read = words[1].startswith("$JS.API.STREAM.MSG.GET.")
-                if self.deposed and not is_read:
-                    self.answer(words[2], refused(10071))
                 self.answer(words[2], self.kept if is_read else self.said)
 
     def answer(self, inbox, said):
@@ -53,8 +50,8 @@ def refused(err_code):
 
 for said, write, cas in [
     ({"stream": "KV_b", "seq": 8}, None, None),
-    (refused(10071), 22, 22),  # wrong last sequence: 9
-    (refused(10164), 22, 22),  # wrong last sequence
+    (refused(10071), 13, 13),  # wrong last sequence, perhaps from a deposed leader
+    (refused(10164), 13, 13),  # another write to the key is in progress
     (refused(10077), 13, 13),  # a storage error after the entry was logged
     (refused(10008), 13, 13),  # temporarily unavailable
     (None, 11, 11),
@@ -63,8 +60,6 @@ for said, write, cas in [
     seen = code(op="write", value="4"), code(op="cas", old="3", new="4")
     assert seen == (write, cas), (said, seen)
 assert code(op="cas", old="2", new="4") == 22
-Nats.said, Nats.deposed = {"stream": "KV_b", "seq": 8}, True
-assert code(op="cas", old="3", new="4") is None
 # A deposed leader may not know a new key, so the cas must not report it as absent.
 Nats.kept = {"error": {"code": 404, "err_code": 10037, "description": "no message found"}}
 assert code(op="cas", old="3", new="4") == 22
