@@ -105,7 +105,8 @@ fn the_cluster_must_serve_while_a_member_is_removed() {
 #[test]
 fn a_node_whose_addition_is_acknowledged_but_ignored_is_named() {
     let Some(bench) = bench() else { return };
-    let admin = format!("restart = '4s'\n{MEMBERS}");
+    // With rare polls, the time runs out between a request and the next status.
+    let admin = format!("restart = '4s'\n[status]\nevery = '700ms'\n{MEMBERS}");
     assert_finds(run(&bench, "exclusive", &admin, "remove n2 for 1s"), 3, "healing/unhealed");
     let record = bench.read("run.json");
     assert!(record.contains("n2 is still not a voter") && !record.contains("no leader reported"));
