@@ -574,9 +574,7 @@ fn client_checks(
         };
         // Without a fault, that phase is like any other.
         let least = least.map(|it| if observed.faults.is_empty() { 0 } else { it });
-        let timeline = observed.timeline();
-        let circumstances = Circumstances::new(&observed.faults, timeline.starvation.clone())
-            .with_unhealed(&timeline.unhealed)
+        let circumstances = Circumstances::new(&observed.faults, observed.timeline())
             .requiring(began_ns(history, "faults").zip(began_ns(history, "recovery")), least);
         checks.extend(coordination::assess(
             &COORDINATION.to_string(),

@@ -36,6 +36,7 @@ impl Timeline {
             left: left.filter_map(|it| it.value["node"].as_str()).map(NodeSet::named).collect(),
             loads: loads(&sources.nemesis),
             wipes: faults.iter().map(|it| (it.may_wipe, it.span)).collect(),
+            fault_spans: faults.iter().map(|it| (it.id, it.span)).collect(),
             unhealed: faults.iter().filter(|it| it.is_unhealed).map(|it| it.span).collect(),
             ..Timeline::default()
         };

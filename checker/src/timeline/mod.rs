@@ -13,6 +13,8 @@ pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use whitewater_history::event::Event;
 use whitewater_raft::{Membership, NodeId};
@@ -59,6 +61,8 @@ pub(crate) struct Timeline {
     loads: Vec<(String, Span)>,
     /// When nodes lost their data. Older releases did not record the moment.
     wipes: Vec<(NodeSet, Span)>,
+    /// When each fault may have been in effect, by its id.
+    fault_spans: BTreeMap<u32, Span>,
     /// When a fault whose healing failed may have been in effect.
     pub(crate) unhealed: Vec<Span>,
     /// The nodes that were removed for good.
@@ -197,13 +201,16 @@ impl Timeline {
         let mut merged: Vec<Exemption> = Vec::new();
         for ((from_ns, to_ns), excuse) in all {
             match merged.last_mut() {
-                Some(last) if (last.to_ns, last.excuse.reason) == (from_ns, excuse.reason) => {
-                    (last.to_ns, last.excuse.nodes) = (to_ns, last.excuse.nodes | excuse.nodes);
-                }
+                Some(last) if (last.to_ns, last.excuse) == (from_ns, excuse) => last.to_ns = to_ns,
                 _ => merged.push(Exemption { from_ns, to_ns, excuse }),
             }
         }
         merged
+    }
+
+    /// When a fault may have been in effect. Unlike its record, this has an end even if its own healing failed.
+    pub(crate) fn fault_span(&self, id: u32) -> Option<Span> {
+        self.fault_spans.get(&id).copied()
     }
 
     /// Whether a node may have lost its data during `span`.

@@ -108,6 +108,11 @@ fn nemesis(second: u64, f: &str, value: serde_json::Value) -> Event {
     at(second, Event::new(Process::Nemesis, EventType::Info, f, value))
 }
 
+fn ready(node: u64, second: u64) -> ProcessEvent {
+    let change = ProcessChange::Ready;
+    ProcessEvent { node: format!("n{node}"), time_ns: second * S, pid: 1, change }
+}
+
 /// A run of three nodes with one fault on n1 from second 10. `restarts` has the seconds at which n1 was ready again.
 fn timeline(
     (scope, footprint): (Scope, Footprint),
@@ -115,12 +120,6 @@ fn timeline(
     events: &[Event],
     restarts: &[u64],
 ) -> Timeline {
-    let ready = |node: u64, second: u64| ProcessEvent {
-        node: format!("n{node}"),
-        time_ns: second * S,
-        pid: 1,
-        change: ProcessChange::Ready,
-    };
     let processes = Vec::from_iter(
         (1..=3).map(|it| ready(it, 0)).chain(restarts.iter().map(|it| ready(1, *it))),
     );
@@ -170,6 +169,7 @@ fn a_fault_that_could_not_be_healed_ends_with_its_process_or_with_the_final_heal
         let timeline = timeline(failpoint(), None, events, restarts);
         let to_ns = timeline.exemptions((0, 50 * S))[0].to_ns;
         assert_eq!(timeline.unhealed[0].1.min(50 * S), to_ns);
+        assert_eq!(timeline.fault_span(1), Some(timeline.unhealed[0]));
         to_ns / S
     };
     assert_eq!(end_s(&[given_up.clone(), recovery.clone()], &[20]), 20);
@@ -193,6 +193,29 @@ fn every_moment_is_either_required_or_exempt_for_one_reason() {
             it.excuse.reason
         ))),
         [(10, 20, Reason::ImpairedLeader), (20, 25, Reason::NoLoad), (25, 31, Reason::HostStall)]
+    );
+}
+
+#[test]
+fn an_exemption_names_a_node_only_for_the_time_in_which_it_is_a_cause() {
+    let pause = |id: u32, from_s: u64| FaultRecord {
+        id,
+        scope: Some(Scope::ProcessPaused),
+        nodes: vec![format!("n{id}")],
+        started_at_ns: Some(from_s * S),
+        healed_at_ns: Some(9 * S),
+        ..FaultRecord::default()
+    };
+    let ready = [1, 2, 3].map(|node| ready(node, 0));
+    let timeline = Timeline::new(&Sources {
+        processes: ready.iter().collect(),
+        faults: &[pause(1, 1), pause(2, 2), pause(3, 8)],
+        ..Sources::default()
+    });
+    let exemptions = timeline.exemptions((0, 10 * S));
+    assert_eq!(
+        Vec::from_iter(exemptions.iter().map(|it| (it.from_ns / S, it.excuse.nodes))),
+        [(2, set(&[1, 2])), (8, set(&[1, 2, 3]))]
     );
 }
 

@@ -62,7 +62,7 @@ impl Exhibit {
     pub fn of(finding: &Finding, faults: &[FaultRecord]) -> Option<Self> {
         let records = records(finding)?;
         let calls = Calls::new(&records).ok()?;
-        let skewed = super::Circumstances::new(faults, Default::default()).skewed;
+        let skewed = super::Circumstances::from_faults(faults).skewed;
         let same = examine(&calls, &skewed, None)
             .1
             .violations

@@ -29,6 +29,7 @@ use crate::recording::coordination::{Entry, Record};
 use crate::recording::fault::{FaultRecord, Scope};
 use crate::recording::spans::{Span, overlap_ns, union};
 use crate::recording::starvation::{Starvation, unproven};
+use crate::timeline::{Sources, Timeline};
 pub(crate) use anomalies::CHECKS;
 use anomalies::{Examined, Results, Violation};
 use calls::Calls;
@@ -56,21 +57,20 @@ pub(crate) struct Circumstances {
 }
 
 impl Circumstances {
-    pub(crate) fn new(faults: &[FaultRecord], starvation: Starvation) -> Self {
+    pub(crate) fn new(faults: &[FaultRecord], timeline: &Timeline) -> Self {
         let of_clocks = faults.iter().filter(|it| it.scope() == Scope::Clock);
-        let skewed = of_clocks
-            .filter_map(|it| Some((it.injected_at_ns()?, it.healed_at_ns.unwrap_or(u64::MAX))));
         Self {
-            skewed: union(skewed.collect()),
-            starvation,
-            unhealed: Vec::new(),
+            skewed: union(of_clocks.filter_map(|it| timeline.fault_span(it.id)).collect()),
+            starvation: timeline.starvation.clone(),
+            unhealed: timeline.unhealed.clone(),
             is_whole_run: true,
             required: None,
         }
     }
 
-    pub(crate) fn with_unhealed(self, unhealed: &[Span]) -> Self {
-        Self { unhealed: unhealed.to_vec(), ..self }
+    /// As far as the faults alone show them.
+    fn from_faults(faults: &[FaultRecord]) -> Self {
+        Self::new(faults, &Timeline::new(&Sources { faults, ..Sources::default() }))
     }
 
     /// Adds the plan's minimum of successes during the `faults`.

@@ -144,10 +144,8 @@ fn each_check_agrees_with_brute_force_with_and_without_a_clock_fault() {
             ..FaultRecord::default()
         };
         let records = records(&leases, healed);
-        let found = anomalies(
-            &records,
-            &Circumstances::new(is_skewed.then_some(clock).as_slice(), Starvation::default()),
-        );
+        let found =
+            anomalies(&records, &Circumstances::from_faults(is_skewed.then_some(clock).as_slice()));
         assert_eq!(
             found,
             expected(&leases, is_skewed, healed, &found),
@@ -176,7 +174,11 @@ fn a_stall_or_a_fault_that_is_still_in_effect_makes_a_stuck_lock_undecided() {
     .event();
     stall.time_ns = 7 * SECOND;
     let state = |starvation, unhealed: &[_]| {
-        let circumstances = Circumstances::new(&[], starvation).with_unhealed(unhealed);
+        let circumstances = Circumstances {
+            starvation,
+            unhealed: unhealed.to_vec(),
+            ..Circumstances::from_faults(&[])
+        };
         assess("test", &records, &circumstances, Duration::MAX).unwrap().pop().unwrap().state
     };
     assert_eq!(state(Starvation::default(), &[]), CheckState::Broken);

@@ -2,7 +2,7 @@
 //! another leader had acknowledged a write.
 
 use serde::{Deserialize, Serialize};
-use whitewater_history::history::{Function, History, Outcome};
+use whitewater_history::history::{Function, Outcome};
 use whitewater_history::internal::seconds;
 
 use crate::recording::fault::FaultRecord;
@@ -72,40 +72,44 @@ pub(crate) fn shortfalls(
                 None,
             ));
         };
-        let is_met = |it: &&FaultRecord| match observed.is_without_clients {
-            true => has_other_leader(it, observed),
-            false => observed.history().is_some_and(|history| has_failed_over(it, history)),
-        };
+        let is_met = |it: &&FaultRecord| has_failed_over(it, observed);
         let (lack, place) = match observed.is_without_clients {
             true => ("No other node reported being leader", "nodes' logs"),
             false => ("No other leader acknowledged a write", "client errors in the report"),
         };
-        let lasted = |it: &&FaultRecord| it.healed_at_ns?.checked_sub(it.effective_at_ns?);
+        let ended = |it: &FaultRecord| in_effect(it, observed).filter(|it| it.1 < u64::MAX);
+        let lasted = |it: &&FaultRecord| ended(it).map(|it| it.1.saturating_sub(it.0));
         (required.failover && !own.iter().any(is_met)).then(|| {
             let text = format!(
                 "{lack} during the fault `{}`, which lasted up to {}. Look at the {place}.",
                 first.name,
                 seconds(own.iter().filter_map(lasted).max().unwrap_or(0)),
             );
-            (text, first.effective_at_ns.zip(first.healed_at_ns))
+            (text, ended(first))
         })
     };
     plan.requirements.iter().flat_map(|it| &it.faults).filter_map(shortfall).collect()
 }
 
-fn has_other_leader(fault: &FaultRecord, observed: &Observed) -> bool {
-    let during = fault.effective_at_ns.unwrap_or(u64::MAX)..=fault.healed_at_ns.unwrap_or(u64::MAX);
-    observed.status.iter().flatten().any(|(_, poll)| {
-        poll.role == "leader" && during.contains(&poll.time_ns) && !fault.nodes.contains(&poll.node)
-    })
+/// The time from a fault's first effect to its end.
+fn in_effect(fault: &FaultRecord, observed: &Observed) -> Option<Span> {
+    Some((fault.effective_at_ns?, observed.timeline().fault_span(fault.id)?.1))
 }
 
 /// Whether a node that the fault did not affect acknowledged a write that began and ended during it.
-fn has_failed_over(fault: &FaultRecord, history: &History) -> bool {
-    let Some(from_ns) = fault.effective_at_ns else { return false };
-    let to_ns = fault.healed_at_ns.unwrap_or(u64::MAX);
+/// Without clients, that node must have reported being leader.
+fn has_failed_over(fault: &FaultRecord, observed: &Observed) -> bool {
+    let Some((from_ns, to_ns)) = in_effect(fault, observed) else { return false };
+    let is_elsewhere = |node: &str| fault.nodes.iter().all(|affected| affected != node);
+    if observed.is_without_clients {
+        return observed.status.iter().flatten().any(|(_, poll)| {
+            poll.role == "leader"
+                && (from_ns..=to_ns).contains(&poll.time_ns)
+                && is_elsewhere(&poll.node)
+        });
+    }
+    let Some(history) = observed.history() else { return false };
     history.invoked_during((from_ns, to_ns)).iter().any(|operation| {
-        let is_elsewhere = |node: &str| fault.nodes.iter().all(|affected| affected != node);
         operation.outcome == Outcome::Ok
             && operation.function != Function::Read
             && operation.completed_at_ns <= to_ns
@@ -115,6 +119,7 @@ fn has_failed_over(fault: &FaultRecord, history: &History) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use whitewater_history::event::{Event, EventType, Process};
     use whitewater_history::internal::written::Events;
 
     use super::*;
@@ -129,12 +134,37 @@ mod tests {
         let pause = FaultRecord { effective: is_effective, ..fault("pause", &[1], 2, Some(4)) };
         shortfalls(
             &serde_json::from_str(plan).unwrap(),
-            &[pause.into()],
-            &Observed { history: Some(events.source()), ..Observed::default() },
+            &[pause.clone().into()],
+            &Observed {
+                history: Some(events.source()),
+                faults: vec![pause],
+                ..Observed::default()
+            },
         )
         .into_iter()
         .map(|it| it.0)
         .collect()
+    }
+
+    #[test]
+    fn a_write_after_the_final_healing_is_no_failover_of_a_fault_whose_own_healing_failed() {
+        let with_write_at = |second: u64| {
+            let mut events = Events::default();
+            events.phase(6 * S, "recovery");
+            events.operation((second * S, second * S + 1), "write 1 ok n2");
+            let mut source = events.source();
+            let heal = Event::new(
+                Process::Nemesis,
+                EventType::Info,
+                "heal",
+                serde_json::json!({ "fault": 1 }),
+            );
+            source.history.nemesis.push((0, Event { time_ns: 4 * S, ..heal }));
+            let faults = vec![fault("partition", &[1], 2, None)];
+            let observed = Observed { history: Some(source), faults, ..Observed::default() };
+            has_failed_over(&observed.faults[0], &observed)
+        };
+        assert_eq!([5, 7].map(with_write_at), [true, false]);
     }
 
     #[test]
