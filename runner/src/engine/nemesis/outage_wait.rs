@@ -23,6 +23,8 @@ const MARGIN_MS: u64 = 1_500;
 /// A stall of the machine restarts the wait, but it never lasts longer than this many bounds. That is
 /// enough to exceed the bound on a machine that is busy throughout.
 const BOUNDS_MAX: u64 = BUSY_SLOWDOWN + 1;
+/// How often the voters are read. Faults change them at once through their footprints.
+const VOTERS_EVERY_NS: u64 = 250 * MILLISECOND;
 
 /// What a run may expect of a healthy majority.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,6 +66,10 @@ pub(super) struct OutageWait {
     pub(super) demand: LivenessDemand,
     /// The healthy nodes, each with the time since which it has been healthy.
     healthy: BTreeMap<u32, u64>,
+    /// The time since which one majority has been healthy.
+    majority_since_ns: Option<u64>,
+    /// The nodes and their places in the membership, and when to read those again.
+    members: (ClusterState, u64),
     /// The acknowledged writes at the previous step, and the time of that step.
     writes: BTreeMap<u32, u64>,
     stepped_ns: u64,
@@ -100,7 +106,10 @@ impl OutageWait {
     pub(super) fn step(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
         let (since_ns, now_ns) = (self.since_ns.take(), backend.now_ns());
         let Some(bound_ms) = self.demand.bound_ms else { return };
-        let mut state = situation.state(backend, self.demand);
+        if now_ns >= self.members.1 {
+            self.members = (backend.view().membership(&backend.nodes()), now_ns + VOTERS_EVERY_NS);
+        }
+        let mut state = situation.state(&self.members.0, self.demand);
         self.note_healthy(&mut state, situation, backend);
         self.note_writes(situation, backend);
         let ordinary_ns = situation.ordinary_outage_ms().min(bound_ms / 2) * MILLISECOND;
@@ -111,7 +120,7 @@ impl OutageWait {
         let is_down = |node: &u32| !matches!(backend.process(*node), ProcessState::Runs(_));
         state.down = backend.nodes().into_iter().filter(is_down).collect();
         self.note_healthy(&mut state, situation, backend);
-        if self.outage_ns(backend) <= ordinary_ns || !self.must_serve(backend) {
+        if self.outage_ns(backend) <= ordinary_ns || !self.must_serve(&state) {
             return;
         }
         let since_ns = since_ns.unwrap_or(now_ns);
@@ -146,6 +155,10 @@ impl OutageWait {
         let healthy = backend.nodes().into_iter().filter(|it| can_serve && nodes.contains(*it));
         let since = |node| (node, self.healthy.get(&node).copied().unwrap_or(now_ns));
         self.healthy = healthy.map(since).collect();
+        let healthy_at =
+            |at_ns: u64| self.healthy.iter().filter(|it| *it.1 <= at_ns).map(|it| *it.0).collect();
+        self.majority_since_ns =
+            self.healthy.values().copied().filter(|it| state.is_quorum(healthy_at(*it))).min();
     }
 
     fn note_writes(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
@@ -173,14 +186,12 @@ impl OutageWait {
 
     /// For how long one majority has been healthy without a write.
     fn outage_ns(&self, backend: &dyn FaultBackend) -> u64 {
-        let mut since: Vec<u64> = self.healthy.values().copied().collect();
-        since.sort_unstable();
-        let majority_ns = since.get(backend.nodes().len() / 2);
-        majority_ns.map_or(0, |it| backend.now_ns().saturating_sub(self.served_ns.max(*it)))
+        self.majority_since_ns
+            .map_or(0, |it| backend.now_ns().saturating_sub(self.served_ns.max(it)))
     }
 
     /// Whether it is worth waiting for the healthy nodes to acknowledge a write.
-    fn must_serve(&self, backend: &dyn FaultBackend) -> bool {
+    fn must_serve(&self, state: &ClusterState) -> bool {
         // The workload has no writes, or this outage has already exceeded the bound.
         if self.writes.is_empty() || self.expired_ns > Some(self.served_ns) {
             return false;
@@ -189,24 +200,23 @@ impl OutageWait {
         let are_healthy =
             |nodes: &BTreeSet<u32>| nodes.iter().all(|it| self.healthy.contains_key(it));
         self.demand.fails_over
-            || self.healthy.len() == backend.nodes().len()
+            || self.healthy.keys().copied().collect::<NodeSet>() == state.nodes - state.never_voters
             || self.sufficient.iter().any(are_healthy)
     }
 }
 
 impl Situation<'_> {
-    /// The cluster as far as the faults decide it.
-    fn state(&self, backend: &dyn FaultBackend, demand: LivenessDemand) -> ClusterState {
+    /// The cluster as far as its membership and the faults decide it.
+    fn state(&self, members: &ClusterState, demand: LivenessDemand) -> ClusterState {
         let active = |fault: &ActiveFault| timeline::ActiveFault {
             id: fault.planned.id,
             footprint: Some(fault.footprint.clone()),
             is_certain: false,
         };
         ClusterState {
-            nodes: backend.nodes().into_iter().collect(),
             faults: self.faults.iter().map(active).collect(),
             do_partitions_leak: demand.do_partitions_leak,
-            ..ClusterState::default()
+            ..members.clone()
         }
     }
 
@@ -289,6 +299,17 @@ mod tests {
         ] {
             assert_eq!(end(fault, stuck(1_000..99_000), demand, clients), 3, "{fault}");
         }
+    }
+
+    #[test]
+    fn only_voters_count_towards_the_majority_that_is_awaited() {
+        let with_voters = |voters: &[u32]| {
+            let mut backend = stuck(1_000..99_000);
+            backend.voters = voters.iter().copied().collect();
+            backend
+        };
+        assert_eq!(end("pause-leader", with_voters(&[1, 2]), DEMAND, 4), 3);
+        assert_eq!(end("pause-leader", with_voters(&[2]), DEMAND, 4), 13);
     }
 
     #[test]

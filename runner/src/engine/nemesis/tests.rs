@@ -12,6 +12,7 @@ use super::*;
 use crate::engine::cluster::ProcessState;
 use crate::engine::observe::{ClusterView, LeaderChange, PollInterval};
 use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
+use whitewater_checker::internal::timeline::NodeSet;
 use whitewater_processes::{ClockChange, ClockReading};
 use whitewater_target::{AdminRequest, Members, NodeStatus, Rejoin};
 
@@ -35,6 +36,8 @@ pub(super) struct FakeBackend {
     /// The nodes that have panicked, each with the number of restarts after which it panics again.
     broken_starts: BTreeMap<u32, usize>,
     membership: Option<FakeMembership>,
+    /// The voters that the leader has listed, if any.
+    pub(super) voters: NodeSet,
     pub(super) wipes_ms: Vec<u64>,
     /// The commit index of node 3 is behind until this time.
     pub(super) lags_until_ms: u64,
@@ -131,6 +134,7 @@ impl FaultBackend for FakeBackend {
         ClusterView {
             answers: reported.map(|node| answer(&node)).collect(),
             pace,
+            voters: (1, self.voters),
             ..ClusterView::default()
         }
     }

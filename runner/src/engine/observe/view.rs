@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use whitewater_checker::internal::timeline::{
-    ClusterFact, Goal, Lag, NodeSet, Reported, Standing, reached_by_majority,
+    ClusterFact, ClusterState, Goal, Lag, NodeSet, Reported, Standing, reached_by_majority,
 };
 use whitewater_target::{NodeStatus, StatusFields};
 
@@ -65,6 +65,18 @@ impl ClusterView {
         let (_, before) = std::mem::replace(&mut self.voters, (status.term, nodes));
         self.demoted = (self.demoted | before) - nodes;
         (before != nodes).then_some(ClusterFact::Voters { nodes })
+    }
+
+    /// These nodes without any fault. All are voters, unless a leader has listed fewer.
+    pub(crate) fn membership(&self, nodes: &[u32]) -> ClusterState {
+        let (nodes, voters): (NodeSet, _) = (nodes.iter().copied().collect(), self.voters.1);
+        let non_voters = if voters.is_empty() { voters } else { nodes - voters };
+        ClusterState {
+            nodes,
+            non_voters,
+            never_voters: non_voters - self.demoted,
+            ..ClusterState::default()
+        }
     }
 
     /// How far the nodes have come: the highest commit index, and the last entry of a majority.
