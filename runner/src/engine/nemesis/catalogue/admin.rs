@@ -100,7 +100,7 @@ pub(crate) static TRANSFER: Family = Family {
             victims: LEADER,
             effect: whole(
                 2,
-                "{} transfers leadership to a chosen follower",
+                "leader transfers leadership to a chosen follower",
                 |roster, nodes, rng| {
                     // A plan that names a node other than the leader names the successor.
                     let leader = roster.leader()?;

@@ -145,11 +145,27 @@ impl PendingRequest {
             return Some(Observation::no_effect(reason));
         }
         if let Some((leader, _)) = led
-            && self.may_send(now_ns, TRANSFER_PATIENCE_NS)
+            && self.may_request_transfer(backend)
         {
             self.send(leader, AdminRequest::Transfer(target), backend);
         }
         None
+    }
+
+    /// A leader accepts no writes during a transfer (Raft thesis, section 3.10). Asking again before it has given up
+    /// could keep a correct one from ever serving.
+    fn may_request_transfer(&self, backend: &dyn FaultBackend) -> bool {
+        let Some(sent) = &self.sent else { return true };
+        let (now_ns, written_ns) =
+            (backend.now_ns(), backend.acknowledged_writes().into_values().max());
+        match written_ns.filter(|it| it + TRANSFER_PATIENCE_NS > self.since_ns) {
+            // The clients are writing, so a later write shows that the attempt is over.
+            Some(written_ns) => {
+                written_ns > sent.sent_ns && self.may_send(now_ns, TRANSFER_PATIENCE_NS)
+            }
+            // Nothing shows that, so each pause is twice as long as the one before.
+            None => self.may_send(now_ns, TRANSFER_PATIENCE_NS + (sent.sent_ns - self.since_ns)),
+        }
     }
 
     /// Asks the leader to transfer to a node that cannot take over. The leader must give up and
@@ -470,6 +486,25 @@ fn next_request(node: u32, is_to_vote: bool, members: &Members) -> Option<AdminR
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::nemesis::tests::FakeBackend;
+
+    #[test]
+    fn a_transfer_is_requested_again_only_after_the_leader_has_had_time_to_serve() {
+        // The times of the requests that a leader accepts, but never completes.
+        let requests_ms = |outage_ms| {
+            let mut backend = FakeBackend::default();
+            backend.writes_from_ms.insert(1, 0);
+            (backend.now_ns, backend.outage_ms) = (2_000 * MILLISECOND, outage_ms);
+            let mut request = PendingRequest::new(AdminOperation::Transfer(None), &backend);
+            Vec::from_iter((2_000..6_000).step_by(100).filter(|now_ms| {
+                backend.now_ns = now_ms * MILLISECOND;
+                request.transfer(None, &mut backend);
+                request.sent.as_mut().unwrap().answer.take().is_some()
+            }))
+        };
+        assert_eq!(requests_ms(2_000..5_000), [2_000, 5_000, 5_800]);
+        assert_eq!(requests_ms(0..9_000), [2_000, 2_800, 4_400], "nobody writes");
+    }
 
     #[test]
     fn the_next_request_follows_from_the_membership() {
