@@ -440,10 +440,13 @@ fn lost_at_ns(recording: &Recording, old: &Reign, replaced_ns: u64) -> Option<u6
     // healed when the successor was elected.
     const AFTERMATH_NS: u64 = 1_000_000_000;
     let own = recording.faults.iter().filter(|fault| fault.nodes.contains(&old.node));
-    let mut own = own.filter_map(|fault| fault.active_span(recording.last_ns));
-    let hit = own.find(|(from, to)| {
+    let own = own.filter_map(|fault| fault.active_span(recording.last_ns));
+    let mut hits = own.filter(|(from, to)| {
         (old.start_ns..=replaced_ns).contains(from) && to + AFTERMATH_NS >= replaced_ns
     });
+    // The leader has outlasted a fault that was over when the next one hit it.
+    let last_ns = hits.clone().map(|(from, _)| from).max();
+    let hit = hits.find(|(from, to)| Some(*to) > last_ns || Some(*from) == last_ns);
     old.lost_before(replaced_ns).into_iter().chain(hit.map(|(from, _)| from)).min()
 }
 
@@ -589,6 +592,14 @@ mod tests {
         // The old leader learns of the new term only at 16 s.
         let reigns = [reign("n1", 1, &[(1, 16)]), reign("n2", 2, &[(12, 20)])];
         assert_eq!(failovers(&recording, &reigns), [2 * S]);
+    }
+
+    #[test]
+    fn a_failover_is_not_timed_from_a_fault_that_the_leader_outlasted() {
+        let faults = vec![fault(1, "link", "n1", 2, 10), fault(2, "partition", "n1", 10, 15)];
+        let recording = Recording { faults, last_ns: 20 * S, ..Recording::default() };
+        let reigns = [reign("n1", 1, &[(1, 16)]), reign("n2", 2, &[(11, 20)])];
+        assert_eq!(failovers(&recording, &reigns), [S]);
     }
 
     #[test]
