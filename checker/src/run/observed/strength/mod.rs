@@ -305,13 +305,13 @@ fn without_effect(required: &Requirements, observed: &Observed) -> Vec<Problem> 
                 .advising([Setting::Time.raise()]),
                 _ if dials.as_ref().is_some_and(|dials| are_never_dialled(&of_kind, dials)) => {
                     weakness(format!(
-                        "None of the {count} {kind} faults had an observed effect, because no \
+                        "No {kind} fault had an observed effect ({count} tried), because no \
                      connection between the partitioned nodes was ever seen. Check that `ports` \
                      lists every port that the nodes use to reach each other."
                     ))
                 }
                 _ => weakness(format!(
-                    "None of the {count} {kind} faults had an observed effect. Look at the fault \
+                    "No {kind} fault had an observed effect ({count} tried). Look at the fault \
                      table in the report."
                 ))
                 .advising([Setting::Time.raise(), Setting::Faults.remove(kind)]),
@@ -521,7 +521,7 @@ mod tests {
             [
                 "Too few write operations succeeded during the faults: 2 of the required 3",
                 "Too few write operations succeeded after the faults: 0 of the required 1",
-                "None of the 1 kill faults had an observed effect",
+                "No kill fault had an observed effect (1 tried)",
             ]
         );
         let none = checked([2, 3, 1], &[]);
