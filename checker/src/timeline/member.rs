@@ -63,6 +63,14 @@ pub struct Goal {
     pub stored: u64,
 }
 
+impl Goal {
+    /// The goal if no write follows, which would announce the commit index.
+    #[must_use]
+    pub fn without_writes(self) -> Goal {
+        Goal { commit: 0, ..self }
+    }
+}
+
 /// The highest index that a majority has reached, given each node's. The leader alone may be further,
 /// because some servers count its election as an entry.
 pub fn reached_by_majority(indexes: impl IntoIterator<Item = u64>) -> u64 {

@@ -134,7 +134,16 @@ impl Timeline {
     }
 
     pub(crate) fn state_at(&self, at_ns: u64) -> &ClusterState {
-        &self.periods[self.periods.partition_point(|it| it.from_ns <= at_ns) - 1].state
+        &self.period_at(at_ns).state
+    }
+
+    /// The nodes that had to make progress at this time.
+    pub(crate) fn majority_at(&self, at_ns: u64) -> NodeSet {
+        self.period_at(at_ns).majority()
+    }
+
+    fn period_at(&self, at_ns: u64) -> &Period {
+        &self.periods[self.periods.partition_point(|it| it.from_ns <= at_ns) - 1]
     }
 
     /// The parts of `span` in which the state had some property.

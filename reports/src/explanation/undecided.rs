@@ -16,6 +16,7 @@ const RULES: &[(&str, &str, &str, &str)] = &[
     ("", "lingering-leader", "why an old leader did not step down", "read its log"),
     ("", "unstable-leader", "why the leader keeps changing", "check the nodes' heartbeats"),
     ("", "minority-suspected", "whether a leader had enough votes", "check how votes are counted"),
+    ("", "term-not-loaded", "whether a node has lost its term", "check that the term is stored"),
     ("liveness", "", "whether an outage is a bug", "read the logs, or set [times] liveness"),
     ("recovery", "", "whether the cluster recovers fully", "raise --time"),
     ("strength", "", "whether the faults would expose a bug", "fix the shortfall below"),

@@ -15,8 +15,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::internal::{Assessment, Heading, Remedy};
 
+use super::stuck::last_write_ns;
 use super::{Observed, began_ns};
-use crate::recording::node_set::NodeSet;
+use crate::recording::node_set::{NodeSet, number};
 use crate::recording::observation::StatusPoll;
 use crate::store::run_folder::STATUS;
 
@@ -34,7 +35,7 @@ pub(crate) struct CatchingUp {
     pub(crate) since_ns: u64,
     /// A lagging follower must apply something within this time.
     pub(crate) within_ms: u64,
-    /// The nodes that need not, because they may not be members or a fault was not healed.
+    /// The nodes that need not, because they may not be members, a fault was not healed, or they have every entry.
     pub(crate) exempt: NodeSet,
 }
 
@@ -47,9 +48,26 @@ impl CatchingUp {
         Some(CatchingUp {
             since_ns: quiesce_ns.max(timeline.starvation.over_ns()),
             within_ms: observed.bounds?.leader_within_ms?,
-            exempt: state.doubtful_voters() | state.impaired(),
+            exempt: state.doubtful_voters() | state.impaired() | only_lack_last_commit(observed),
         })
     }
+}
+
+/// The followers that end with every committed entry, and only have not learned that the last write is committed.
+/// Some leaders send their commit index only together with entries.
+fn only_lack_last_commit(observed: &Observed) -> NodeSet {
+    let polls = || observed.status.iter().flatten().map(|(_, poll)| poll);
+    let commit_before =
+        |at_ns| polls().filter(|it| it.time_ns < at_ns).map(|it| it.commit).max().unwrap_or(0);
+    let written_ns = observed.history().map_or(0, |it| last_write_ns(it, u64::MAX));
+    let (announced, committed) = (commit_before(written_ns), commit_before(u64::MAX));
+    let followers = polls()
+        .filter(|it| it.is_final && it.role != "leader" && it.applied >= it.commit.max(announced));
+    let has_all = |poll: &StatusPoll| {
+        number(&poll.node)
+            .filter(|it| observed.poll_details.at(*it, poll.time_ns).last_index >= committed)
+    };
+    followers.filter_map(has_all).collect()
 }
 
 /// Checks the final polls in `status.jsonl`. `polls` is `None` if the file is missing. `nodes` are

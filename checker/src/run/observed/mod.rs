@@ -21,6 +21,7 @@ mod recovery;
 pub(crate) mod scenario;
 pub mod strength;
 mod stuck;
+mod term_zero;
 mod terms;
 #[cfg(test)]
 mod transaction_tests;
@@ -176,7 +177,7 @@ impl Observed {
                 final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),
                 history,
             ),
-            self.of_clients(final_reads::agreement(per_key, &nodes, reads)),
+            self.of_clients(final_reads::agreement(per_key, &self.expected_readers(), reads)),
             terms::with_restarts(
                 terms::terms(
                     self.reliable_polls().as_deref(),
@@ -184,7 +185,8 @@ impl Observed {
                     self.target.as_ref(),
                 ),
                 processes.as_deref().unwrap_or_default(),
-            ),
+            )
+            .with_undecided(term_zero::never_loaded(self)),
             outside,
             strength::strength(self),
             strength::failover(self),
@@ -218,6 +220,13 @@ impl Observed {
         } else {
             FinalReads::Current
         }
+    }
+
+    /// The nodes that should serve a final read. A permanent learner cannot be made leader for that.
+    fn expected_readers(&self) -> BTreeSet<String> {
+        BTreeSet::from_iter(
+            (self.final_nodes() - self.timeline().state_at(u64::MAX).never_voters).names(),
+        )
     }
 
     /// The nodes that the run should end with.

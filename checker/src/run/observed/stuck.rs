@@ -219,6 +219,12 @@ pub(super) fn is_write(operation: &Operation) -> bool {
     matches!(operation.function, Write | Cas | Delete | Append | Add | Remove | Enqueue)
 }
 
+/// When the last successful write before this time was invoked, or 0.
+pub(super) fn last_write_ns(history: &History, before_ns: u64) -> u64 {
+    let earlier = history.invoked_during((0, before_ns)).iter().rev();
+    writes(earlier).find(|it| it.outcome == Outcome::Ok).map_or(0, |it| it.invoked_at_ns)
+}
+
 /// Keeps the operations that [write](is_write).
 pub(super) fn writes<'a>(
     operations: impl Iterator<Item = &'a Operation>,

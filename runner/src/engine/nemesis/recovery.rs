@@ -33,7 +33,12 @@ pub(super) struct RecoveryWait {
 impl RecoveryWait {
     pub(super) fn begin(healed_ns: u64, backend: &dyn FaultBackend) -> Self {
         let begun_ns = backend.now_ns();
-        Self { healed_ns, begun_ns, goal: backend.view().progress(begun_ns) }
+        let goal = backend.view().progress(begun_ns);
+        Self {
+            healed_ns,
+            begun_ns,
+            goal: if backend.has_clients() { goal } else { goal.without_writes() },
+        }
     }
 
     /// `is_faulted` says whether a fault is still active, which could explain a stall.

@@ -633,6 +633,7 @@ impl<'a> Phases<'a> {
     fn laggards(&mut self, input: &PhaseInput) -> Vec<String> {
         let stored = *self.stored.get_or_insert_with(|| input.view.progress(input.now_ns).stored);
         let goal = Goal { commit: self.committed.unwrap_or(0), stored };
+        let goal = if self.plan.workload.has_clients() { goal } else { goal.without_writes() };
         let lagging = input.view.lagging(&input.nodes, goal, input.now_ns).into_iter();
         // Some servers demote a silent node, and promote it again once it has been stable for a while.
         let demoted = input.nodes.iter().filter(|it| input.view.demoted.contains(**it));

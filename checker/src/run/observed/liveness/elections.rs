@@ -7,6 +7,7 @@ use whitewater_history::history::History;
 use whitewater_history::internal::{Assessment, MILLISECOND, SHOWN_MAX, seconds};
 
 use super::conduct::{Conduct, NO_ELECTION, NO_LEADER};
+use super::laggards::Laggards;
 use super::{HEADING, as_far_as_examined};
 use crate::recording::node_set::{NodeSet, number};
 use crate::recording::observation::StatusPoll;
@@ -20,7 +21,12 @@ use crate::timeline::{Stretch, Timeline};
 /// A cluster may need a few elections to settle after it has started or a fault has ended.
 pub const UNSTABLE_LEADER_CHANGES: u64 = 5;
 
-pub(super) fn liveness(observed: &Observed, history: &History, bound_ms: u64) -> Assessment {
+pub(super) fn liveness(
+    observed: &Observed,
+    history: &History,
+    laggards: &Laggards<'_>,
+    bound_ms: u64,
+) -> Assessment {
     let polls = Vec::from_iter(observed.status.iter().flatten().map(|(_, poll)| poll));
     let last_ns = polls.iter().map(|it| it.time_ns).max().unwrap_or(0);
     let end_ns = began_ns(history, "final").or(began_ns(history, "end")).unwrap_or(last_ns);
@@ -49,6 +55,10 @@ pub(super) fn liveness(observed: &Observed, history: &History, bound_ms: u64) ->
     }
     late.extend(unstable(observed, (0, end_ns)));
     late.extend(lingering(timeline, &polls, span, bound_ms));
+    // Each of the other findings would explain a node that follows nobody.
+    if broken.is_empty() && late.is_empty() {
+        late = laggards.left_behind(&[span], &[]);
+    }
     let summary = format!(
         "longest time without a leader in a healthy majority {}; the limit is {}",
         seconds(longest_ns),
@@ -60,11 +70,14 @@ pub(super) fn liveness(observed: &Observed, history: &History, bound_ms: u64) ->
     HEADING.result(CheckState::Broken, summary, broken).with_undecided(late).listing(SHOWN_MAX)
 }
 
-/// A leader that cannot send to a majority may never learn that it leads nobody. Any other node may lead, even under a fault.
+/// A leader that cannot send to a majority may never learn that it leads nobody, and a removed one
+/// has to make way for a member. Any other node may lead, even under a fault.
 fn may_lead(timeline: &Timeline, poll: &StatusPoll) -> bool {
     let state = timeline.state_at(poll.time_ns);
     number(&poll.node).is_none_or(|node| {
-        state.may_be_quorum(state.nodes.iter().filter(|it| state.may_send(node, *it)).collect())
+        !state.removed().contains(node)
+            && state
+                .may_be_quorum(state.nodes.iter().filter(|it| state.may_send(node, *it)).collect())
     })
 }
 
@@ -238,10 +251,10 @@ mod tests {
         assert_eq!(check(false, never_replaced), holds);
         let replaced_at = |second| {
             move |node, at| {
-                Some(if at >= second && node > 1 {
+                Some(if at >= second && node > 1 || at >= 20 {
                     (2, node == 2)
                 } else {
-                    (1, node == 1 && at < 20)
+                    (1, node == 1)
                 })
             }
         };
@@ -253,10 +266,10 @@ mod tests {
     fn a_replaced_leader_must_step_down_once_it_is_connected_again() {
         let until = |second| {
             move |node, at| {
-                Some(if at >= 12 && node > 1 {
+                Some(if at >= 12 && node > 1 || at >= second {
                     (2, node == 2)
                 } else {
-                    (1, node == 1 && at < second)
+                    (1, node == 1)
                 })
             }
         };

@@ -1,23 +1,17 @@
-//! Every member must work, not only a majority: it catches up even if no client writes, and follows
-//! the leader at the end of the run.
-//!
-//! Many leaders only resend entries when they have a new one, which a steady load hides. So a node
-//! that does not move at all while the clients are stopped is a violation. Under load it may be
-//! receiving one snapshot after another, so that is undecided.
+//! Every member must work, not only a majority. This module reads from the polls how each member did, and checks that
+//! all follow the leader at the end of the run. `laggards` checks the time before that.
 
 use std::collections::BTreeMap;
 
 use whitewater_history::analysis::Finding;
-use whitewater_history::history::{History, Outcome};
+use whitewater_history::history::History;
 use whitewater_history::internal::seconds;
 use whitewater_raft::NodeId;
 
 use crate::recording::node_set::{NodeSet, name, number};
 use crate::recording::observation::StatusPoll;
 use crate::recording::spans::Span;
-use crate::recording::starvation::unproven;
-use crate::run::observed::final_state::stuck_followers;
-use crate::run::observed::stuck::writes;
+use crate::run::observed::stuck::last_write_ns;
 use crate::run::observed::{Observed, began_ns};
 use crate::store::run_folder::STATUS;
 use crate::timeline::member::{Goal, Lag, Reported, Standing, reached_by_majority};
@@ -25,7 +19,8 @@ use crate::timeline::member::{Goal, Lag, Reported, Standing, reached_by_majority
 /// A member must have been seen working within this time before the end. A single poll could fall
 /// into an election.
 const ENDING_NS: u64 = 3_000_000_000;
-const NO_CATCH_UP: &str = "no-catch-up";
+/// A node is silent once a leader has answered this many polls since its own last answer.
+const SILENT_POLLS: u32 = 4;
 
 /// A status poll, reduced to what it says about its node as a member.
 #[derive(Clone, Copy)]
@@ -36,13 +31,13 @@ struct Sighting {
     standing: Standing,
 }
 
-/// A period in which a healthy node stayed at one index, behind a healthy leader and a majority.
+/// A healthy node at one moment, compared with a healthy leader and a majority.
 #[derive(Clone, Copy)]
-struct Stay {
-    node: NodeId,
-    span: Span,
-    lag: Lag,
-    leader: NodeId,
+pub(super) struct Comparison {
+    pub(super) time_ns: u64,
+    pub(super) own: Standing,
+    pub(super) leader: NodeId,
+    pub(super) lag: Option<Lag>,
 }
 
 /// What the polls of a run say about its members.
@@ -51,8 +46,8 @@ pub(super) struct Members<'a> {
     history: &'a History,
     sightings: Vec<Sighting>,
     reported: BTreeMap<NodeId, Reported>,
-    /// The followers that `final-state` reports as stuck.
-    reported_stuck: NodeSet,
+    /// The highest commit index up to each sighting.
+    highest_commits: Vec<u64>,
 }
 
 impl<'a> Members<'a> {
@@ -73,110 +68,62 @@ impl<'a> Members<'a> {
             sightings.push(now);
         }
         sightings.sort_by_key(|it| it.time_ns);
-        Members {
-            observed,
-            history,
-            sightings,
-            reported,
-            reported_stuck: stuck_followers(observed),
-        }
+        let mut highest = 0;
+        let highest_commits = Vec::from_iter(sightings.iter().map(|it| {
+            highest = it.standing.commit.max(highest);
+            highest
+        }));
+        Members { observed, history, sightings, reported, highest_commits }
     }
 
-    /// The violations, and the findings that stalls of the host may explain. The clients were
-    /// stopped during `idle`.
-    pub(super) fn stuck(&self, idle: &[Span], bound_ns: u64) -> [Vec<Finding>; 2] {
-        let [mut broken, mut late] = [Vec::new(), Vec::new()];
-        for stay in self.stays(idle, bound_ns) {
-            // Released signatures name `final-state` for such a node, so it is not repeated.
-            if self.reported_stuck.contains(stay.node)
-                && !matches!(stay.lag, Lag::Commit { has: 1.., .. })
-            {
-                continue;
-            }
-            let finding = no_catch_up(&stay, bound_ns);
-            match self.observed.timeline().starvation.excuse(stay.span, bound_ns) {
-                None => broken.push(finding),
-                Some(stalls) => late.push(unproven(finding, &stalls)),
-            }
-        }
-        [broken, late]
-    }
-
-    /// A finding for each time that a follower stood still during `writing`, unless one of `reported` names it.
-    pub(super) fn left_behind(
-        &self,
-        writing: &[Span],
-        bound_ns: u64,
-        reported: &[Finding],
-    ) -> Vec<Finding> {
-        let is_new = |stay: &Stay| {
-            let is_same = |it: &Finding| it.anomaly == NO_CATCH_UP && it.nodes == [name(stay.node)];
-            !self.reported_stuck.contains(stay.node) && !reported.iter().any(is_same)
-        };
-        let is_long =
-            |it: &Stay| self.observed.timeline().starvation.counted_ns(it.span) > bound_ns;
-        let stays = self.stays(writing, bound_ns).into_iter().filter(is_long).filter(is_new);
-        stays.map(|it| left_behind(&it)).collect()
-    }
-
-    /// The stays within these spans that are longer than the bound.
-    fn stays(&self, spans: &[Span], bound_ns: u64) -> Vec<Stay> {
-        let is_long = |span: &Span| span.1 - span.0 > bound_ns;
-        let mut found = Vec::new();
-        for span in spans.iter().copied().filter(is_long) {
-            let announced = self.announced_commit(span.1);
-            for node in self.reported.keys() {
-                let own = self.observed.timeline().undisturbed(NodeSet::of(*node), span);
-                let own = own.into_iter().filter(is_long);
-                found.extend(own.filter_map(|it| self.longest_stay(*node, it, announced)));
-            }
-        }
-        found.retain(|it| is_long(&it.span));
-        found
+    /// The nodes that have a status.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.reported.keys().copied()
     }
 
     /// The commit index from before the last write. Some leaders send their commit index only
     /// together with entries, so a follower that has every entry need not know a later one.
-    fn announced_commit(&self, before_ns: u64) -> u64 {
-        let writes = writes(self.history.operations.iter()).filter(|it| it.outcome == Outcome::Ok);
-        let last_ns = writes.map(|it| it.invoked_at_ns).filter(|it| *it < before_ns).max();
-        self.highest_commit(last_ns.unwrap_or(0))
+    pub(super) fn announced_commit(&self, before_ns: u64) -> u64 {
+        self.highest_commit(last_write_ns(self.history, before_ns))
     }
 
     fn highest_commit(&self, before_ns: u64) -> u64 {
-        self.during((0, before_ns)).map(|it| it.standing.commit).max().unwrap_or(0)
+        let count = self.sightings.partition_point(|it| it.time_ns < before_ns);
+        self.highest_commits[..count].last().copied().unwrap_or(0)
     }
 
-    /// A node's longest stay within `span`.
-    fn longest_stay(&self, node: NodeId, span: Span, announced: u64) -> Option<Stay> {
-        let mut latest = BTreeMap::new();
-        let (mut first, mut longest) = (None::<&Sighting>, None::<Stay>);
-        for now in self.during(span) {
+    /// One item for each poll of a node within `span`, and for each that it has evidently missed. An item is `None` if there
+    /// was no healthy leader. The node need not know a higher commit index than `announced`.
+    pub(super) fn compare(
+        &self,
+        node: NodeId,
+        span: Span,
+        announced: u64,
+    ) -> impl Iterator<Item = Option<Comparison>> {
+        let (mut latest, mut missed) = (BTreeMap::new(), 0);
+        self.during(span).filter_map(move |now| {
             latest.insert(now.standing.node, now);
-            if now.standing.node != node {
-                continue;
+            let is_own = now.standing.node == node;
+            missed = if is_own { 0 } else { missed + u32::from(now.leads) };
+            if !is_own && missed < SILENT_POLLS {
+                return None;
             }
-            let duty = self.observed.timeline().state_at(now.time_ns).duty();
-            let is_healthy =
-                |it: &&Sighting| duty.is_ok_and(|own| own.nodes.contains(it.standing.node));
-            let leader = leader_among(latest.values().copied().filter(is_healthy));
+            let healthy = self.observed.timeline().majority_at(now.time_ns);
+            let leader = leader_among(
+                latest.values().copied().filter(|it| healthy.contains(it.standing.node)),
+            );
             let all = || latest.values().map(|it| it.standing);
             let goal = Goal {
                 commit: announced.min(reached_by_majority(all().map(|it| it.commit))),
                 stored: reached_by_majority(all().map(|it| it.position())),
             };
-            let lag = leader.and_then(|it| self.lag(now, it, goal)).filter(|it| it.is_behind());
-            let place =
-                |it: &Sighting| (it.standing.commit, it.standing.applied, it.standing.position());
-            first = lag.map(|_| first.filter(|it| place(it) == place(now)).unwrap_or(now));
-            if let (Some(first), Some(lag), Some(leader)) = (first, lag, leader)
-                && longest.is_none_or(|it| it.span.1 - it.span.0 < now.time_ns - first.time_ns)
-            {
-                let (span, leader) = ((first.time_ns, now.time_ns), leader.standing.node);
-                longest = Some(Stay { node, span, lag, leader });
-            }
-        }
-        longest
+            Some(leader.map(|leader| Comparison {
+                time_ns: now.time_ns,
+                own: if is_own { now.standing } else { Standing { node, ..Standing::default() } },
+                leader: leader.standing.node,
+                lag: if is_own { self.lag(now, leader, goal) } else { Some(Lag::Silent) },
+            }))
+        })
     }
 
     /// A finding for each of `members` that did not work as a member at the end of the run.
@@ -189,6 +136,7 @@ impl<'a> Members<'a> {
             commit: self.highest_commit(recovery_ns),
             stored: reached_by_majority(before.values().map(|it| it.standing.position())),
         };
+        let goal = if self.observed.is_without_clients { goal.without_writes() } else { goal };
         // Without any leader the cluster as a whole is down, which other checks report.
         let Some(leader) = leader_among(self.during(window)) else { return Vec::new() };
         let demoted = self.observed.timeline().state_at(u64::MAX).demoted();
@@ -253,46 +201,6 @@ fn sighting(observed: &Observed, line: u32, poll: &StatusPoll) -> Option<Sightin
 /// The latest sighting of the leader of the highest term.
 fn leader_among<'a>(sightings: impl Iterator<Item = &'a Sighting>) -> Option<&'a Sighting> {
     sightings.filter(|it| it.leads).max_by_key(|it| (it.standing.term, it.time_ns))
-}
-
-impl Stay {
-    fn finding(&self, anomaly: &str, headline: &str, explanation: String) -> Finding {
-        Finding {
-            at_ns: Some(self.span.0),
-            until_ns: Some(self.span.1),
-            nodes: vec![name(self.node)],
-            ..Finding::new(anomaly, headline, explanation)
-        }
-    }
-}
-
-fn left_behind(stay: &Stay) -> Finding {
-    let Stay { node, span, lag, leader } = stay;
-    let explanation = format!(
-        "n{node} {}, and did not advance for {}. It was connected to the leader n{leader}, and no fault \
-         affected either of them. Check its log. If it was only receiving snapshots, lower `--rate` or \
-         raise `[times] liveness`.",
-        lag.words(),
-        seconds(span.1 - span.0),
-    );
-    stay.finding(
-        "left-behind",
-        "A follower stood still while the clients were writing.",
-        explanation,
-    )
-}
-
-fn no_catch_up(stay: &Stay, bound_ns: u64) -> Finding {
-    let Stay { node, lag, leader, .. } = stay;
-    let explanation = format!(
-        "n{node} {}, and did not advance for more than {}. It was connected to the leader n{leader}, no \
-         fault affected either of them, and the clients were stopped. If a catch-up may take that long \
-         without moving an index, raise `[times] liveness`.",
-        lag.words(),
-        seconds(bound_ns),
-    );
-    let headline = "A follower did not catch up while the cluster was idle.";
-    stay.finding(NO_CATCH_UP, headline, explanation)
 }
 
 fn not_working<'a>(

@@ -16,10 +16,12 @@
 
 mod conduct;
 mod elections;
+mod laggards;
 mod members;
 mod outage;
 
 pub use elections::UNSTABLE_LEADER_CHANGES;
+use laggards::Laggards;
 use members::Members;
 use outage::Outage;
 
@@ -76,9 +78,10 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
         );
     };
     let members = Members::new(observed, history);
+    let laggards = Laggards::new(observed, &members, service_ms * MILLISECOND);
     let mut check = match observed.is_without_clients {
-        true => elections::liveness(observed, history, leader_ms),
-        false => of_clients(observed, history, &members, (leader_ms, service_ms)),
+        true => elections::liveness(observed, history, &laggards, leader_ms),
+        false => of_clients(observed, history, &laggards, (leader_ms, service_ms)),
     };
     if let Some(progress) = required_progress(observed).filter(|_| check.exercise.is_none()) {
         check.summary += &format!("; {}", progress.words());
@@ -102,7 +105,7 @@ pub(crate) fn required_progress(observed: &Observed) -> Option<RequiredProgress>
 fn of_clients(
     observed: &Observed,
     history: &History,
-    members: &Members<'_>,
+    laggards: &Laggards<'_>,
     (leader_ms, service_ms): (u64, u64),
 ) -> Assessment {
     let mut idle = observed.timeline().load_spans(&[STOPPED]);
@@ -117,11 +120,11 @@ fn of_clients(
         summary += &format!(", or {} without a leader", seconds(leader_ms * MILLISECOND));
     }
     idle.extend(wait_before_final_operations(history));
-    let [stuck, maybe_stuck] = members.stuck(&idle, service_ms * MILLISECOND);
+    let [stuck, maybe_stuck] = laggards.stuck(&idle);
     let without_writes = observed.timeline().load_spans(&[STOPPED, READ_ONLY]);
-    let writing = without([client_span(history)], &without_writes);
+    let loads = between(without_writes.iter().flat_map(|it| [it.0, it.1]), client_span(history));
     let reported = [&stuck[..], &maybe_stuck].concat();
-    let behind = members.left_behind(&writing, service_ms * MILLISECOND, &reported);
+    let behind = laggards.left_behind(&loads, &reported);
     let broken = [all.broken, writes.broken, stuck].concat();
     // A run that never got to its faults has no other explanation.
     let is_stuck_at_start = began_ns(history, "faults").is_none();

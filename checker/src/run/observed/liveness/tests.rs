@@ -448,7 +448,7 @@ fn an_idle_follower_must_not_stay_behind_a_majority() {
     assert_eq!(found(before_final_reads, &[]), "no-catch-up");
     assert_eq!(
         found(
-            |at_s| [90, 90, if at_s < 25 { 5 } else { 90 }],
+            |at_s| [90, 90, if at_s < 21 { 5 } else { 90 }],
             &[fault("partition", &[3], 9, Some(15))]
         ),
         ""
@@ -594,6 +594,101 @@ fn a_follower_must_not_stand_still_under_load() {
 }
 
 #[test]
+fn short_faults_do_not_hide_a_follower_that_stands_still_but_restarts_excuse_it() {
+    let interrupted = |is_restarted: bool| {
+        let mut observed = written(polls(|second, node, it| {
+            Some(if node == 3 && (5..25).contains(&second) {
+                StatusPoll { commit: 5, ..it }
+            } else {
+                it
+            })
+        }));
+        for second in [10, 15, 20] {
+            let paused = Footprint { paused: NodeSet::of(3_u64), ..Footprint::default() };
+            add_fault(&mut observed, second..second + 1, paused);
+            let exit = ProcessChange::Exited {
+                how: "signal 9".into(),
+                expected: true,
+                last_words: Vec::new(),
+            };
+            let restart = [
+                process(3, second * 1_000, exit),
+                process(3, second * 1_000 + 500, ProcessChange::Ready),
+            ];
+            observed
+                .processes
+                .as_mut()
+                .unwrap()
+                .extend(restart.into_iter().filter(|_| is_restarted));
+        }
+        anomalies(&observed).1
+    };
+    assert_eq!([false, true].map(interrupted), ["left-behind", ""]);
+}
+
+#[test]
+fn a_follower_must_answer_and_know_the_leader_throughout_with_and_without_clients() {
+    let changes: [fn(StatusPoll) -> Option<StatusPoll>; 3] = [
+        |_| None,
+        |it| Some(StatusPoll { leader: None, ..it }),
+        |it| Some(StatusPoll { term: 2, ..it }),
+    ];
+    for (change, is_without_clients) in changes.into_iter().flat_map(|it| [(it, false), (it, true)])
+    {
+        let until = |until_s: u64| {
+            let status = polls(|second, node, it| {
+                let it = StatusPoll { commit: 0, ..it };
+                if node == 3 && (5..until_s).contains(&second) { change(it) } else { Some(it) }
+            });
+            anomalies(&Observed { is_without_clients, ..written(status) }).1
+        };
+        assert_eq!([9, 25].map(until), ["", "left-behind"]);
+    }
+}
+
+#[test]
+fn a_removed_node_is_not_the_leader_that_a_majority_without_clients_needs() {
+    let removing = |node: u64| {
+        let mut observed =
+            Observed { is_without_clients: true, ..written(polls(|_, _, it| Some(it))) };
+        let (all, changing) = ((1..=5_u64).collect::<NodeSet>(), NodeSet::of(node));
+        add_fault(&mut observed, 5..20, Footprint { changing, ..Footprint::default() });
+        for (second, nodes) in [(1, all), (5, all - changing), (20, all)] {
+            add_fact(&mut observed, second, &ClusterFact::Voters { nodes });
+        }
+        anomalies(&observed).1
+    };
+    assert_eq!([1, 2].map(removing), ["no-leader", ""]);
+}
+
+#[test]
+fn a_follower_with_every_entry_need_not_learn_the_last_commit_index() {
+    // The leader commits entry 27 after the last write has begun.
+    let is_accused = |last_index, own_commit: u64| {
+        let mut observed = written(polls(|second, node, it| {
+            let commit =
+                (it.commit + u64::from(second >= 30)).min(if node == 3 { own_commit } else { 27 });
+            Some(StatusPoll { commit, applied: commit, ..it })
+        }));
+        observed.poll_details.add(3, 30 * S, Details { last_index, ..Details::default() });
+        crate::run::observed::final_state::stuck_followers(&observed).contains(3_u64)
+    };
+    assert_eq!([is_accused(27, 26), is_accused(26, 26), is_accused(27, 25)], [false, true, true]);
+}
+
+#[test]
+fn a_growing_log_does_not_hide_that_a_follower_stopped_applying_for_a_while() {
+    let stuck = |until_s: u64| {
+        anomalies(&written(polls(|second, node, it| {
+            let is_stuck = node == 3 && (5..until_s).contains(&second);
+            Some(StatusPoll { applied: if is_stuck { 5 } else { it.commit }, ..it })
+        })))
+    };
+    assert_eq!(stuck(25), (CheckState::Undecided, "left-behind".into()));
+    assert_eq!(stuck(9), (CheckState::Holds, String::new()));
+}
+
+#[test]
 fn a_follower_must_apply_what_it_has_committed() {
     let applying = |limit: u64| {
         anomalies(&written(polls(|second, node, it| {
@@ -615,6 +710,13 @@ fn a_voter_must_not_end_the_run_without_its_vote() {
         anomalies(&observed).1
     };
     assert_eq!([[5, 4, 4], [5, 4, 5], [4, 4, 4]].map(listed), ["member-not-working", "", ""]);
+}
+
+#[test]
+fn a_permanent_learner_need_not_serve_a_final_read() {
+    let mut observed = written(polls(|_, _, it| Some(it)));
+    add_fact(&mut observed, 1, &ClusterFact::Voters { nodes: (1..=4_u64).collect() });
+    assert_eq!(Vec::from_iter(observed.expected_readers()), ["n1", "n2", "n3", "n4"]);
 }
 
 #[test]
