@@ -20,11 +20,16 @@ delete = { delete = "/keys/{key}" }
 "#;
 
 fn run(bench: &Bench, habit: &str) -> Outcome {
+    run_with_data(bench, habit, 20, 200_000)
+}
+
+fn run_with_data(bench: &Bench, habit: &str, cold_keys: u32, value_bytes: u32) -> Outcome {
     for (name, text) in FILES.into_iter().chain([("t.toml", TARGET)]) {
         fs::write(bench.path(name), text).unwrap();
     }
-    let choices =
-        format!("--choice habit={habit} --choice value_bytes=200000 --choice cold_keys=20");
+    let choices = format!(
+        "--choice habit={habit} --choice value_bytes={value_bytes} --choice cold_keys={cold_keys}"
+    );
     let time = if habit.contains("--deterministic") { "8s" } else { "3s" };
     let target = bench.path("t.toml");
     bench.run_decided(&format!(
@@ -56,7 +61,9 @@ fn a_damaged_lost_or_undeleted_value_is_a_violation_and_the_history_stays_small(
     run(&bench, "cuts-long --deterministic").expect(1);
     run(&bench, "drops-long --deterministic").expect(1);
     run(&bench, "blanks-long --deterministic").expect(1);
-    run(&bench, "undeletes --deterministic").expect(1);
+    // Deletes need many keys, and no large values to take their turns. With one key, only the probe before the faults deletes.
+    run_with_data(&bench, "undeletes --deterministic", 200, 0).expect(1);
+    run_with_data(&bench, "undeletes --deterministic", 1, 0).expect(3);
     run(&bench, "none --deterministic").expect(0);
     let history = bench.read("history.jsonl");
     assert!(history.contains("k90000000") && history.lines().all(|it| it.len() < 1_000));

@@ -64,8 +64,13 @@ impl DataProbe {
             }
             .await;
             accepted.deletes = match result {
-                // Whether an ignored delete is a bug is for the checker to say.
-                Err(Refusal::Different) if !self.has_watches => true,
+                // That may only have been a stale read, which is for the checker to decide.
+                Err(Refusal::Different) if !self.has_watches && self.has_stale_reads => true,
+                // A short run may have no delete in its history, and must not pass either.
+                Err(why @ Refusal::Different) if !self.has_watches => {
+                    self.note_damage("a delete", &why, COLD_KEYS);
+                    true
+                }
                 // A target file need not describe absent keys, but a deleted one must look like them.
                 Err(why @ Refusal::Unreadable(_))
                     if !self.has_watches && self.read("absent").await.is_ok() =>
