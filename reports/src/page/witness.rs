@@ -10,7 +10,7 @@ use crate::format::html::{
 };
 use crate::format::words::{Clock, counted, dotted, duration, listed, thousands};
 use crate::load::Run;
-use crate::picture::drawing::draw;
+use crate::picture::drawing::{draw, is_outage};
 use crate::picture::{is_blocked, operations};
 use crate::story::{Story, words};
 
@@ -74,7 +74,7 @@ pub(super) fn picture(run: &Run, story: &Story<'_>) -> Option<Html> {
     let (drawing, note) = super::coordination::picture("witness-picture", run, finding)
         .or_else(|| Some((draw("witness-picture", run, finding)?, note(run, finding))))?;
     let title = match run.record.verdict {
-        _ if finding.until_ns.is_some() && finding.witness.is_none() => "The outage",
+        _ if is_outage(finding) && finding.witness.is_none() => "The outage",
         Verdict::Violation => "The violation",
         _ => "The finding",
     };

@@ -70,16 +70,26 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     }
     drawing.nodes(picture.nodes.iter().copied(), &run.statistics.nodes);
     if operations.is_empty() {
-        let is_outage = finding.until_ns.is_some();
+        let is_outage = is_outage(finding);
         drawing.moment(finding.at_ns, if is_outage { " · outage begins" } else { "" });
         let until_ns = finding.until_ns;
-        drawing.moment(until_ns, until_ns.map_or("", |until_ns| served_again(run, until_ns)));
+        drawing.moment(
+            until_ns,
+            until_ns.filter(|_| is_outage).map_or("", |until_ns| served_again(run, until_ns)),
+        );
     }
     let title = match operations.len() {
         0 => "The nodes around the violation".to_owned(),
         count => format!("Minimal failing set of {count} operations on a time axis"),
     };
     Some(drawing.finish(id, &title, &finding.explanation))
+}
+
+/// Whether the finding's period is one without service. The cluster may serve throughout a problem of one member.
+pub(crate) fn is_outage(finding: &Finding) -> bool {
+    const OF_A_MEMBER: [&str; 4] =
+        ["left-behind", "member-not-working", "no-catch-up", "term-not-loaded"];
+    finding.until_ns.is_some() && !OF_A_MEMBER.contains(&&*finding.anomaly)
 }
 
 fn window(operations: &[WitnessOperation], finding: &Finding, last_ns: u64) -> Option<(u64, u64)> {
@@ -472,5 +482,7 @@ mod tests {
             ..Finding::default()
         };
         assert_eq!(window(&[], &finding, 60), Some((8_000_000_000, 28_000_000_000)));
+        assert!(is_outage(&finding));
+        assert!(!is_outage(&Finding { anomaly: "left-behind".into(), ..finding }));
     }
 }
