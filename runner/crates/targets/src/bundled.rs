@@ -274,10 +274,10 @@ mod tests {
         let mut client = target.client(BTreeMap::from([(1, address)]), LeaderHint::default());
         let change = Change::Put("1".into());
         let request = Request::Write { key: "k".into(), change, command: (5, 1) };
-        let silent = client.ask(1, request.clone(), Duration::from_millis(50)).await.unwrap_err();
+        let silent = client.ask(1, request.clone(), Duration::from_secs(1)).await.unwrap_err();
         assert!(silent.is_indefinite, "{silent:?}");
-        drop(listener);
-        let refused = client.ask(1, request, Duration::from_millis(500)).await.unwrap_err();
+        crate::node::stop_listening(&listener);
+        let refused = client.ask(1, request, Duration::from_secs(5)).await.unwrap_err();
         assert!(!refused.is_indefinite, "{refused:?}");
         assert_eq!(refused.next, Next::Elsewhere);
     }

@@ -146,3 +146,11 @@ impl SetupStep {
         }
     }
 }
+
+/// Makes a port refuse connections. Dropping the listener is not enough: a process that another test
+/// is starting holds a copy of it until `exec`.
+#[cfg(test)]
+pub(crate) fn stop_listening(listener: &impl std::os::fd::AsRawFd) {
+    use nix::sys::socket::{Shutdown, shutdown};
+    shutdown(listener.as_raw_fd(), Shutdown::Both).unwrap();
+}

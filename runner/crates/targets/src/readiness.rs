@@ -143,7 +143,7 @@ mod tests {
     async fn a_refused_connection_is_reported_with_the_address() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let node = node(listener.local_addr().unwrap().port(), "log".as_ref());
-        drop(listener);
+        crate::node::stop_listening(&listener);
         let error = Readiness::Listens.check(&node).await.unwrap_err();
         assert!(error.contains("connect to 127.0.0.1:"), "{error}");
     }
