@@ -355,7 +355,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_generator_without_a_server_names_the_unreachable_address() {
-        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
+        not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let port = not_listening.local_addr().unwrap();
         let load = Parameters { clients: 2, ..PUTS };
         let mut running = start(Contender::Etcd, port, load).unwrap();
         assert!(running.window().await.is_none(), "there is no window without a connection");

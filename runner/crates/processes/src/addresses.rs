@@ -532,7 +532,11 @@ mod tests {
     fn our_own_listeners_are_found_and_closed_ones_are_not() {
         let group = u32::try_from(nix::unistd::getpgrp().as_raw()).unwrap();
         // No other test uses this address.
-        let closed = TcpListener::bind("127.219.5.1:0").unwrap().local_addr().unwrap();
+        let listener = TcpListener::bind("127.219.5.1:0").unwrap();
+        let closed = listener.local_addr().unwrap();
+        // Unlike `drop`, this also closes the copy in a process that another test is starting.
+        let descriptor = std::os::fd::AsRawFd::as_raw_fd(&listener);
+        nix::sys::socket::shutdown(descriptor, nix::sys::socket::Shutdown::Both).unwrap();
         let all = ["127.0.0.1:0", "0.0.0.0:0", "[::1]:0", "[::ffff:127.0.0.1]:0"];
         // The machine may lack IPv6.
         let open: Vec<TcpListener> =

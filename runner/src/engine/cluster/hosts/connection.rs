@@ -211,7 +211,11 @@ mod tests {
             opened
         });
         // No node listens, as while it starts or is killed.
-        let address = std::net::TcpListener::bind("127.0.9.9:0").unwrap().local_addr().unwrap();
+        let listener = std::net::TcpListener::bind("127.0.9.9:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        // Unlike `drop`, this also closes the copy in a process that another test is starting.
+        let descriptor = std::os::fd::AsRawFd::as_raw_fd(&listener);
+        nix::sys::socket::shutdown(descriptor, nix::sys::socket::Shutdown::Both).unwrap();
         let is_taken = |connection: &mut Connection| {
             let claim = Request::Claim { addresses: vec![address], needs_locks: true };
             connection.exchange(&claim, &[]).unwrap().0.is_port_taken
