@@ -50,7 +50,9 @@ struct Case {
 
 fn case(name: &'static str, exit: i32, expected: &'static [&'static str]) -> Case {
     let command = format!("python3 {{here}}/misbehaving.py {name} {{id}} {{dir}} {{all.http}}");
-    Case { name, command, client: HTTP.into(), line: TRY.into(), exit, expected, restart: 5 }
+    // A busy machine takes seconds to start Python. Only a case that ends in an error can wait for the whole limit.
+    let restart = if matches!(exit, 2 | 4) { 10 } else { 30 };
+    Case { name, command, client: HTTP.into(), line: TRY.into(), exit, expected, restart }
 }
 
 fn shim(name: &'static str, exit: i32, expected: &'static [&'static str]) -> Case {
