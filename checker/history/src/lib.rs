@@ -62,6 +62,7 @@ pub mod linear;
 mod numbers;
 pub mod object;
 pub mod options;
+mod response;
 pub mod txn;
 
 pub use analysis::verdict::Verdict;

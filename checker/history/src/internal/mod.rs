@@ -2,6 +2,11 @@
 
 pub mod written;
 
+/// Decides what a response means.
+pub mod response {
+    pub use crate::response::{ErrorClass, Expects, Meaning, Response, Shown, classify};
+}
+
 pub use crate::analysis::advice::{Advice, Remedy, Setting, StartedBy};
 pub use crate::analysis::assessment::{
     AFTER_KNOWN, Assessment, CRASHES, Cause, Heading, Problem, SHOWN_MAX, UNEXPLAINED,
