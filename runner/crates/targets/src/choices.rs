@@ -16,6 +16,8 @@ pub const SNAPSHOT_ENTRIES: &str = "snapshot_entries";
 pub const COLD_KEYS: &str = "cold_keys";
 /// The size of the largest value. With 0, all values are numbers.
 pub const VALUE_BYTES: &str = "value_bytes";
+/// Most gRPC servers accept messages of up to 4 MiB.
+pub(crate) const VALUE_BYTES_MAX: u64 = 3 << 20;
 
 /// The numbers that a setting can have, if Whitewater itself uses it.
 pub fn built_in_range(name: &str) -> Option<RangeInclusive<u64>> {
@@ -23,8 +25,7 @@ pub fn built_in_range(name: &str) -> Option<RangeInclusive<u64>> {
         NODES => Some(1..=15),
         SNAPSHOT_ENTRIES => Some(1..=1_000_000_000),
         COLD_KEYS => Some(0..=10_000),
-        // The clients accept responses of up to 4 MiB.
-        VALUE_BYTES => Some(0..=3 << 20),
+        VALUE_BYTES => Some(0..=VALUE_BYTES_MAX),
         _ => None,
     }
 }
