@@ -133,7 +133,10 @@ impl Api {
         // never match, and a refused write would count as acknowledged.
         let to_clients = calls.iter().zip(&methods).filter(|(call, _)| call.port.is_none());
         let responses = Vec::from_iter(to_clients.map(|(_, method)| method.output()));
-        for pointer in &self.error_pointers {
+        // The details of a status can have any type.
+        for pointer in
+            self.error_pointers.iter().filter(|it| !it.get_ref().starts_with("/details/"))
+        {
             let mut results = responses.iter().map(|it| names::check_pointer(it, pointer));
             if !results.clone().any(|it| it.is_ok()) {
                 results.next_back().transpose()?;
