@@ -398,11 +398,18 @@ impl Reader<'_> {
             let pair = self.list(value, |pointer| self.pointer(pointer, known, message))?;
             pair.try_into().map_err(|_| self.error(value.span(), message))
         };
+        let texts = |value: &Value<'_>| match value.get_ref().as_array() {
+            Some(none) if none.is_empty() => {
+                Err(self.error(value.span(), "`equals` is an empty array; list at least one text"))
+            }
+            Some(_) => self.list(value, |text| self.text(text, known)),
+            None => Ok(vec![self.text(value, known)?]),
+        };
         Ok(Rule {
             status: self.codes(table)?,
             body: optional(table, "body", |body| self.pattern(body, known))?,
             path: optional(table, "path", |path| self.pointer(path, known, message))?,
-            equals: optional(table, "equals", |text| self.text(text, known))?,
+            equals: optional(table, "equals", texts)?.unwrap_or_default(),
             present: optional(table, "present", |truth| self.boolean(truth))?,
             equal: optional(table, "equal", pair)?,
             missing: optional(table, "missing", |truth| self.boolean(truth))?,

@@ -106,8 +106,8 @@ pub(crate) struct Rule {
     pub(crate) status: Vec<i64>,
     pub(crate) body: Option<Pattern>,
     pub(crate) path: Option<Template>,
-    /// The expected value at `path`. If unset, that value must be true.
-    pub(crate) equals: Option<Template>,
+    /// The values that are accepted at `path`. Without any, that value must be true.
+    pub(crate) equals: Vec<Template>,
     /// Whether the value at `path` must be there and differ from its default, or must not.
     pub(crate) present: Option<bool>,
     /// Two pointers whose values must be equal.

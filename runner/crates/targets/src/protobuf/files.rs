@@ -9,12 +9,16 @@ use prost_reflect::prost_types::{
 };
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
+use super::editions;
+
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProtoError {
     #[error("{0} is not a file of at most {max} MiB", max = FILE_BYTES_MAX >> 20)]
     NotAFile(PathBuf),
+    #[error("{0}: `message_encoding = DELIMITED` is not supported; use [client.shim] for this API")]
+    Delimited(String),
     /// Only this format has the line.
     #[error("{0:?}")]
     Syntax(#[from] protox::Error),
@@ -50,11 +54,14 @@ pub(super) fn read(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Descripto
             continue;
         }
         let file = match Path::new(&name).is_absolute() {
-            true => Some(File::open(&name, Path::new(&name))?),
-            false => GoogleFileResolver::new().open_file(&name).ok(),
+            true => Some(parse(&name)?),
+            false => GoogleFileResolver::new()
+                .open_file(&name)
+                .ok()
+                .map(|it| it.file_descriptor_proto().clone()),
         };
         missing.extend(file.is_none().then(|| name.clone()));
-        let mut file = file.map(|it| it.file_descriptor_proto().clone()).unwrap_or_default();
+        let mut file = file.unwrap_or_default();
         for import in &mut file.dependency {
             let is_built_in = GoogleFileResolver::new().open_file(import).is_ok();
             let found = folders.iter().find_map(|it| real_name(&it.join(&*import)));
@@ -71,6 +78,18 @@ pub(super) fn read(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Descripto
         ProtoError::Invalid { place, message: error.to_string(), missing }
     })?;
     Ok(pool)
+}
+
+fn parse(name: &str) -> Result<FileDescriptorProto, ProtoError> {
+    // The parser reports a file that cannot be read.
+    let Some(source) = std::fs::read_to_string(name).ok().and_then(|it| editions::as_proto3(&it))
+    else {
+        return Ok(File::open(name, Path::new(name))?.file_descriptor_proto().clone());
+    };
+    let mut file = File::from_source(name, &source)?.file_descriptor_proto().clone();
+    editions::to_proto2(&mut file)
+        .then_some(file)
+        .ok_or_else(|| ProtoError::Delimited(name.to_owned()))
 }
 
 fn real_name(path: &Path) -> Option<String> {

@@ -12,7 +12,7 @@ use whitewater_checker::internal::secrets::head;
 
 use super::{Misfit, names};
 use crate::description::suggest_names;
-use crate::template::{Escape, Scope, Template};
+use crate::template::{BINARY, Escape, Scope, Template};
 
 /// The value of a field. Its type is known only from the descriptor, so numbers and booleans are text too.
 #[derive(Debug)]
@@ -120,6 +120,11 @@ impl Builder<'_> {
             (Kind::Message(inner), ..) => {
                 return Ok(Some(Value::Message(self.message(&inner, body)?)));
             }
+            (Kind::Bytes, Body::Text(text), Some(scope))
+                if let Some(bytes) = captured_bytes(text, scope) =>
+            {
+                return Ok(Some(Value::Bytes(bytes.into())));
+            }
             (_, Body::Text(text), Some(scope)) => Some(text.expand(scope, Escape::Plain)),
             (_, Body::Text(text), None) if text.uses("key") => {
                 let help = "keys are text, such as k7; use [client.shim] to convert them";
@@ -138,6 +143,16 @@ impl Builder<'_> {
         };
         text.map(|text| scalar(field, &text, body)).transpose()
     }
+}
+
+/// The original bytes, if the text is a captured value that was turned into hexadecimal digits.
+fn captured_bytes(text: &Template, scope: &Scope<'_>) -> Option<Vec<u8>> {
+    scope.words.iter().find(|(word, name)| *word == BINARY && text.uses(name))?;
+    let digits = text.expand(scope, Escape::Plain);
+    (0..digits.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())
+        .collect()
 }
 
 fn entries<'b>(body: &'b Spanned<Body>, name: &str) -> Result<&'b [Field], Misfit> {
@@ -185,6 +200,14 @@ fn scalar(field: &FieldDescriptor, text: &str, body: &Spanned<Body>) -> Result<V
     })
 }
 
+/// The fields that the sender has set. Bytes that are not UTF-8 are `true`, which tells them from hexadecimal text.
+pub(crate) fn set_fields(message: &DynamicMessage) -> serde_json::Value {
+    let field = |(field, value): (FieldDescriptor, _)| {
+        (field.name().to_owned(), value_to_json(&field.kind(), value, true))
+    };
+    serde_json::Value::Object(message.fields().map(field).collect())
+}
+
 /// Unlike in Protobuf's own JSON, fields keep their names, bytes are text, and every field is there: with its default
 /// value, or as null if it can be unset. Rules can therefore match `found = false`, which is never sent.
 pub(crate) fn to_json(message: &DynamicMessage) -> serde_json::Value {
@@ -195,14 +218,14 @@ pub(crate) fn to_json(message: &DynamicMessage) -> serde_json::Value {
             && field.containing_oneof().is_none();
         let value = match field.supports_presence() && !is_proto2 && !message.has_field(&field) {
             true => serde_json::Value::Null,
-            false => value_to_json(&field.kind(), &message.get_field(&field)),
+            false => value_to_json(&field.kind(), &message.get_field(&field), false),
         };
         (field.name().to_owned(), value)
     };
     serde_json::Value::Object(message.descriptor().fields().map(field).collect())
 }
 
-fn value_to_json(kind: &Kind, value: &Value) -> serde_json::Value {
+fn value_to_json(kind: &Kind, value: &Value, only_set: bool) -> serde_json::Value {
     match value {
         Value::Bool(it) => json!(it),
         Value::I32(it) => json!(it),
@@ -215,20 +238,22 @@ fn value_to_json(kind: &Kind, value: &Value) -> serde_json::Value {
         // A lossy conversion could make two hashes equal.
         Value::Bytes(it) => match std::str::from_utf8(it) {
             Ok(text) => json!(text),
+            Err(_) if only_set => json!(true),
             Err(_) => json!(it.iter().map(|byte| format!("{byte:02x}")).collect::<String>()),
         },
         Value::EnumNumber(number) => match kind.as_enum().and_then(|it| it.get_value(*number)) {
             Some(value) => json!(value.name()),
             None => json!(number),
         },
+        Value::Message(it) if only_set => set_fields(it),
         Value::Message(it) => to_json(it),
-        Value::List(all) => all.iter().map(|it| value_to_json(kind, it)).collect(),
+        Value::List(all) => all.iter().map(|it| value_to_json(kind, it, only_set)).collect(),
         Value::Map(all) => {
             let kind = kind.as_message().map_or(Kind::Bool, |it| it.map_entry_value_field().kind());
             let entry = |(key, value): (&prost_reflect::MapKey, _)| {
-                let key = value_to_json(&kind, &key.clone().into());
+                let key = value_to_json(&kind, &key.clone().into(), only_set);
                 let key = key.as_str().map_or_else(|| key.to_string(), str::to_owned);
-                (key, value_to_json(&kind, value))
+                (key, value_to_json(&kind, value, only_set))
             };
             serde_json::Value::Object(all.iter().map(entry).collect())
         }

@@ -5,6 +5,7 @@
 //! request. A response becomes JSON, so the rules of the HTTP client apply to it.
 
 mod draft;
+pub(crate) mod editions;
 mod files;
 mod message;
 mod names;
@@ -20,7 +21,7 @@ use toml::Spanned;
 use crate::description::FileError;
 use crate::template::{Escape, Scope, Template};
 pub use draft::draft_target_file;
-pub(crate) use message::{Body, to_json};
+pub(crate) use message::{Body, set_fields, to_json};
 
 /// A part of the target file that does not fit the API.
 #[derive(Debug, thiserror::Error)]

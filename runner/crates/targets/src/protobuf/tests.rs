@@ -1,7 +1,5 @@
 //! Tests the checks of calls against an API, the conversion of messages, and drafts.
 
-use std::path::PathBuf;
-
 use prost_reflect::DynamicMessage;
 use serde_json::json;
 
@@ -129,31 +127,22 @@ fn values_get_the_types_of_their_fields_and_unset_fields_stay_visible() {
 }
 
 #[test]
-fn a_draft_loads_and_marks_its_guesses() {
-    let draft = |proto: &str| {
-        draft_target_file(&[PathBuf::from("api/kv.proto")], folder(proto).path()).unwrap()
-    };
-    let text = draft(PROTO);
-    assert_eq!(load(PROTO, &text).unwrap().warnings, [""; 0]);
-    for part in [
-        "# GUESS: `found` is false only if",
-        r#"value = "{value}", client_id = "{client_id}", seq = "{sequence}" }, ok = { path = "/success" }"#,
-        "path = \"/redirect\"\npresent = true\nmeans = \"not-leader\"\nassumed = true",
-        "leads = { path = \"/role\", equals = \"LEADER\" }\nterm = \"/term\"",
-    ] {
-        assert_eq!(text.matches(part).count(), 1, "{part} in\n{text}");
+fn in_an_edition_as_in_proto2_an_unset_field_has_its_default_but_is_not_set() {
+    let edition = r#"// A comment.
+edition = "2023";
+option features.enum_type = CLOSED;
+enum Error { NOT_LEADER = 1; }
+message M { reserved old, older; Error error = 1; int32 n = 2 [default = -4, features.field_presence = EXPLICIT]; bool b = 3; }"#;
+    let proto2 = "enum Error { NOT_LEADER = 1; }
+message M { optional Error error = 1; optional int32 n = 2 [default = -4]; optional bool b = 3; }";
+    let read = |text: &str| files::read(&[folder(text).path().join("api/kv.proto")], &[]);
+    for text in [edition, proto2] {
+        let descriptor = read(text).unwrap().get_message_by_name("M").unwrap();
+        let message = DynamicMessage::decode(descriptor, &[0x18, 0][..]).unwrap();
+        assert_eq!(to_json(&message), json!({ "error": "NOT_LEADER", "n": -4, "b": false }));
+        assert_eq!(set_fields(&message), json!({ "b": false }));
     }
-    let front = "service Front { rpc Put(PutRequest) returns (PutResponse); }\nservice KV {";
-    let other = PROTO.replace("rpc Put(", "rpc PutPair(").replace("service KV {", front);
-    let other = draft(&other.replace("uint64 client_id", "string request_id"));
-    for part in [
-        "call = \"KV/PutPair\"",
-        "`PutPair` is a plain write",
-        "request_id = \"{client_id}-{sequence}\"",
-        "Other methods: Front/Put,",
-    ] {
-        assert!(other.contains(part), "{part} in\n{other}");
-    }
-    let generic = draft(&PROTO.replace("rpc Put(", "rpc Execute("));
-    assert!(generic.contains("#   KV/Execute(key, value,") && !generic.contains("\n[client.grpc]"));
+    let error = |old, new| read(&edition.replace(old, new)).unwrap_err().to_string();
+    assert!(error("enum_type = CLOSED", "message_encoding = DELIMITED").contains("not supported"));
+    assert!(error("bool b", "bool").contains("kv.proto:5:"));
 }

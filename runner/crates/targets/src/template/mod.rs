@@ -58,6 +58,9 @@ enum Part {
     Placeholder(Placeholder),
 }
 
+/// A word of a [`Scope`] that no placeholder can use. Its value names a word that holds bytes as hexadecimal digits.
+pub(crate) const BINARY: &str = "#binary";
+
 /// A placeholder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Placeholder {
