@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use regex::Regex;
+pub(crate) use whitewater_history::internal::response::ErrorClass;
 
 use super::notation::{Arguments, Pattern};
 use crate::template::{Prefix, Template};
@@ -131,17 +132,16 @@ pub(crate) struct ErrorRule {
     pub(crate) is_assumed: bool,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ErrorClass {
-    /// The node is not the leader and did nothing.
-    NotLeader,
-    /// The operation had no effect and never will.
-    Refused,
-    /// The operation may have taken effect, or may still do so.
-    Unknown,
-    Absent,
-    /// A cas found another value and changed nothing.
-    Mismatch,
+impl Rule {
+    /// Whether a response in which nothing is set would match, as it does for `found = false`.
+    pub(crate) fn matches_defaults(&self) -> bool {
+        let is_default =
+            |it: &Template| matches!(it.constant().as_deref(), Some("" | "0" | "false"));
+        self.body.is_none()
+            && (self.present == Some(false)
+                || self.missing == Some(true)
+                || self.equals.iter().any(is_default))
+    }
 }
 
 impl RequestTemplate {
@@ -204,6 +204,13 @@ impl Exchange {
         let extractors = BTreeMap::new();
         let hex = Vec::new();
         Self { name, request, span, port: None, extractors, hex, before: None, tls: None }
+    }
+
+    pub(crate) fn rule(&self, key: &str) -> Option<&Rule> {
+        match self.extractors.get(key)? {
+            Extractor::Rule(rule) => Some(rule),
+            _ => None,
+        }
     }
 
     fn requests(&self) -> impl Iterator<Item = &RequestTemplate> {

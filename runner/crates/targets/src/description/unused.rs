@@ -180,7 +180,9 @@ impl Unused {
             let why = "no value is read from this response";
             [request.get("value"), absent].iter().for_each(|key| self.add(key, why));
         }
-        if !is_by_version {
+        let may_create =
+            exchange.name == OperationKind::Write.name() && request.get("before").has("absent");
+        if !is_by_version && !may_create {
             self.value_of_before(request);
         }
     }
