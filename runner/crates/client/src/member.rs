@@ -65,6 +65,20 @@ impl<T: Transport> EtcdMember<T> {
         Ok(answer(Answered::Value(reply.kvs.first().map(describe)), reply.header.as_ref()))
     }
 
+    /// Writes a key, and also returns its previous value.
+    #[doc(hidden)]
+    pub async fn replace(
+        &mut self,
+        key: String,
+        value: Bytes,
+        time: Duration,
+    ) -> Result<(Answer, Option<Bytes>), ClientError> {
+        let request = PutRequest { key: key.into(), value, prev_kv: true };
+        let reply = in_time(Some(time), true, self.0.put(request)).await?;
+        let reply = reply.map_err(|status| lost(&status, true))?.into_inner();
+        Ok((answer(Answered::Written, reply.header.as_ref()), reply.prev_kv.map(|it| it.value)))
+    }
+
     /// Executes a transaction, and waits like [`Self::ask`].
     ///
     /// etcd cannot append. So the keys to append to are read first, and one `Txn` then does all
@@ -172,7 +186,12 @@ impl<T: Transport> EtcdMember<T> {
             return Ok(answer(Answered::Written, reply.header.as_ref()));
         }
         let header = reply.header;
-        let seen = pairs(reply).into_iter().flatten().next().map(|pair| pair.value);
+        // A response without the read does not show that the key is absent.
+        let read = pairs(reply)
+            .into_iter()
+            .next()
+            .ok_or_else(|| Status::unknown("the response lacks its read"))?;
+        let seen = read.map(|pair| pair.value);
         Ok(answer(Answered::Mismatch(seen), header.as_ref()))
     }
 }

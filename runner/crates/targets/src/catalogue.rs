@@ -262,7 +262,7 @@ fn parse_target_file(
     let read = read(name, text, &read_variable);
     let mut description = read?;
     match (&mut description.client, build.etcd_reads) {
-        (Some(ClientSection::Etcd(own)), Some(reads)) => *own = reads,
+        (Some(ClientSection::Etcd(own, _)), Some(reads)) => *own = reads,
         (_, Some(_)) => return Err(LoadError::NotEtcd { file: name.to_owned() }),
         (_, None) => {}
     }

@@ -28,6 +28,7 @@ mod profile;
 #[cfg(feature = "grpc")]
 mod protobuf;
 mod readiness;
+mod response_note;
 mod template;
 mod third_party;
 mod tls;
@@ -459,6 +460,12 @@ pub trait Client: Send {
     /// means. Its error is then definite only by assumption.
     #[doc(hidden)]
     fn assumed_redirect(&self) -> Option<u16> {
+        None
+    }
+
+    /// The response to the last request, if it had to be interpreted.
+    #[doc(hidden)]
+    fn take_response(&mut self) -> Option<response_note::ResponseNote> {
         None
     }
 }

@@ -17,9 +17,9 @@ pub(crate) enum ClientSection {
     Requests(BTreeMap<&'static str, Exchange>),
     /// The command of a shim, and the names of the operations that it supports.
     Shim(Arguments, Vec<&'static str>),
-    /// The etcd v3 gRPC API.
+    /// The etcd v3 gRPC API, and whether updates ask what the key held before.
     #[cfg_attr(not(feature = "etcd"), expect(dead_code, reason = "the parser rejects it"))]
-    Etcd(EtcdReads),
+    Etcd(EtcdReads, bool),
     /// SQL statements, sent over the PostgreSQL protocol.
     #[cfg(feature = "postgres")]
     Postgres(Box<super::postgres::PostgresSection>),
@@ -54,7 +54,7 @@ impl ClientSection {
         match self {
             ClientSection::Requests(requests) => requests.contains_key(operation),
             ClientSection::Shim(_, operations) => operations.contains(&operation),
-            ClientSection::Etcd(_) => {
+            ClientSection::Etcd(..) => {
                 ["read", "write", "cas", DELETE, READ_LOCAL, TXN].contains(&operation)
             }
             #[cfg(feature = "postgres")]
@@ -101,11 +101,12 @@ const WORKLOADS_HELP: &str = "a client needs the operations of one workload: `re
 /// What a shim can list in `operations` for watches and leases.
 const COORDINATION: [&str; 4] = [WATCH, "watch_prefix", "compact", LEASE];
 const KINDS: [&str; 7] = ["http", "grpc", "resp", "shim", "command", "etcd", "postgres"];
-const HTTP_KEYS: &str = "get put post delete patch body headers value absent ok swapped before";
-const GRPC_KEYS: &str = "call body headers value absent ok swapped before";
+const HTTP_KEYS: &str =
+    "get put post delete patch body headers value absent ok swapped previous existed before";
+const GRPC_KEYS: &str = "call body headers value absent ok swapped previous existed before";
 /// The placeholders for a server that detects duplicates. In other clients, a released file may use these names itself.
 pub(crate) const SESSION_WORDS: [&str; 2] = ["client_id", "sequence"];
-const COMMAND_KEYS: &str = "run value absent ok swapped before";
+const COMMAND_KEYS: &str = "run value absent ok swapped previous existed before";
 
 /// The placeholders that are available in a request.
 fn placeholders_for(name: &str, kind: OperationKind) -> &'static [&'static str] {
@@ -157,10 +158,10 @@ impl Reader<'_> {
             }
             #[cfg(feature = "etcd")]
             "etcd" => {
-                let reads = optional(self.table(own, "reads")?, "reads", |reads| {
-                    self.choice(reads, &EtcdReads::ALL)
-                })?;
-                (ClientSection::Etcd(reads.unwrap_or_default()), span)
+                let table = self.table(own, "reads previous")?;
+                let previous = optional(table, "previous", |it| self.boolean(it))?;
+                let reads = optional(table, "reads", |reads| self.choice(reads, &EtcdReads::ALL))?;
+                (ClientSection::Etcd(reads.unwrap_or_default(), previous == Some(true)), span)
             }
             #[cfg(not(feature = "postgres"))]
             "postgres" => {

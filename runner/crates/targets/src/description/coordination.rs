@@ -120,13 +120,13 @@ impl Reader<'_> {
         client: Option<&ClientSection>,
     ) -> Result<CoordinationSection, FileError> {
         let has =
-            |name| client.is_some_and(|it| matches!(it, ClientSection::Etcd(_)) || it.has(name));
+            |name| client.is_some_and(|it| matches!(it, ClientSection::Etcd(..)) || it.has(name));
         let watches = has(WATCH).then(|| WatchSupport {
             every_change: true,
             prefixes: has("watch_prefix"),
             deletes: has("delete"),
             compaction: has("compact"),
-            streamed: matches!(client, Some(ClientSection::Etcd(_))),
+            streamed: matches!(client, Some(ClientSection::Etcd(..))),
             batches: matches!(client, Some(ClientSection::Shim { .. })),
         });
         let support = Support {

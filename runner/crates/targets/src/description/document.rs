@@ -489,7 +489,7 @@ impl Reader<'_> {
 
     fn check_client(&self, table: &DeTable<'_>, description: &TargetFile) -> Result<(), FileError> {
         match (&description.client, &description.errors[..], table.get("errors")) {
-            (Some(ClientSection::Etcd(_)), [_, ..], Some(rules)) => {
+            (Some(ClientSection::Etcd(..)), [_, ..], Some(rules)) => {
                 let first = rules.get_ref().get(0).unwrap_or(rules);
                 let message = "[[errors]] cannot be used with [client.etcd], which classifies \
                      etcd's errors itself";

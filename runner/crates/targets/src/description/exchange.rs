@@ -32,20 +32,23 @@ const BEFORE_KEYS: [&str; 4] = [
     "call body headers value absent ok capture",
 ];
 
-const MEANINGS: [(&str, ErrorClass); 5] = [
+const MEANINGS: [(&str, ErrorClass); 6] = [
     ("not-leader", ErrorClass::NotLeader),
     ("refused", ErrorClass::Refused),
     ("unknown", ErrorClass::Unknown),
     ("absent", ErrorClass::Absent),
     ("mismatch", ErrorClass::Mismatch),
+    (VIOLATION, ErrorClass::Unknown),
 ];
+/// The meaning of an error that must never happen.
+const VIOLATION: &str = "violation";
 
 /// Whether the text of `key` is a regular expression, although it could be a JSON pointer. A mistyped
 /// pointer, such as `is_leader` or `$.term`, must stay an error.
 fn is_pattern(key: &str, text: &str) -> bool {
     match key {
         _ if text.starts_with(['/', '$']) || text.ends_with("|base64") => false,
-        "groups" | "learner" | "swapped" => false,
+        "groups" | "learner" | "swapped" | "existed" => false,
         "leads" => text.contains([' ', '^', '\\', ':', '=']),
         _ => text.contains('('),
     }
@@ -315,7 +318,7 @@ impl Reader<'_> {
         if key == "refused" {
             return Ok(Extractor::Rule(Box::new(self.rule(value, known)?)));
         }
-        let may_be_rule = matches!(key, "absent" | "ok" | "swapped")
+        let may_be_rule = matches!(key, "absent" | "ok" | "swapped" | "existed")
             || matches!(key, "leads" | "learner") && is_json;
         if may_be_rule && value.get_ref().is_table() {
             return Ok(Extractor::Rule(Box::new(self.rule(value, known)?)));
@@ -325,10 +328,11 @@ impl Reader<'_> {
             false => "a string",
         };
         let text = self.string(value, expected)?;
-        let (location, is_base64) = match text.strip_suffix("|base64").filter(|_| key == "value") {
-            Some(location) => (location, true),
-            None => (text, false),
-        };
+        let (location, is_base64) =
+            match text.strip_suffix("|base64").filter(|_| matches!(key, "value" | "previous")) {
+                Some(location) => (location, true),
+                None => (text, false),
+            };
         let message = match key {
             "value" => {
                 "`value` must be a JSON pointer such as \"/value\", or \"text\" for the whole \
@@ -341,7 +345,9 @@ impl Reader<'_> {
             "leads" => {
                 "expected a JSON pointer such as \"/is_leader\", or a regular expression such as '^is_leader 1'"
             }
-            "groups" | "learner" => "expected a JSON pointer, which starts with /",
+            "groups" | "learner" | "previous" | "existed" => {
+                "expected a JSON pointer, which starts with /"
+            }
             _ => {
                 "expected a JSON pointer such as \"/term\", or a regular expression with a group, such as '^term (\\d+)'"
             }
@@ -356,7 +362,9 @@ impl Reader<'_> {
             _ if !is_json || is_pattern(key, text) => {
                 self.pattern(value, known).map(Extractor::Pattern)
             }
-            "value" if location == "text" => Ok(Extractor::Json { pointer: None, is_base64 }),
+            "value" | "previous" if location == "text" => {
+                Ok(Extractor::Json { pointer: None, is_base64 })
+            }
             _ => {
                 let pointer = self.pointed(location, value.span(), known, message)?;
                 Ok(Extractor::Json { pointer: Some(pointer), is_base64 })
@@ -444,7 +452,7 @@ impl Reader<'_> {
     ) -> Result<ErrorRule, FileError> {
         let table = self.table(value, "status body path equals present leader means assumed")?;
         let means = self.required(table, "means", value.span())?;
-        let span = means.span();
+        let (span, is_forbidden) = (means.span(), means.get_ref().as_str() == Some(VIOLATION));
         let means = self.choice(means, &MEANINGS)?;
         let body = optional(table, "body", |body| self.pattern(body, &AllowedNames::NONE))?;
         let body = body.and_then(|body| body.compile(&Scope::EMPTY).ok());
@@ -467,6 +475,6 @@ impl Reader<'_> {
                 .error(span, says)
                 .with_help("remove it, and use means = \"unknown\" if in doubt"));
         }
-        Ok(ErrorRule { status, body, field, leader, means, is_assumed })
+        Ok(ErrorRule { status, body, field, leader, means, is_assumed, is_forbidden })
     }
 }

@@ -130,6 +130,8 @@ pub(crate) struct ErrorRule {
     pub(crate) means: ErrorClass,
     /// Whether it is only a guess that such a write has no effect.
     pub(crate) is_assumed: bool,
+    /// Whether such a response is a violation.
+    pub(crate) is_forbidden: bool,
 }
 
 impl Rule {

@@ -51,7 +51,7 @@ impl Reader<'_> {
     pub(super) fn report_unused_keys(&self, table: &DeTable<'_>, file: &mut TargetFile) {
         let top = |name: &str| Key { path: name.to_owned(), value: table.get(name) };
         let mut unused = Unused::default();
-        let is_etcd = matches!(file.client, Some(ClientSection::Etcd(_)));
+        let is_etcd = matches!(file.client, Some(ClientSection::Etcd(..)));
         if is_etcd && file.state.take_if(|state| is_etcd_backend_hash(state)).is_some() {
             file.lines.remove("state");
             let why = "this hash also covers metadata in which correct etcd members can differ, \
@@ -167,6 +167,10 @@ impl Unused {
         let is_by_version = is_cas && !exchange.request.names("old");
         if !kind.is_conditional() {
             self.add(&request.get("swapped"), "only cas, acquire and release can miss; use `ok`");
+        }
+        if !matches!(kind, OperationKind::Write | OperationKind::Cas | OperationKind::Append) {
+            let why = "it is checked only for write, delete, cas and append";
+            ["previous", "existed"].iter().for_each(|key| self.add(&request.get(key), why));
         }
         let absent = request.get("absent");
         let is_absent_rule = absent.value.is_some_and(|it| it.get_ref().is_table());

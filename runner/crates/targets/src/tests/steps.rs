@@ -117,6 +117,7 @@ impl Fixture {
             }
             "admin" | "start" | "stop" => self.admin(verb, rest).await?,
             "watch" | "lease" => self.coordinate(rest).await,
+            "previous" => format!("{:?}", self.client().take_response()?.previous),
             "set_leader" => {
                 self.leader.set(1);
                 String::new()
