@@ -259,6 +259,10 @@ pub trait Target: Send + Sync {
     /// they see the same data folders as the nodes.
     fn use_namespaces(&self, _namespaces: Vec<PathBuf>) {}
 
+    /// Ends the time in which a new kind of response is taken for a normal one.
+    #[doc(hidden)]
+    fn faults_begin(&self) {}
+
     /// A successful HTTP status, such as 202, with which a write was answered but not acknowledged.
     #[doc(hidden)]
     fn unconfirmed_status(&self) -> Option<i64> {
@@ -461,6 +465,13 @@ pub trait Client: Send {
     #[doc(hidden)]
     fn assumed_redirect(&self) -> Option<u16> {
         None
+    }
+
+    /// Reads and writes a few keys of its own, so that all clients of the target can tell a success from an error with
+    /// a success status. `within` is the time that the cluster may need to serve.
+    #[doc(hidden)]
+    fn learn_responses(&mut self, _within: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
     }
 
     /// The response to the last request, if it had to be interpreted.

@@ -203,6 +203,10 @@ impl Target for TestTarget {
         self.inner.place_of(key)
     }
 
+    fn faults_begin(&self) {
+        self.inner.faults_begin();
+    }
+
     fn unconfirmed_status(&self) -> Option<i64> {
         self.inner.unconfirmed_status()
     }

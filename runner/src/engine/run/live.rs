@@ -92,6 +92,8 @@ pub(super) async fn live(
         supervisor: JoinSet::new(),
         healed: None,
         has_cold_keys: false,
+        must_learn: config.plan.workload.has_registers()
+            && context.target.capabilities().has_write_template,
         certain,
         updates,
         inbox,
@@ -231,6 +233,8 @@ struct Run<'a> {
     supervisor: JoinSet<()>,
     healed: Option<Vec<String>>,
     has_cold_keys: bool,
+    /// Whether the server's responses have yet to be learned.
+    must_learn: bool,
     /// The signature of a certain violation that ends the run early.
     certain: Arc<OnceLock<String>>,
     updates: mpsc::UnboundedSender<FaultUpdate>,
@@ -342,7 +346,15 @@ impl Run<'_> {
                 brought_up = bring_up(context) => brought_up?,
                 reason = early_end(context) => return Err(reason),
             },
-            PhaseCommand::Work(each_ns) => self.clients.work(each_ns),
+            PhaseCommand::Work(each_ns) => {
+                if std::mem::take(&mut self.must_learn) {
+                    context
+                        .connections(0)
+                        .learn_responses(2 * context.profile.manner.election)
+                        .await;
+                }
+                self.clients.work(each_ns);
+            }
             PhaseCommand::AbortClients => self.clients.abort().await,
             PhaseCommand::StartFaults => self.start_faults(log),
             PhaseCommand::Lead(node) => {
@@ -389,6 +401,7 @@ impl Run<'_> {
             shared.patience.summary(self.plan.workload.operation_deadline_ms)
         });
         log.notes.extend(slow.inspect(|note| self.progress.info(note)));
+        context.target.faults_begin();
         if context.target.syncs_first_boot() {
             context.cluster.sync_disks();
         }
