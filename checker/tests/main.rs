@@ -7,3 +7,4 @@ mod not_exercised;
 mod promises;
 mod raft;
 mod redirects;
+mod responses;

@@ -15,6 +15,8 @@ pub(crate) mod legacy;
 pub(crate) mod node_set;
 pub mod observation;
 pub mod raft_event;
+#[doc(hidden)]
+pub mod response;
 pub(crate) mod skip;
 pub(crate) mod spans;
 pub mod starvation;

@@ -35,13 +35,15 @@ use crate::run::raft::{
     RaftChecks, ReadEvent, TraceFiles, fetch, number, stored_events,
 };
 use crate::run::ranking::{KnownFinding, Operations, apply_known, look_past};
+use crate::run::responses::{self, Responses};
 use crate::store::objectives::Outcomes;
 use crate::store::run_folder::advice::RunAdvice;
 use crate::store::run_folder::checked::Checked;
 use crate::store::run_folder::plan::ELECTIONS;
 use crate::store::run_folder::{
     ATTEMPTS, CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline,
-    STATUS, STORED_FAULTS, STORED_PROCESSES, Settings, TRACES, event_sources, recorded, trace,
+    RESPONSES, STATUS, STORED_FAULTS, STORED_PROCESSES, Settings, TRACES, event_sources, recorded,
+    trace,
 };
 use crate::store::statistics::Statistics;
 use crate::timeline::Timeline;
@@ -142,7 +144,7 @@ fn assess_run(
         let events = (declared.unwrap_or_default(), records.chain(events.into_iter().flatten()));
         check_all(
             observed,
-            &Attempts::read(folder)?,
+            (&Attempts::read(folder)?, &Responses::read(folder)?),
             events,
             files,
             |locations| fetch(&paths, locations),
@@ -194,7 +196,7 @@ pub fn check_run_reduced_with_report(
         let fetch = |locations: &_| fetch(&paths, locations);
         check_all(
             observed,
-            &Attempts::read(folder)?,
+            (&Attempts::read(folder)?, &Responses::read(folder)?),
             (reduction.sources(), events),
             files,
             fetch,
@@ -297,6 +299,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
 fn torn_ends(folder: &Path) -> Result<Vec<String>, CheckError> {
     let all = [
         ATTEMPTS.torn_end(folder)?,
+        RESPONSES.torn_end(folder)?,
         STATUS.torn_end(folder)?,
         PROCESSES.torn_end(folder)?,
         FAULTS.torn_end(folder)?,
@@ -413,7 +416,7 @@ pub fn check_recorded_with(
             Observed { coordination: coordination.to_vec(), ..recorded.observed(options)? };
         check_all(
             observed,
-            &Attempts::default(),
+            (&Attempts::default(), &Responses::default()),
             (EventSources::default(), records),
             nodes.len() as u32,
             fetch,
@@ -471,7 +474,7 @@ fn json<T: serde::Serialize>(item: &T) -> String {
 /// that are needed as evidence.
 fn check_all(
     mut observed: Observed,
-    attempts: &Attempts,
+    (attempts, responses): (&Attempts, &Responses),
     (declared, events): (EventSources, impl Iterator<Item = ReadEvent>),
     files: u32,
     fetch: impl FnOnce(&BTreeSet<LineLocation>) -> Result<BTreeMap<LineLocation, String>, CheckError>,
@@ -500,7 +503,8 @@ fn check_all(
         raft.polls(&polls.unwrap_or_default(), is_logged, files);
     }
     raft.end(history.into_iter().flat_map(|history| answered(history, files + 1)));
-    let (mut checks, mut report) = client_checks(&observed, attempts, &raft.nodes, options)?;
+    let (mut checks, mut report) =
+        client_checks(&observed, (attempts, responses), &raft.nodes, options)?;
     let lines = fetch(&raft.evidence_locations())?;
     let operations =
         history.map_or_else(BTreeMap::new, |it| operations(it, &raft.commands_found()));
@@ -518,6 +522,8 @@ fn check_all(
     review_quorum(&observed, &mut checks);
     checks.extend(observed.checks());
     observed.history().into_iter().for_each(|it| attempts.review_final_reads(&mut checks, it));
+    responses.review_outages(&mut checks);
+    observed.history().into_iter().try_for_each(|it| responses.quote(&mut checks, it))?;
     let ending = Ending::from_history(observed.history(), observed.record.as_deref());
     ending.silence(&mut checks);
     ending.excuse(&mut checks);
@@ -552,7 +558,7 @@ fn checked(observed: &Observed, checks: &[Assessment]) -> Checked {
 /// Checks what the clients saw: linearizability, isolation, and the checks that a test stored.
 fn client_checks(
     observed: &Observed,
-    attempts: &Attempts,
+    (attempts, responses): (&Attempts, &Responses),
     nodes: &Nodes,
     options: &Options,
 ) -> Result<(Vec<Assessment>, Option<HistoryReport>), CheckError> {
@@ -565,6 +571,12 @@ fn client_checks(
     let (single_key, mut report) = check_single_keys(observed, source, nodes, options)?;
     let again = |source: &Source| Ok(check_single_keys(observed, source, nodes, options)?.0);
     let mut checks = Vec::from_iter(single_key.map(|it| attempts.review(it, source, again)));
+    // A history that is wrong already would fail again, whatever its updates returned.
+    let is_valid = checks.iter().any(|it| it.state == CheckState::Holds);
+    checks.extend(responses.assess(source, |strict| match is_valid {
+        true => Ok(again(strict)?.map(|it| attempts.review(it, strict, again))),
+        false => Ok(None),
+    })?);
     let isolation = |source: &Source| check_isolation(observed, &source.history, options);
     checks.extend(isolation(source)?.map(|it| attempts.review(it, source, isolation)));
     if !observed.coordination.is_empty() {
@@ -648,7 +660,7 @@ pub fn check_names() -> Vec<String> {
     let options = Options { canary: true, ..Options::default() };
     let checked = check_all(
         Observed::default(),
-        &Attempts::default(),
+        (&Attempts::default(), &Responses::default()),
         events,
         0,
         |_| Ok(BTreeMap::new()),
@@ -656,7 +668,8 @@ pub fn check_names() -> Vec<String> {
     );
     let checks = checked.map(|it| it.checks).unwrap_or_default();
     let of_history =
-        [whitewater_history::internal::HEADING.name, txn::CHECK_NAME].map(str::to_owned);
+        [whitewater_history::internal::HEADING.name, txn::CHECK_NAME, responses::HEADING.name]
+            .map(str::to_owned);
     of_history
         .into_iter()
         .chain(coordination::CHECKS.map(|it| it.name.to_owned()))

@@ -13,5 +13,6 @@ pub(crate) mod evidence;
 pub(crate) mod observed;
 pub(crate) mod raft;
 pub mod ranking;
+mod responses;
 
 pub use observed::strength;

@@ -20,8 +20,8 @@ use whitewater_checker::internal::{
 };
 use whitewater_checker::store::run_folder::{
     ATTEMPTS, BACKGROUND_FAULTS, CONFORMANCE, COORDINATION, EVENT_SOURCES, EVENTS, EXPLANATION,
-    FAULTS, FIGURES, HISTORY, JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RUN, RUNNER_LOG,
-    SHRUNK_PLAN, STATUS, SUMMARY, TEST, TRACES, WITNESS, log, plain_name, trace,
+    FAULTS, FIGURES, HISTORY, JUNIT, LOGS, PLAN, PROCESSES, REPLAYS, REPORT, RESPONSES, RUN,
+    RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY, TEST, TRACES, WITNESS, log, plain_name, trace,
 };
 
 use crate::console::exit::SetupError;
@@ -69,6 +69,7 @@ pub(crate) fn is_listed(name: &str) -> bool {
     let streams = [
         HISTORY.to_string(),
         ATTEMPTS.to_string(),
+        RESPONSES.to_string(),
         STATUS.to_string(),
         FAULTS.to_string(),
         PROCESSES.to_string(),

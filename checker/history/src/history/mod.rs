@@ -11,6 +11,7 @@ pub mod export;
 mod initial;
 pub(crate) mod operation;
 mod per_key;
+mod previous;
 pub(crate) mod read;
 mod relax;
 mod retries;

@@ -59,7 +59,7 @@ impl History {
     }
 
     /// Inserts a free position after each of these, which are sorted.
-    fn insert_positions(&mut self, after: &[u32]) {
+    pub(super) fn insert_positions(&mut self, after: &[u32]) {
         let of_clients = self.operations.iter().flat_map(|it| [it.invoked, it.completed]);
         let all = of_clients.chain(self.nemesis.iter().map(|(position, _)| *position));
         let last = all.filter(|it| *it != NEVER).max().unwrap_or(0);

@@ -51,9 +51,10 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 28] = [
+const LATE: [(&str, CheckLevel); 29] = [
     ("linearizability", CheckLevel::Clients),
     (whitewater_history::txn::CHECK_NAME, CheckLevel::Clients),
+    (crate::run::responses::HEADING.name, CheckLevel::Clients),
     ("agreement", CheckLevel::Clients),
     ("durability", CheckLevel::Clients),
     ("watch-events", CheckLevel::Clients),

@@ -70,6 +70,10 @@ pub const HISTORY: Stream<Event> =
 #[doc(hidden)]
 pub const ATTEMPTS: Stream<crate::recording::attempt::Attempt> =
     Stream::large(Cow::Borrowed("attempts.jsonl"));
+/// What a third-party server has responded.
+#[doc(hidden)]
+pub const RESPONSES: Stream<crate::recording::response::Response> =
+    Stream::large(Cow::Borrowed("responses.jsonl"));
 /// The outcome of each fault.
 pub const FAULTS: Stream<FaultRecord> = Stream::named("faults.jsonl");
 /// The same file with all its fields.

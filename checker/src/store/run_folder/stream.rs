@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 use whitewater_history::CheckError;
 use whitewater_history::internal::{file, without_location};
 
-use super::{ATTEMPTS, COORDINATION, EVENTS, HISTORY, STATUS, traces};
+use super::{ATTEMPTS, COORDINATION, EVENTS, HISTORY, RESPONSES, STATUS, traces};
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -123,6 +123,15 @@ impl<T: DeserializeOwned> Stream<T> {
     /// The strict reader. Returns `None` if the file does not exist. An incomplete last line is
     /// ignored.
     pub(crate) fn read(&self, folder: &Path) -> Result<Option<Numbered<T>>, CheckError> {
+        self.read_some(folder, |_| true)
+    }
+
+    /// Like [`Self::read`], for a file that is too large to keep whole.
+    pub(crate) fn read_some(
+        &self,
+        folder: &Path,
+        is_wanted: impl Fn(&T) -> bool,
+    ) -> Result<Option<Numbered<T>>, CheckError> {
         let path = self.path(folder);
         if !path.exists() {
             return Ok(None);
@@ -138,7 +147,7 @@ impl<T: DeserializeOwned> Stream<T> {
                 return Err(error);
             }
             match serde_json::from_slice(&line) {
-                Ok(item) => items.push((number, item)),
+                Ok(item) => items.extend(is_wanted(&item).then_some((number, item))),
                 Err(error) => {
                     torn = Some(CheckError::Malformed {
                         file: path.display().to_string(),
@@ -278,6 +287,7 @@ pub fn compress(folder: &Path) -> io::Result<()> {
     let paths: Vec<PathBuf> = [
         HISTORY.plain_path(folder),
         ATTEMPTS.plain_path(folder),
+        RESPONSES.plain_path(folder),
         STATUS.plain_path(folder),
         EVENTS.plain_path(folder),
         COORDINATION.plain_path(folder),

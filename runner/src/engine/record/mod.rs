@@ -28,9 +28,10 @@ use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
 use whitewater_checker::recording::raft_event::{EventRecord, EventSources, Source};
+use whitewater_checker::recording::response::Response;
 use whitewater_checker::store::run_folder::{
-    ATTEMPTS, COORDINATION, EVENT_SOURCES, EVENTS, HISTORY, Lines, STATUS, STORED_FAULTS,
-    STORED_PROCESSES, write_json,
+    ATTEMPTS, COORDINATION, EVENT_SOURCES, EVENTS, HISTORY, Lines, RESPONSES, STATUS,
+    STORED_FAULTS, STORED_PROCESSES, write_json,
 };
 use whitewater_history::event::{Event, EventType, Process};
 use whitewater_processes::monotonic_ns;
@@ -101,6 +102,7 @@ pub(crate) struct Recorder {
 struct Files {
     history: Mutex<Lines<Event>>,
     attempts: Mutex<Lines<Attempt>>,
+    responses: Mutex<Lines<Response>>,
     status: Mutex<Lines<StatusPoll>>,
     processes: Mutex<Lines<StoredProcessEvent>>,
     faults: Mutex<Lines<StoredFault>>,
@@ -123,6 +125,7 @@ impl Recorder {
         let files = Arc::new(Files {
             history: Mutex::new(HISTORY.create(folder)?),
             attempts: Mutex::new(ATTEMPTS.create(folder)?),
+            responses: Mutex::new(RESPONSES.create(folder)?),
             status: Mutex::new(STATUS.create(folder)?),
             processes: Mutex::new(STORED_PROCESSES.create(folder)?),
             faults: Mutex::new(STORED_FAULTS.create(folder)?),
@@ -218,6 +221,10 @@ impl Recorder {
         self.files.subscribers.subscribe()
     }
 
+    pub(crate) fn response(&self, response: &Response) {
+        self.append(&self.files.responses, response);
+    }
+
     pub(crate) fn status(&self, poll: &StatusPoll) {
         self.append(&self.files.status, poll);
     }
@@ -284,6 +291,7 @@ impl Files {
     fn flush(&self) -> io::Result<()> {
         flush(&self.history)?;
         flush(&self.attempts)?;
+        flush(&self.responses)?;
         flush(&self.status)?;
         flush(&self.processes)?;
         self.raft_events.get().map_or(Ok(()), flush)?;

@@ -1,6 +1,6 @@
 //! What a driver needs of a client, whatever its workload.
 
-use super::{Client, Input, Instruction, SharedWorkload};
+use super::{Client, Input, Instruction, Operation, SharedWorkload};
 use crate::engine::record::HistoryWriter;
 
 pub(crate) trait Actor: Send + std::fmt::Debug {
@@ -18,6 +18,11 @@ pub(crate) trait Actor: Send + std::fmt::Debug {
 
     /// Takes [`whitewater_target::Client::assumed_redirect`] for the response that comes next.
     fn note_redirect(&mut self, _status: Option<u16>) {}
+
+    /// The operation of the history that awaits a response, with its process and the time of its invocation.
+    fn awaited(&self) -> Option<(&Operation, (u64, u64))> {
+        None
+    }
 }
 
 impl Actor for Client {
@@ -37,5 +42,9 @@ impl Actor for Client {
 
     fn note_redirect(&mut self, status: Option<u16>) {
         self.assumed_redirect = status;
+    }
+
+    fn awaited(&self) -> Option<(&Operation, (u64, u64))> {
+        Client::awaited(self)
     }
 }

@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::sleep;
+use whitewater_checker::recording::response::Response;
 use whitewater_processes::monotonic_ns;
+use whitewater_target::internal::{Previous, ResponseNote};
 
 use super::{Actor, Call, Input, Instruction, Reply, SharedWorkload, Work};
+use crate::engine::node::node_name;
 use crate::engine::record::Recorder;
 
 /// A client with its connections and recorder.
@@ -88,9 +91,38 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker
                 let result =
                     send(&mut *worker.connections, node, request, time_until(deadline_ns)).await;
                 worker.client.note_redirect(worker.connections.assumed_redirect());
+                if let Some(note) = worker.connections.take_response() {
+                    let response = to_record(note, node, &*worker.client, &locked(&shared));
+                    worker.recorder.response(&response);
+                }
                 Input::Response(result)
             }
         };
+    }
+}
+
+fn to_record(
+    note: ResponseNote,
+    node: u32,
+    client: &dyn Actor,
+    shared: &SharedWorkload,
+) -> Response {
+    let (operation, id) = client.awaited().unzip();
+    Response {
+        operation: id,
+        time_ns: monotonic_ns(),
+        node: node_name(node),
+        text: note.response,
+        read_as: note.reading,
+        is_forbidden: note.is_forbidden,
+        is_unfamiliar: note.is_unfamiliar,
+        existed: note.previous.as_ref().map(|it| *it != Previous::Absent),
+        previous: match (note.previous, operation) {
+            (Some(Previous::Value(value)), Some(it)) => {
+                Some((shared.generator.spec(&it.key).to_history)(Some(&value)))
+            }
+            _ => None,
+        },
     }
 }
 

@@ -10,11 +10,17 @@ use whitewater_history::event::{Event, EventType, ObservedValue};
 use whitewater_target::{Answer, Answered, ClientError, Committed, Next};
 
 use super::invocation::Invocation;
-use super::{Client, ClientContext, Instruction};
+use super::{Client, ClientContext, ClientState, Instruction};
 use crate::engine::node::node_name;
-use crate::engine::workload::{Action, Outcome, transactions};
+use crate::engine::workload::{Action, Operation, Outcome, transactions};
 
 impl Client {
+    /// The operation that awaits a response, with its process and the time of its invocation.
+    pub(crate) fn awaited(&self) -> Option<(&Operation, (u64, u64))> {
+        let ClientState::AwaitingResponse(invocation) = &self.state else { return None };
+        Some((&invocation.operation, (self.process, invocation.invoked_at_ns)))
+    }
+
     /// Records the response to a request about one key.
     pub(super) fn record_answer(
         &mut self,

@@ -1,0 +1,186 @@
+//! Checks what only the responses of a third-party server show, and quotes them in findings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use whitewater_history::CheckError;
+use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::history::{History, Source};
+use whitewater_history::internal::{Assessment, Heading, grouped};
+
+use crate::recording::response::Response;
+use crate::store::run_folder::RESPONSES;
+
+pub(crate) const HEADING: Heading =
+    Heading::new("responses", "no wrong previous value or forbidden error");
+/// An explanation quotes the operation that is blamed, and the one that it contradicts. The evidence has the others.
+const QUOTED_MAX: usize = 2;
+
+#[derive(Default)]
+pub(crate) struct Responses {
+    folder: Option<PathBuf>,
+    /// Those that can change the verdict, with their line numbers.
+    notable: Vec<(u32, Response)>,
+}
+
+impl Responses {
+    pub(crate) fn read(folder: &Path) -> Result<Self, CheckError> {
+        let notable = RESPONSES
+            .read_some(folder, |it| it.is_forbidden || it.is_unfamiliar || it.existed.is_some())?;
+        Ok(Self { folder: Some(folder.to_owned()), notable: notable.unwrap_or_default() })
+    }
+
+    /// `None` if there is nothing to check. `check` tests a history for linearizability.
+    pub(crate) fn assess(
+        &self,
+        source: &Source,
+        check: impl FnOnce(&Source) -> Result<Option<Assessment>, CheckError>,
+    ) -> Result<Option<Assessment>, CheckError> {
+        let errors = Vec::from_iter(self.notable.iter().filter(|it| it.1.is_forbidden));
+        let reports = self
+            .notable
+            .iter()
+            .filter_map(|(_, it)| Some((it.operation?, (it.existed?, it.previous.as_ref()))));
+        let reports = BTreeMap::from_iter(reports);
+        let strict = || {
+            source
+                .history
+                .with_previous_values(|it| reports.get(&(it.process, it.invoked_at_ns)).copied())
+        };
+        let checked = if reports.is_empty() {
+            None
+        } else {
+            check(&Source { history: strict(), ..*source })?
+        };
+        if checked.is_none() && errors.is_empty() {
+            return Ok(None);
+        }
+        let counts = [checked.as_ref().map_or(0, |_| reports.len()), errors.len()]
+            .map(|it| grouped(it as u64));
+        let summary = format!("{} previous values, {} forbidden errors", counts[0], counts[1]);
+        let Assessment { mut findings, counted, .. } = checked.unwrap_or_default();
+        findings.iter_mut().filter(|it| it.is_violation()).for_each(|it| as_wrong_previous(it));
+        let result = HEADING.broken(summary, errors.into_iter().map(forbidden)).with(findings);
+        Ok(Some(result.counting(Some(WRONG_PREVIOUS), counted.values().sum())))
+    }
+
+    /// An outage is not proven if the server may have been serving, with responses of a new shape.
+    pub(crate) fn review_outages(&self, checks: &mut [Assessment]) {
+        let is_outage = |it: &&mut Assessment| {
+            it.state == CheckState::Broken && ["liveness", "recovery"].contains(&&*it.name)
+        };
+        for check in checks.iter_mut().filter(is_outage) {
+            for problem in check.findings.iter_mut().filter(|it| it.is_violation()) {
+                let during = problem.at_ns.unwrap_or(0)..=problem.until_ns.unwrap_or(u64::MAX);
+                let mut unfamiliar =
+                    self.notable.iter().map(|it| &it.1).filter(|it| it.is_unfamiliar);
+                let Some(Response { node, text, .. }) =
+                    unfamiliar.find(|it| during.contains(&it.time_ns))
+                else {
+                    continue;
+                };
+                (problem.state, problem.has_other_cause) = (CheckState::Undecided, true);
+                problem.anomaly = "unfamiliar-response".into();
+                problem.headline =
+                    "The cluster stopped serving, unless a new kind of response is a success."
+                        .into();
+                problem.explanation += &format!(
+                    " Meanwhile on {node}, {text}. No success before the faults looked like that. Describe the \
+                     response with `ok` or under `[[errors]]` in the target file, and run again."
+                );
+            }
+            if check.worst() == Some(CheckState::Undecided) {
+                check.state = CheckState::Undecided;
+                check.counted.clear();
+            }
+        }
+    }
+
+    /// Adds to each finding the last response of each of its operations.
+    pub(crate) fn quote(
+        &self,
+        checks: &mut [Assessment],
+        history: &History,
+    ) -> Result<(), CheckError> {
+        let findings = checks.iter_mut().flat_map(|it| &mut it.findings);
+        let findings = Vec::from_iter(findings.map(|it| (operations(it, history), it)));
+        let wanted = BTreeSet::from_iter(findings.iter().flat_map(|it| &it.0).map(|it| it.1));
+        let Some(folder) = self.folder.as_ref().filter(|_| !wanted.is_empty()) else {
+            return Ok(());
+        };
+        let lines = RESPONSES
+            .read_some(folder, |it| it.operation.is_some_and(|it| wanted.contains(&it)))?;
+        let last = BTreeMap::from_iter(lines.iter().flatten().map(|it| (it.1.operation, it)));
+        for (operations, finding) in findings {
+            let answered =
+                operations.iter().filter_map(|(label, id)| Some((label, *last.get(&Some(*id))?)));
+            for (index, (label, line @ (_, Response { text, read_as, .. }))) in answered.enumerate()
+            {
+                if index < QUOTED_MAX {
+                    finding.explanation += &format!(" For {label}: {text} (read as {read_as}).");
+                }
+                finding.evidence.push(cited(line));
+            }
+        }
+        Ok(())
+    }
+}
+
+const WRONG_PREVIOUS: &str = "wrong-previous-value";
+
+fn as_wrong_previous(finding: &mut Finding) {
+    finding.anomaly = WRONG_PREVIOUS.into();
+    finding.headline = "An update returned a previous value that its key did not have.".into();
+    finding.explanation.insert_str(0, "What an update returned is shown here as a cas or a read. ");
+    // The lines of the history alone do not prove it.
+    finding.witness.iter_mut().for_each(|it| it.file = Default::default());
+}
+
+fn forbidden(line: &(u32, Response)) -> Finding {
+    let Response { node, text, read_as, time_ns, .. } = &line.1;
+    let explanation =
+        format!("On {node}, {text} (read as {read_as}). That rule has `means = \"violation\"`.");
+    Finding {
+        at_ns: Some(*time_ns),
+        nodes: vec![node.clone()],
+        evidence: vec![cited(line)],
+        ..Finding::new(
+            "forbidden-error",
+            "A node gave an error that must never happen.",
+            explanation,
+        )
+    }
+}
+
+fn cited((number, response): &(u32, Response)) -> String {
+    format!("{RESPONSES}:{number}: {}", serde_json::json!(response))
+}
+
+/// The label and the id of each completed operation in a finding, from the one that it blames backwards.
+fn operations(finding: &Finding, history: &History) -> Vec<(String, (u64, u64))> {
+    let invoked_at = |at_ns: u64| history.invoked_during((at_ns, at_ns + 1));
+    if let Some(witness) = &finding.witness {
+        let mut all = Vec::from_iter(
+            witness.operations.iter().rev().filter(|it| it.completed_at_ns.is_some()),
+        );
+        all.sort_by_key(|it| witness.blocked.as_ref() != Some(&it.label));
+        let ids = all.into_iter().map(|shown| match invoked_at(shown.invoked_at_ns) {
+            // An observation that stands for an update has another process.
+            [only] => (shown.label.clone(), (only.process, only.invoked_at_ns)),
+            _ => (shown.label.clone(), (shown.process, shown.invoked_at_ns)),
+        });
+        return ids.collect();
+    }
+    // A finding about a final read has that read's key and time.
+    let key = finding.key.as_ref().and_then(|key| history.find_key(key));
+    let own = key
+        .into_iter()
+        .flat_map(|key| history.by_key().operations(key))
+        .map(|index| &history[*index]);
+    let read = own
+        .filter(|it| Some(it.completed_at_ns) == finding.at_ns)
+        .map(|it| (it.process, it.invoked_at_ns));
+    let named = finding.operations.iter().map(|it| (it.process, it.invoked_at_ns));
+    let ids = BTreeSet::from_iter(read.chain(named));
+    ids.into_iter().map(|id| (format!("process {}", id.0), id)).collect()
+}
