@@ -7,5 +7,5 @@ pub use crate::description::known::known_entries;
 pub use crate::hosts::{CommandResult, HostCommands, HostEntry, HostsSection};
 #[cfg(feature = "grpc")]
 pub use crate::protobuf::draft_target_file;
-pub use crate::response_note::{Previous, ResponseNote};
+pub use crate::response_note::{Failure, Previous, ResponseNote};
 pub use crate::third_party::run_command;

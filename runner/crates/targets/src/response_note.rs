@@ -13,8 +13,21 @@ pub struct ResponseNote {
     pub is_forbidden: bool,
     /// It has a new shape without any sign of an error, so it may have been a success.
     pub is_unfamiliar: bool,
+    /// `None` for a result, and for "not the leader".
+    pub failure: Option<Failure>,
     /// What a successful update says that the key held before.
     pub previous: Option<Previous>,
+}
+
+/// What an error response says, without regard to its wording.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// Its status is the protocol's own for an exhausted resource.
+    Exhausted,
+    /// The request had no effect.
+    Refused,
+    /// The outcome is unknown.
+    Other,
 }
 
 /// The state of a key before an update.

@@ -320,10 +320,16 @@ impl Run<'_> {
                     self.clients.with_shared(|it| it.patience.outage = watch)
                 }
                 FaultUpdate::Load(load) => self.clients.with_shared(|it| it.load = load),
-                FaultUpdate::Begins(_)
-                | FaultUpdate::Fact(_)
+                FaultUpdate::Begins(fault) => {
+                    let is_of_disk =
+                        fault.scope == Some(whitewater_checker::recording::fault::Scope::Disk);
+                    self.clients.with_shared(|it| it.quota.fault_begins(fault.id, is_of_disk))
+                }
+                FaultUpdate::Over(fault) => {
+                    _ = self.clients.with_shared(|it| it.quota.faults.remove(&fault.id))
+                }
+                FaultUpdate::Fact(_)
                 | FaultUpdate::Injected(_)
-                | FaultUpdate::Over(_)
                 | FaultUpdate::Incomplete(_)
                 | FaultUpdate::Info(_) => {}
             }

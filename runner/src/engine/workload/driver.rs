@@ -8,9 +8,10 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use whitewater_checker::recording::response::Response;
 use whitewater_processes::monotonic_ns;
+use whitewater_target::Change;
 use whitewater_target::internal::{Previous, ResponseNote};
 
-use super::{Actor, Call, Input, Instruction, Reply, SharedWorkload, Work};
+use super::{Action, Actor, Call, Input, Instruction, Reply, SharedWorkload, Work};
 use crate::engine::node::node_name;
 use crate::engine::record::Recorder;
 
@@ -91,13 +92,43 @@ async fn drive(mut worker: Worker, shared: Arc<Mutex<SharedWorkload>>) -> Worker
                 let result =
                     send(&mut *worker.connections, node, request, time_until(deadline_ns)).await;
                 worker.client.note_redirect(worker.connections.assumed_redirect());
-                if let Some(note) = worker.connections.take_response() {
+                let note = worker.connections.take_response();
+                if let Some((operation, _)) = worker.client.awaited() {
+                    watch_quota(
+                        &mut locked(&shared),
+                        (&operation.action, node),
+                        result.is_ok(),
+                        note.as_ref(),
+                    );
+                }
+                if let Some(note) = note {
                     let response = to_record(note, node, &*worker.client, &locked(&shared));
                     worker.recorder.response(&response);
                 }
                 Input::Response(result)
             }
         };
+    }
+}
+
+fn watch_quota(
+    shared: &mut SharedWorkload,
+    (action, node): (&Action, u32),
+    is_ok: bool,
+    note: Option<&ResponseNote>,
+) {
+    let failure =
+        note.filter(|it| !it.is_unfamiliar).and_then(|it| Some((it.failure?, &*it.response)));
+    // A rejected cas needs no space, so only plain writes count.
+    match (action, failure) {
+        (Action::Change(Change::Put(_)), _) if is_ok => shared.quota.written(),
+        (Action::Change(Change::Put(_)), Some(failure))
+            if shared.generator.cold.may_fill_quota() =>
+        {
+            shared.quota.refused(monotonic_ns(), node, failure, shared.patience.outage.is_some());
+        }
+        _ if is_ok && action.is_read_only() => shared.quota.read(monotonic_ns(), node),
+        _ => {}
     }
 }
 

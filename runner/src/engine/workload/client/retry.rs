@@ -4,13 +4,12 @@
 //! never let a write take effect twice, or the checker would blame a correct server.
 //! The attempts are recorded apart from the history, because a refusal may turn out to be untrue.
 
-use whitewater_target::{Change, ClientError, Next};
+use whitewater_target::{ClientError, Next};
 
 use super::invocation::{Invocation, Origin};
 use super::progress::{CasLoopError, OperationProgress};
 use super::{ATTEMPT_MIN_NS, ATTEMPT_TIMEOUT_NS, RETRY_PAUSE_NS};
 use super::{Client, ClientContext, ClientState, Instruction, Reply};
-use crate::engine::workload::Action;
 use crate::engine::workload::Routing;
 
 /// An impatient client waits at least this many times its usual latency for a write.
@@ -114,15 +113,6 @@ impl Client {
         let has_timed_out =
             result.is_err() && context.now_ns + ATTEMPT_MIN_NS >= self.sent_ns + timeout_ns;
         context.shared.patience.note(context.now_ns, result.is_ok(), has_timed_out);
-        // A rejected cas, or the read of a cas loop, needs no space.
-        if context.shared.generator.cold.may_fill_quota()
-            && matches!(invocation.operation.action, Action::Change(Change::Put(_)))
-        {
-            context
-                .shared
-                .quota
-                .note(context.now_ns, result.as_ref().err().map(|it| it.reason.as_str()));
-        }
         match result {
             Ok(reply) => self.handle_reply(context, invocation, reply),
             // The loop's CAS was rejected, but the response lacks the value that the next one needs.
