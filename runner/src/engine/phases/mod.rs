@@ -82,6 +82,8 @@ pub(crate) struct PhaseLog {
     pub(crate) incomplete: Vec<String>,
     /// Descriptions of other problems.
     pub(crate) notes: Vec<String>,
+    /// Describes the unusual write that has stopped the server, until it is seen to work again.
+    pub(crate) stopped_by: Option<String>,
 }
 
 impl PhaseLog {
@@ -105,7 +107,7 @@ impl PhaseLog {
     /// Writes the log and an end marker to the history, where the checker reads them.
     pub(crate) fn note(&self, ending: &Ending, history: &mut impl HistoryWriter) {
         let unhealed = self.unhealed.iter().map(|text| Fact::Unhealed { trouble: text.clone() });
-        let incomplete = self.incomplete.iter();
+        let incomplete = self.incomplete.iter().chain(&self.stopped_by);
         let incomplete = incomplete.map(|text| Fact::Incomplete { reason: text.clone() });
         let notes = self.notes.iter().map(|text| Fact::Note { text: text.clone() });
         let cut_short = ending.signal().map(|signal| Fact::Interrupted { signal: signal.into() });
@@ -419,8 +421,11 @@ impl<'a> Phases<'a> {
         Some(self.order(PhaseCommand::Work(None), Awaited::Service, until_ns))
     }
 
-    /// A cluster whose leaders come and go has started, so that is a result about the server.
+    /// A cluster has started if a write has stopped it, or if its leaders come and go. Those are results about the server.
     fn end_before_faults(&mut self, input: &PhaseInput, trouble: String) -> PhaseInstruction {
+        if self.log.stopped_by.is_some() {
+            return PhaseInstruction::Over(Ending::Complete);
+        }
         if input.elected_ns.len() as u64 <= UNSTABLE_LEADER_CHANGES {
             return PhaseInstruction::Over(Ending::Environment(trouble));
         }

@@ -92,6 +92,7 @@ pub(super) async fn live(
         supervisor: JoinSet::new(),
         healed: None,
         has_cold_keys: false,
+        writes_at_probe: 0,
         must_learn: config.plan.workload.has_registers()
             && context.target.capabilities().has_write_template,
         certain,
@@ -235,6 +236,8 @@ struct Run<'a> {
     has_cold_keys: bool,
     /// Whether the server's responses have yet to be learned.
     must_learn: bool,
+    /// The number of acknowledged writes when the test of unusual data ended.
+    writes_at_probe: u64,
     /// The signature of a certain violation that ends the run early.
     certain: Arc<OnceLock<String>>,
     updates: mpsc::UnboundedSender<FaultUpdate>,
@@ -261,6 +264,7 @@ impl Run<'_> {
 
     /// Adds the data that the plan has chosen and the server accepts, once it has acknowledged its first write.
     async fn add_cold_keys(&mut self, log: &mut PhaseLog) {
+        log.stopped_by.take_if(|_| self.context.recorder.write_count() > self.writes_at_probe);
         let node = self.clients.with_shared(|it| it.generator.last_acknowledger());
         let Some(node) = node.filter(|_| !self.has_cold_keys && self.plan.workload.has_registers())
         else {
@@ -282,6 +286,7 @@ impl Run<'_> {
                 node,
                 notes: Vec::new(),
                 damage: Vec::new(),
+                stopped_by: None,
                 has_stale_reads: self.context.profile.promised.reads
                     == whitewater_target::Reads::Stale,
                 has_watches: capabilities.coordination.watches.is_some(),
@@ -290,6 +295,8 @@ impl Run<'_> {
             probe.notes.iter().for_each(|note| self.progress.info(note));
             log.notes.extend(probe.notes);
             log.incomplete.extend(probe.damage);
+            log.stopped_by = probe.stopped_by;
+            self.writes_at_probe = self.context.recorder.write_count();
         }
         self.clients
             .with_shared(|it| it.generator.cold = ColdKeys::new(keys, kinds, self.plan.time_ms));

@@ -51,6 +51,8 @@ pub(crate) struct DataProbe {
     /// For each write that the server has acknowledged and then not shown, a sentence. That is no clean refusal, so
     /// the run cannot pass.
     pub(crate) damage: Vec<String>,
+    /// The first write after which the server no longer took a number.
+    pub(crate) stopped_by: Option<String>,
 }
 
 impl DataProbe {
@@ -87,11 +89,12 @@ impl DataProbe {
         // A server that parses values as numbers shows that here, and never gets one that it cannot parse.
         let result = self.store("text", Some("007".into())).await;
         let Some(usual) = self.note("values other than numbers", "the value 007", result) else {
+            self.overwrite("text", "the value 007").await;
             return accepted;
         };
         let result = self.store("empty", Some(Bytes::new())).await;
         accepted.empty_values = self.note("empty values", "one", result).is_some();
-        self.overwrite("empty").await;
+        self.overwrite("empty", "an empty value").await;
         accepted.value_bytes = self.largest(wanted.value_bytes, usual).await;
         accepted
     }
@@ -101,7 +104,7 @@ impl DataProbe {
         while largest < wanted {
             let length = (largest * GROWTH).max(16).min(wanted);
             let result = self.store(&length.to_string(), Some(padded(1, length))).await;
-            let is_working = self.overwrite(&length.to_string()).await;
+            let is_working = self.overwrite(&length.to_string(), &format!("{length} bytes")).await;
             let result = match result {
                 // That may only have been a stale read, which is for the checker to decide.
                 Err(Refusal::Absent) if largest > 0 && self.has_stale_reads => return length,
@@ -139,8 +142,19 @@ impl DataProbe {
     }
 
     /// Keeps a value that the workload may not use out of all later snapshots. Returns whether that worked.
-    async fn overwrite(&mut self, name: &str) -> bool {
-        self.store(name, Some("0".into())).await.is_ok()
+    async fn overwrite(&mut self, name: &str, what: &str) -> bool {
+        let result = self.store(name, Some("0".into())).await;
+        match &result {
+            Ok(_) => self.stopped_by = None,
+            Err(why) => {
+                let text = format!(
+                    "the server stopped serving after a write of {what} to `probe{name}` through n{} ({why})",
+                    self.node
+                );
+                self.stopped_by.get_or_insert(text);
+            }
+        }
+        result.is_ok()
     }
 
     async fn read(&mut self, name: &str) -> Result<Answered, Refusal> {
