@@ -48,12 +48,29 @@ pub struct Capabilities {
     /// Its client can try to write values that are not numbers.
     #[doc(hidden)]
     pub writes_text: bool,
+    /// The characters that such a value can have.
+    #[doc(hidden)]
+    pub text_values: TextValues,
     /// Its client can delete a key.
     #[doc(hidden)]
     pub deletes: bool,
     /// The other machines on which its nodes run.
     #[doc(hidden)]
     pub hosts: Option<std::sync::Arc<crate::hosts::HostsSection>>,
+}
+
+/// What becomes of spaces, separators and quotes on their way to the server and back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TextValues {
+    /// They must not be sent.
+    #[default]
+    Alphanumeric,
+    /// They can be tried, but damage need not be the server's fault.
+    MayBeChanged,
+    /// The request does not escape quotes. The others arrive as they are.
+    WithoutQuotes,
+    /// All arrive as they are.
+    Unchanged,
 }
 
 #[cfg(test)]

@@ -181,6 +181,8 @@ impl Target for TestTarget {
             capabilities.has_client = true;
             capabilities.coordination = workload.coordination;
             (capabilities.writes_text, capabilities.deletes) = (true, false);
+            // The test's client may put a value into a URL or a command as it is.
+            capabilities.text_values = Default::default();
         }
         // A test's code may rely on the documented number of nodes.
         capabilities.choices.remove(NODES);

@@ -279,6 +279,7 @@ impl Run<'_> {
             deletes: keys > 0 && capabilities.deletes,
             empty_values: value_bytes > 0,
             value_bytes,
+            ..DataKinds::default()
         };
         if kinds != DataKinds::default() {
             let mut probe = DataProbe {
@@ -287,6 +288,7 @@ impl Run<'_> {
                 notes: Vec::new(),
                 damage: Vec::new(),
                 stopped_by: None,
+                text_values: capabilities.text_values,
                 has_stale_reads: self.context.profile.promised.reads
                     == whitewater_target::Reads::Stale,
                 has_watches: capabilities.coordination.watches.is_some(),

@@ -1,4 +1,4 @@
-//! Finds out before the faults which data a server accepts: deletes, empty values and long ones.
+//! Finds out before the faults which data a server accepts: deletes, empty values, long ones and special characters.
 //!
 //! A refusal is no bug, so these requests have keys of their own and are not part of the history.
 
@@ -8,10 +8,11 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use whitewater_checker::internal::secrets::head;
 use whitewater_target::choices::{COLD_KEYS, VALUE_BYTES};
+use whitewater_target::internal::TextValues;
 use whitewater_target::{Answered, Change, Client, ClientError, Next, Request};
 
 use super::DataKinds;
-use super::values::padded;
+use super::values::{NON_ASCII, QUOTES, SPECIALS, padded, special};
 
 const WITHIN: Duration = Duration::from_secs(2);
 /// A value is too large if it takes this much longer than a number. It would delay heartbeats, and
@@ -19,6 +20,8 @@ const WITHIN: Duration = Duration::from_secs(2);
 const SLOWDOWN_MAX: Duration = Duration::from_millis(100);
 /// Sizes grow by this factor, so that the first one that is too large does little harm.
 const GROWTH: usize = 4;
+/// A value with special characters is never longer. A lower `value_bytes` therefore leaves them out.
+const SPECIAL_BYTES: usize = 40;
 /// A node may serve stale reads, or be in an election.
 const TRIES: u32 = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -42,6 +45,7 @@ pub(crate) struct DataProbe {
     pub(crate) connections: Box<dyn Client>,
     /// A node that has acknowledged a write.
     pub(crate) node: u32,
+    pub(crate) text_values: TextValues,
     /// If so, a shim's `delete` may be meant only for the keys of watches.
     pub(crate) has_watches: bool,
     /// For each kind of data that is left out, a sentence with the reason.
@@ -96,7 +100,38 @@ impl DataProbe {
         accepted.empty_values = self.note("empty values", "one", result).is_some();
         self.overwrite("empty", "an empty value").await;
         accepted.value_bytes = self.largest(wanted.value_bytes, usual).await;
+        for kind in 0..SPECIALS.len() {
+            accepted.specials[kind] = accepted.value_bytes >= SPECIAL_BYTES
+                && self.stopped_by.is_none()
+                && self.takes_special(kind).await;
+        }
         accepted
+    }
+
+    async fn takes_special(&mut self, kind: usize) -> bool {
+        let (characters, key) = (SPECIALS[kind].0, format!("special{kind}"));
+        if self.text_values == TextValues::Alphanumeric
+            || self.text_values == TextValues::WithoutQuotes && characters == QUOTES
+        {
+            return false;
+        }
+        // A request does not say that it is UTF-8, so a server may use another encoding.
+        let must_be_kept = self.text_values != TextValues::MayBeChanged && characters != NON_ASCII;
+        let value = special(1, kind);
+        let what = format!("the value `{}`", String::from_utf8_lossy(&value));
+        let result = self.store(&key, Some(value)).await;
+        let is_working = self.overwrite(&key, &what).await;
+        match result {
+            // That may only have been a stale read, which is for the checker to decide.
+            Err(Refusal::Absent) if self.has_stale_reads && must_be_kept => true,
+            Err(why @ (Refusal::Different | Refusal::Absent | Refusal::Unreadable(_)))
+                if is_working && must_be_kept =>
+            {
+                self.note_damage(&what, &why, VALUE_BYTES);
+                true
+            }
+            result => self.note(&format!("values with {characters}"), &what, result).is_some(),
+        }
     }
 
     async fn largest(&mut self, wanted: usize, usual: Duration) -> usize {

@@ -25,6 +25,27 @@ pub(super) fn padded(number: u64, length: usize) -> Bytes {
     value.into()
 }
 
+/// The kinds of characters that servers tend to split or escape wrongly, each with a sample. A server may accept only some.
+pub(super) const SPECIALS: [(&str, &str); 4] = [
+    ("spaces", "a b  c"),
+    ("separators", "a,b;c:d=e|f&g%h"),
+    (QUOTES, "a\"b'c\\d"),
+    (NON_ASCII, "aé€😀b"),
+];
+pub(super) const QUOTES: &str = "quotes";
+pub(super) const NON_ASCII: &str = "non-ASCII text";
+
+/// A short value with one kind of [`SPECIALS`].
+pub(super) fn special(number: u64, kind: usize) -> Bytes {
+    format!("y{number}y{}", SPECIALS[kind].1).into()
+}
+
+fn special_number(stored: &[u8]) -> Option<u64> {
+    let number =
+        str::from_utf8(stored.strip_prefix(b"y")?).ok()?.split_once('y')?.0.parse().ok()?;
+    (0..SPECIALS.len()).any(|kind| special(number, kind) == stored).then_some(number)
+}
+
 /// The form in the history of a value that is not a plain number.
 pub(super) fn to_history(stored: &[u8]) -> Value {
     let mut fields = stored
@@ -37,6 +58,7 @@ pub(super) fn to_history(stored: &[u8]) -> Value {
         {
             number.into()
         }
+        _ if let Some(number) = special_number(stored) => number.into(),
         _ if stored.len() <= TEXT_MAX => String::from_utf8_lossy(stored).into(),
         _ => format!(
             "{}… ({} bytes, CRC {:08x})",
@@ -56,13 +78,13 @@ mod tests {
     #[test]
     fn any_changed_or_missing_byte_makes_another_value() {
         let is_text = |stored: &[u8]| number(Some(&Bytes::copy_from_slice(stored))).is_string();
-        for length in [1, 8, 9, 100, 1_500] {
-            let value = padded(1234, length);
+        let specials = (0..SPECIALS.len()).map(|kind| special(1234, kind));
+        for value in specials.chain([1, 8, 9, 100, 1_500].map(|length| padded(1234, length))) {
             assert_eq!(to_history(&value), 1234);
             for at in 0..value.len() {
                 let mut changed = value.to_vec();
                 changed[at] ^= 0x40;
-                assert!(is_text(&changed) && is_text(&value[..at]), "{length}, {at}");
+                assert!(is_text(&changed) && is_text(&value[..at]), "{value:?}, {at}");
             }
         }
     }

@@ -27,6 +27,7 @@ mod reader;
 mod request;
 mod setup;
 mod status;
+mod text_values;
 mod unused;
 
 pub(crate) use admin::{FaultRequests, SNAPSHOT};

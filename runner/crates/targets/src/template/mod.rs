@@ -355,6 +355,15 @@ impl Template {
         self.parts.iter().all(is_text).then(|| self.expand(&Scope::EMPTY, Escape::Plain))
     }
 
+    /// The text with its placeholders as they were written.
+    pub(crate) fn source(&self) -> String {
+        let parts = self.parts.iter().map(|part| match part {
+            Part::Text(text) | Part::Literal(text) => text.as_str(),
+            Part::Placeholder(it) => &it.source,
+        });
+        parts.collect()
+    }
+
     /// Whether it contains the placeholder `{word}`.
     pub(crate) fn uses(&self, word: &str) -> bool {
         let is_it = |part: &Part| matches!(part, Part::Placeholder(it) if it.prefix == Prefix::Own && it.name == word);

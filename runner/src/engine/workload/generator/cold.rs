@@ -13,7 +13,7 @@ use whitewater_target::Change;
 use crate::engine::rng::SeededRng;
 use crate::engine::workload::Outcome;
 use crate::engine::workload::catalogue::bytes;
-use crate::engine::workload::values::padded;
+use crate::engine::workload::values::{SPECIALS, padded, special};
 
 /// The keys are named like the others, from numbers that those never reach.
 const COLD_BASE: u64 = 800_000_000;
@@ -35,6 +35,8 @@ pub(crate) struct DataKinds {
     pub(crate) empty_values: bool,
     /// The size of the largest value, or 0 if values must be numbers.
     pub(crate) value_bytes: usize,
+    /// Which of the special characters a value can have.
+    pub(crate) specials: [bool; SPECIALS.len()],
 }
 
 #[derive(Clone, Debug, Default)]
@@ -149,10 +151,13 @@ impl ColdKeys {
         if rng.below(4) < if is_new { 3 } else { 1 } {
             self.unfinished.push((key, self.kinds.deletes && !deletes && !rng.one_in(4)));
         }
+        // If all are accepted, half of the keys have special characters.
+        let kind = key as usize % (2 * SPECIALS.len());
         let change = match self.kinds.value_bytes.min(SMALL_BYTES) {
             _ if deletes => Change::Delete,
             _ if is_new && self.kinds.empty_values && rng.one_in(8) => Change::Put(Bytes::new()),
             0 => Change::Put(bytes(fresh)),
+            _ if self.kinds.specials.get(kind) == Some(&true) => Change::Put(special(fresh, kind)),
             longest => Change::Put(padded(fresh, 1 + rng.index(longest))),
         };
         (small_name(key), Some(change))
@@ -185,7 +190,12 @@ mod tests {
 
     #[test]
     fn some_keys_stay_deleted_or_empty_and_large_values_stay_within_their_total() {
-        let all = changes(DataKinds { deletes: true, empty_values: true, value_bytes: 1 << 20 });
+        let all = changes(DataKinds {
+            deletes: true,
+            empty_values: true,
+            value_bytes: 1 << 20,
+            specials: [true; 4],
+        });
         let total: usize =
             all.iter().map(|it| if let Change::Put(value) = &it.1 { value.len() } else { 0 }).sum();
         assert!((64 << 20..122 << 20).contains(&total), "{total}");
@@ -200,7 +210,12 @@ mod tests {
 
     #[test]
     fn no_change_hides_a_value_that_was_not_read() {
-        let kinds = DataKinds { deletes: true, empty_values: true, value_bytes: 5_000 };
+        let kinds = DataKinds {
+            deletes: true,
+            empty_values: true,
+            value_bytes: 5_000,
+            specials: [true; 4],
+        };
         assert_eq!(changes(kinds).iter().filter(|it| it.0 == LARGE_KEPT).count(), 1);
         let unread = changes_with(kinds, &Outcome::Info);
         let keys =
