@@ -43,7 +43,6 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
         "known known.signature known.reason known.owner known.link known.expires",
     ),
     ("the_times_of_the_target_file_set_the_liveness_bound", "Times.election Times.liveness"),
-    ("only_a_custom_fault_that_disrupts_its_node_excuses_an_outage", "Fault.disrupts"),
     ("the_build_runs_in_the_folder_of_the_target_file", "build Build.command Build.program"),
     ("a_failed_build_reports_its_output_or_the_missing_program", "Build.timeout"),
     ("a_double_vote_is_found_once_the_ids_are_mapped", "Events.trace Events.trace.node_id"),
