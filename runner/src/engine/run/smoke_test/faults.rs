@@ -37,6 +37,8 @@ impl SmokeTest<'_> {
             return Ok(());
         }
         let cluster = &self.context.cluster;
+        let key = self.fresh_key();
+        let has_key = self.has_registers() && self.write_anywhere(&key, "43").await;
         let contacted = self.leader().unwrap_or(self.nodes[0]);
         let others = self.nodes.iter().copied().filter(|node| *node != contacted);
         let stopped: Vec<u32> = others.take(self.nodes.len() / 2 + 1).collect();
@@ -48,13 +50,20 @@ impl SmokeTest<'_> {
         }
         let names: Vec<String> = stopped.iter().map(|node| node_name(*node)).collect();
         let write = self.any_write();
-        let result = self.send_once(contacted, write).await;
+        let result = self.send_once(contacted, write.clone()).await;
+        let refusal = self.certain_refusal(&write, &result);
+        self.facts.quote = if result.is_ok() { self.quote() } else { String::new() };
         check_without_majority(&mut self.facts, &names.join(" "), self.keeper, &result);
+        if has_key {
+            self.read_without_majority(contacted, &key, "43").await;
+        }
         for node in &stopped {
             cluster.resume(*node)?;
         }
         let advice = |_: &ClientError| "[times] election: increase it if the cluster needs more time to elect a leader";
-        self.serves_again("after resuming the majority", stopped[0], advice).await;
+        if self.serves_again("after resuming the majority", stopped[0], advice).await {
+            self.confirm_refusal(refusal).await;
+        }
         Ok(())
     }
 

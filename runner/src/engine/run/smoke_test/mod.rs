@@ -5,6 +5,7 @@
 //! The sequence stops after the first group with
 //! a failure, because later tests would only wait for their timeouts.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ mod coordination;
 mod elections;
 mod events;
 mod faults;
+mod guesses;
 mod network;
 mod operations;
 mod processes;
@@ -106,6 +108,8 @@ struct SmokeTest<'a> {
     keeper: Option<u32>,
     /// Whether any write has been acknowledged.
     has_written: bool,
+    /// The keys that had a write with an unknown outcome.
+    unknown_writes: BTreeSet<String>,
     facts: TestResults,
 }
 
@@ -121,6 +125,7 @@ impl<'a> SmokeTest<'a> {
             keys: 0,
             keeper: None,
             has_written: false,
+            unknown_writes: BTreeSet::new(),
             facts,
         }
     }
@@ -182,6 +187,7 @@ impl<'a> SmokeTest<'a> {
             return self.elections_only().await;
         }
         if self.has_registers() {
+            self.client.learn_responses(self.context.profile.manner.election).await;
             self.through_each_node().await;
         }
         if !self.may_go_on("reads and writes must work first") {
@@ -190,6 +196,7 @@ impl<'a> SmokeTest<'a> {
         if self.has_registers() {
             self.absent_key().await;
             self.cas().await;
+            self.previous_values().await;
         }
         self.other_workloads().await;
         self.transactions().await;

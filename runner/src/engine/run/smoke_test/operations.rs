@@ -38,10 +38,13 @@ impl SmokeTest<'_> {
             let key = self.fresh_key();
             let value = format!("{}", 1000 + node);
             let result = self.through(node, put(&key, &value)).await;
+            let quote = if result.is_ok() { self.quote() } else { String::new() };
+            let refusal = self.certain_refusal(&put(&key, &value), &result);
+            self.confirm_refusal(refusal).await;
             let what = format!("a write through n{node}");
             let wrote = match &result {
                 Ok(_) => {
-                    self.facts.good(what, "acknowledged");
+                    self.facts.good(what, format!("acknowledged{quote}"));
                     true
                 }
                 Err(ClientError { next: Next::Leader { node: leader, .. }, .. }) => {
@@ -98,6 +101,7 @@ impl SmokeTest<'_> {
             true => self.read_until(node, key, value, None).await,
             false => self.through(node, get(key)).await,
         };
+        let quote = self.quote();
         match &result {
             Err(failure) if is_redirect(failure) => self.facts.good(what, describe(&result)),
             Ok(Answer { result: Answered::Value(None), .. })
@@ -106,10 +110,14 @@ impl SmokeTest<'_> {
                 self.facts.wrong_in(
                     Suspect::Server,
                     what,
-                    format!("absent after a write of `{value}` was acknowledged, but a later read returns it"),
+                    format!("absent after a write of `{value}` was acknowledged, but a later read returns it{quote}"),
                     "a read was stale, so the requests are right, but the server is not linearizable. If that is by \
-                     design, set reads = \"stale\" under [promises], or to = \"leader\" under [client.…]",
+                     design, set reads = \"stale\" under [promises], or to = \"leader\" under [client.…]. If the response is a refusal, add an [[errors]] rule for it",
                 );
+            }
+            Ok(answer) if answer.result != Answered::Value(Some(value.to_owned().into())) => {
+                self.facts.quote = quote;
+                check_read(&mut self.facts, &what, value, &result)
             }
             _ => check_read(&mut self.facts, &what, value, &result),
         }

@@ -69,7 +69,7 @@ impl SmokeTest<'_> {
             let committed = self.client.transact(node, append, REQUEST).await?;
             return Ok(Answer { result: Answered::Written, node, term: committed.term });
         }
-        let Request::Write { command, .. } = &mut request else {
+        let Request::Write { command, key, .. } = &mut request else {
             return self.client.ask(node, request, REQUEST).await;
         };
         if self.session.is_none() {
@@ -83,8 +83,10 @@ impl SmokeTest<'_> {
         };
         *sequence += 1;
         *command = (*session, *sequence);
+        let key = key.clone();
         let response = self.client.ask(node, request, REQUEST).await;
-        if response.is_err() {
+        if let Err(error) = &response {
+            self.unknown_writes.extend(error.is_indefinite.then_some(key));
             self.session = None;
         }
         response

@@ -49,6 +49,8 @@ pub(crate) struct TestResults {
     pub(crate) tried: Vec<TestResult>,
     /// The `--faults` value that a run needs, or `None` if the defaults work.
     pub(crate) faults: Option<String>,
+    /// The response that the next result is about. It is appended to what was seen.
+    pub(super) quote: String,
     listener: Option<Listener>,
 }
 
@@ -95,7 +97,8 @@ impl TestResults {
         self.push(TestResult { what, status, seen, advice, suspect: Suspect::TargetFile });
     }
 
-    fn push(&mut self, result: TestResult) {
+    fn push(&mut self, mut result: TestResult) {
+        result.seen += &std::mem::take(&mut self.quote);
         let (seen, advice) =
             (redact(&result.seen).into(), result.advice.as_ref().map(|it| redact(it).into()));
         let result = TestResult { seen, advice, ..result };
