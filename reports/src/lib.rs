@@ -114,8 +114,12 @@ pub fn write_with(folder: &Path, record: &RunRecord) -> Result<(), ReportError> 
     let run = Run::with_record(folder, record.clone())?;
     let story = Story::from_run(&run);
     // Write the smallest files first, so that CI gets the verdict even if a later write fails.
-    write(&folder.join(JUNIT), &text_output::junit::render(&run, &story))?;
-    write(&folder.join(SUMMARY), &text_output::summary::render(&run, &story))?;
+    let (junit, heading) = match Control::of_run(folder, record) {
+        Some(it) => (it.junit(&story::scenario(record), &record.started_at), it.heading()),
+        None => (text_output::junit::render(&run, &story), String::new()),
+    };
+    write(&folder.join(JUNIT), &junit)?;
+    write(&folder.join(SUMMARY), &(heading + &text_output::summary::render(&run, &story)))?;
     write_witness(&run, &story)?;
     triage::write_failures(&run, &story)?;
     run.lines.iter().try_for_each(|it| it.write_lcov(folder))?;
@@ -227,3 +231,5 @@ pub use crate::compat::record_judged;
 #[deprecated(note = "renamed to `group_by_key`")]
 #[doc(hidden)]
 pub use crate::compat::together;
+#[doc(hidden)]
+pub use text_output::control::Control;

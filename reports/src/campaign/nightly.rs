@@ -350,7 +350,22 @@ impl<'a> Night<'a> {
             Some((true, "control".to_owned(), text))
         });
         let problems = self.problems().into_iter().map(problem);
-        controls.chain(problems).chain(missing).take(SHOWN_MAX).collect()
+        let mut marks = Vec::from_iter(controls.chain(problems).chain(missing));
+        // The worst run decides the exit code, so an annotation must be at least as severe.
+        let endings = self.ended().filter_map(|(run, _)| Some((run, self.ending(run)?)));
+        if let Some((run, worst)) = endings.max_by_key(|it| it.1.is_failure())
+            && marks.iter().all(|it| !it.0 && worst.is_failure())
+        {
+            let word = if worst.is_failure() { "failed" } else { "undecided" };
+            marks.push((
+                worst.is_failure(),
+                word.into(),
+                format!("{}, seed {}: {}", run.scenario, run.plan_seed(), worst.message),
+            ));
+        }
+        marks.sort_by_key(|it| !it.0);
+        marks.truncate(SHOWN_MAX);
+        marks
     }
 
     /// Renders all runs as JUnit XML, with one suite per scenario and one case per seed.
@@ -362,6 +377,11 @@ impl<'a> Night<'a> {
             let took_ms = run.ended.as_ref().map_or(0, |ended| ended.took_ms);
             (&run.scenario, Case { name, took_ms, ending: self.ending(run) })
         });
+        let whole = "the campaign as a whole".to_owned();
+        let gap = |it: &String| {
+            (&whole, Case { name: it.clone(), took_ms: 0, ending: ending("skipped", "", it, "") })
+        };
+        let cases = cases.chain(self.missing.iter().map(gap));
         let suite = |(scenario, cases): (&String, Vec<Case>)| Suite {
             name: scenario.clone(),
             began: started_at.clone(),
@@ -391,14 +411,18 @@ impl<'a> Night<'a> {
         }
         match (ended.verdict, ended.exit) {
             (Verdict::Pass, 0) => None,
+            // The campaign tolerates this known failure, and its exit code says "undecided".
+            (Verdict::Violation, 3) => {
+                ending("skipped", "", &format!("known violation: {headline}"), text)
+            }
             (Verdict::Violation, _) => {
                 let signature = ended.signature.as_deref().unwrap_or("violation");
                 let is_known = self.known(Some(signature)).is_some();
                 ending("failure", if is_known { "known" } else { signature }, headline, text)
             }
             (Verdict::Pass, 5) => ending("failure", "objective-missed", headline, text),
-            (Verdict::Error, _) => ending("error", "error", headline, text),
-            (Verdict::Pass | Verdict::Undecided, _) => ending("skipped", "", headline, text),
+            (Verdict::Pass | Verdict::Undecided, 3) => ending("skipped", "", headline, text),
+            _ => ending("error", "error", headline, text),
         }
     }
 }

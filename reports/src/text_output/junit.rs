@@ -28,8 +28,14 @@ pub(crate) struct Ending {
     /// `failure`, `error` or `skipped`.
     element: &'static str,
     kind: String,
-    message: String,
+    pub(crate) message: String,
     text: String,
+}
+
+impl Ending {
+    pub(crate) fn is_failure(&self) -> bool {
+        self.element != "skipped"
+    }
 }
 
 pub(crate) fn ending(

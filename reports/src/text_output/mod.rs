@@ -1,5 +1,6 @@
 //! The outputs of a run other than its HTML page.
 
+pub(crate) mod control;
 pub(crate) mod junit;
 pub(crate) mod summary;
 pub(crate) mod terminal;

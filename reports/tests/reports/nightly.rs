@@ -141,3 +141,36 @@ fn the_night_is_one_junit_file_by_both_schemas() {
     has(3, "tests=\"4\" failures=\"2\" errors=\"1\" skipped=\"1\"");
     has(3, "<failure type=\"objective-missed\"");
 }
+
+#[test]
+fn junit_and_annotations_agree_with_the_exit_code() {
+    use Verdict::{Error, Pass, Undecided, Violation};
+    for (verdict, exit) in [
+        (Pass, 0),
+        (Violation, 1),
+        (Violation, 3),
+        (Undecided, 3),
+        (Pass, 3),
+        (Error, 4),
+        (Pass, 4),
+        (Pass, 5),
+    ] {
+        for missing in [&[][..], &["shard 2 is missing".to_owned()]] {
+            let mut record = night(vec![run("kills", 1, None, Some((verdict, exit)))], exit);
+            let [signature, owner, link, expires] =
+                ["linearizability/stale-read", "", "", "2027-01-31"].map(String::from);
+            record.known.push(KnownFailure { signature, owner, link, expires });
+            let night = Night { record: &record, runs_dir: Path::new("runs"), missing };
+            let (xml, marks) = (night.junit(), night.marks());
+            let has_failed = xml.contains("<failure") || xml.contains("<error");
+            // Whether it has failed, or `None` for a pass.
+            let expected = (exit != 0 || !missing.is_empty()).then_some(![0, 3].contains(&exit));
+            assert_eq!(
+                (has_failed || xml.contains("<skipped")).then_some(has_failed),
+                expected,
+                "{xml}"
+            );
+            assert_eq!(marks.iter().map(|it| it.0).max(), expected, "{verdict:?} {exit}");
+        }
+    }
+}

@@ -8,6 +8,7 @@ use std::io;
 use whitewater_checker::Verdict;
 use whitewater_checker::store::objectives::Outcomes;
 pub(crate) use whitewater_processes::SetupError;
+use whitewater_reports::Control;
 
 use crate::engine::error::is_malformed;
 
@@ -192,18 +193,18 @@ impl Expectation {
     }
 }
 
-/// The status for a verdict, with a message if `--expect` was given.
+/// The status for a verdict, with the result for CI if `--expect` was given.
 pub(crate) fn expected(
     expect: Option<&Expectation>,
     verdict: Verdict,
     broken: &[String],
     objectives: &Outcomes,
-) -> (Exit, Option<String>) {
+) -> (Exit, Option<Control>) {
     match expect {
         None => (Exit::from_run(verdict, objectives), None),
         Some(expect) => {
-            let (exit, line) = expect.exit(verdict, broken);
-            (exit, Some(line))
+            let (exit, message) = expect.exit(verdict, broken);
+            (exit, Some(Control { verdict, has_worked: exit == Exit::Pass, message }))
         }
     }
 }

@@ -74,6 +74,9 @@ pub const ATTEMPTS: Stream<crate::recording::attempt::Attempt> =
 #[doc(hidden)]
 pub const RESPONSES: Stream<crate::recording::response::Response> =
     Stream::large(Cow::Borrowed("responses.jsonl"));
+/// The result of a run with `--expect`.
+#[doc(hidden)]
+pub const CONTROL: &str = "control.json";
 /// The outcome of each fault.
 pub const FAULTS: Stream<FaultRecord> = Stream::named("faults.jsonl");
 /// The same file with all its fields.

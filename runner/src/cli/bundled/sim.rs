@@ -125,9 +125,9 @@ pub(crate) fn run(arguments: &SimArguments) -> anyhow::Result<Exit> {
         print(&text(arguments, &summary, kept.as_deref()));
     }
     let broken = summary.violated_checks();
-    let (exit, line) =
+    let (exit, control) =
         expected(arguments.expect.as_ref(), summary.verdict(), &broken, &Outcomes::default());
-    line.into_iter().for_each(|line| print_error(&line));
+    control.iter().for_each(|it| print_error(&it.message));
     Ok(exit)
 }
 

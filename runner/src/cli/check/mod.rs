@@ -126,13 +126,20 @@ fn print_outcome(arguments: &CheckArguments, outcome: &Outcome) -> Exit {
         true => print_json(&outcome.json()),
         false => print(&outcome.text(arguments.verbose)),
     }
-    let (exit, line) =
+    let (exit, control) =
         expected(arguments.expect.as_ref(), analysis.verdict, &analysis.broken(), objectives);
-    line.into_iter().for_each(|line| print_error(&line));
-    unwritten.iter().for_each(|error| {
+    control.iter().for_each(|it| print_error(&it.message));
+    let junit = arguments.outputs().and_then(|it| it.junit).filter(|_| unwritten.is_empty());
+    let rewritten = control.zip(junit).and_then(|(control, path)| {
+        std::fs::write(path, control.junit("history", ""))
+            .context("write the requested reports")
+            .err()
+    });
+    let unwritten = unwritten.iter().chain(&rewritten);
+    unwritten.clone().for_each(|error| {
         print_error(&format!("error: {}", crate::engine::error::format_error(error)))
     });
-    Exit::worst(unwritten.iter().map(Exit::from_error).chain([exit]))
+    Exit::worst(unwritten.map(Exit::from_error).chain([exit]))
 }
 
 fn check_stored_run(

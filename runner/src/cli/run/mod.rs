@@ -12,6 +12,7 @@ use serde_json::json;
 use whitewater_checker::internal::Checked;
 use whitewater_checker::store::run_folder::REPORT;
 use whitewater_checker::{Options, Verdict};
+use whitewater_reports::Control;
 
 use crate::campaign::{child_run, shrink};
 use crate::console::ci::Github;
@@ -39,10 +40,16 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
         }
     };
     print_verdict(&finished, arguments.verbosity());
-    report_to_ci(&finished, arguments.json);
+    let (expect, record) = (arguments.expect.as_ref(), &finished.record);
+    let (exit, control) =
+        expected(expect, record.verdict, &record.analysis.broken(), &record.objectives);
+    let control = control.filter(|_| finished.ending.signal().is_none());
+    control.iter().for_each(|it| print_error(&it.message));
+    let stored = control.iter().try_for_each(|it| store_control(&finished.folder.path, it));
+    report_to_ci(&finished, control, arguments.json);
     let FinishedRun { folder, record, ending, reports, .. } = finished;
     let has_failed = record.verdict == Verdict::Violation;
-    match reports {
+    match reports.and(stored) {
         // This error must not replace the exit code of a violation.
         Err(error) if has_failed => print_error(&format!("error: {error:#}")),
         reports => reports?,
@@ -53,10 +60,6 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
         Ending::Interrupted(_) => return Ok(Exit::Interrupted),
         Ending::Complete | Ending::Certain(_) | Ending::Environment(_) => {}
     }
-    let expect = arguments.expect.as_ref();
-    let broken = record.analysis.broken();
-    let (exit, line) = expected(expect, record.verdict, &broken, &record.objectives);
-    line.iter().for_each(|line| print_error(line));
     let Some(budget) = arguments.shrink.filter(|_| has_failed) else { return Ok(exit) };
     // Shrinking does not change the run's exit status.
     let shrinking = shrink::after_run(&folder.path, budget, Verbosity::new(arguments.json));
@@ -128,14 +131,27 @@ fn print_verdict(run: &FinishedRun, verbosity: Verbosity) {
     }
 }
 
+/// The reports are written again, because the engine does not know what its caller expects.
+fn store_control(folder: &Path, control: &Control) -> anyhow::Result<()> {
+    use whitewater_checker::store::run_folder::{CONTROL, write_json};
+    write_json(&folder.join(CONTROL), control)?;
+    Ok(whitewater_reports::write_all(folder)?)
+}
+
 /// Writes the GitHub Actions summary and annotation. A failure here does not change the exit code.
-fn report_to_ci(run: &FinishedRun, is_json: bool) {
+fn report_to_ci(run: &FinishedRun, control: Option<Control>, is_json: bool) {
     let github = Github::from_environment();
     if let Err(error) = github.summarise(&run.folder.path) {
         print_error(&format!("warning: the step summary could not be written: {error}"));
     }
     let report = relative_to_cwd(&run.folder.join(REPORT));
-    match github.annotation(&run.record, &report) {
+    let annotation = match control {
+        Some(it) => {
+            (!it.has_worked).then(|| github.annotations(&[(true, "control".into(), it.message)]))
+        }
+        None => github.annotation(&run.record, &report),
+    };
+    match annotation {
         Some(line) if is_json => anstream::eprint!("{line}"),
         Some(line) => progress::print_raw(&line),
         None => {}
