@@ -35,6 +35,7 @@ mod programs;
 mod real_and_simulated;
 mod redirects;
 mod requirements;
+mod responses;
 mod run;
 mod secrets;
 mod secured;

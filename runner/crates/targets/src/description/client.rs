@@ -100,7 +100,7 @@ const WORKLOADS_HELP: &str = "a client needs the operations of one workload: `re
                               `enqueue` and `dequeue`; `acquire` and `release`; or `txn`";
 /// What a shim can list in `operations` for watches and leases.
 const COORDINATION: [&str; 4] = [WATCH, "watch_prefix", "compact", LEASE];
-const KINDS: [&str; 7] = ["http", "grpc", "resp", "shim", "command", "etcd", "postgres"];
+pub(crate) const KINDS: [&str; 7] = ["http", "grpc", "resp", "shim", "command", "etcd", "postgres"];
 const HTTP_KEYS: &str =
     "get put post delete patch body headers value absent ok swapped previous existed before";
 const GRPC_KEYS: &str = "call body headers value absent ok swapped previous existed before";

@@ -32,6 +32,8 @@ mod unused;
 
 pub(crate) use admin::{FaultRequests, SNAPSHOT};
 pub use client::EtcdReads;
+#[cfg(test)]
+pub(crate) use client::KINDS as CLIENT_KINDS;
 pub(crate) use client::{ClientSection, DELETE, READ_LOCAL, SESSION_WORDS, TXN};
 pub(crate) use document::{BuildSection, read_without_client};
 pub use document::{SCHEMA, TargetFile, from_toml, read};

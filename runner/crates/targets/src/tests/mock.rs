@@ -4,12 +4,16 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
+use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+
+use crate::{BoxFuture, MessageChannel, NoResponse};
 
 const API: &str = r#"syntax = "proto3"; import "message.proto";
 service KV { rpc Do(M) returns (M); rpc Do2(M) returns (M); }"#;
@@ -22,7 +26,8 @@ const PROGRAM: &str = r#"exec 3<>/dev/tcp/127.0.0.1/PORT
 if [ "$1" != shim ]; then echo "run $*" >&3; read -r code text <&3; echo "$text"; exit "$code"; fi
 while read -r line; do
   echo "run $* $line" >&3; read -r code text <&3
-  echo "{\"id\":$((++id)),${text:-\"ok\":true}}"
+  id=${line#*'"id":'}
+  echo "{\"id\":${id%%,*},${text:-\"ok\":true}}"
 done"#;
 
 static DESCRIPTOR: LazyLock<MessageDescriptor> = LazyLock::new(|| {
@@ -32,6 +37,9 @@ static DESCRIPTOR: LazyLock<MessageDescriptor> = LazyLock::new(|| {
     pool.get_message_by_name("M").unwrap()
 });
 
+/// The code of a gRPC or SQL reply that reports no error, and has no result either.
+const NO_BODY: u16 = 99;
+
 type Stream = BufReader<TcpStream>;
 
 #[derive(Default)]
@@ -39,6 +47,10 @@ pub(super) struct Script {
     /// Each is a status or exit code, a space and a text. Without one, the server reports success.
     pub(super) replies: VecDeque<String>,
     pub(super) requests: Vec<String>,
+    /// The reply to every request while `replies` is empty.
+    pub(super) standing: Option<String>,
+    /// No reply is sent while this is locked.
+    pub(super) gate: Arc<tokio::sync::Mutex<()>>,
 }
 
 pub(super) struct Mock {
@@ -78,6 +90,11 @@ impl Mock {
         Self { ports, script, _listeners: listeners }
     }
 
+    /// A Maelstrom node with the same script.
+    pub(super) fn channel(&self) -> Box<dyn MessageChannel> {
+        Box::new(Port { name: "", script: self.script.clone() })
+    }
+
     pub(super) fn script(&self) -> MutexGuard<'_, Script> {
         self.script.lock().unwrap()
     }
@@ -89,6 +106,21 @@ struct Port {
     script: Arc<Mutex<Script>>,
 }
 
+impl MessageChannel for Port {
+    fn ask(
+        &mut self,
+        _: u32,
+        body: Value,
+        time: Duration,
+    ) -> BoxFuture<'_, Result<Value, NoResponse>> {
+        Box::pin(async move {
+            let reply = tokio::time::timeout(time, self.reply(&body.to_string(), 0)).await;
+            let reply = reply.ok().and_then(|it| serde_json::from_str(&it.1).ok());
+            reply.ok_or(NoResponse { is_sent: true, reason: "no reply".into() })
+        })
+    }
+}
+
 impl Port {
     fn record(&self, request: &str) {
         let port = if request.starts_with("run ") { "" } else { self.name };
@@ -96,9 +128,20 @@ impl Port {
     }
 
     /// Records a request, and returns the code and the text of its reply.
-    fn reply(&self, request: &str, success: u16) -> (u16, String) {
+    async fn reply(&self, request: &str, success: u16) -> (u16, String) {
         self.record(request);
-        let reply = self.script.lock().unwrap().replies.pop_front().unwrap_or(success.to_string());
+        let (reply, gate) = {
+            let mut script = self.script.lock().unwrap();
+            (
+                script
+                    .replies
+                    .pop_front()
+                    .or(script.standing.clone())
+                    .unwrap_or(success.to_string()),
+                script.gate.clone(),
+            )
+        };
+        drop(gate.lock().await);
         let (code, text) = reply.split_once(' ').unwrap_or((&reply, ""));
         (code.parse().unwrap(), text.replace("\\n", "\n"))
     }
@@ -118,7 +161,7 @@ impl Port {
             let response = match first.strip_prefix('*') {
                 Some(count) => self.redis(&mut stream, count.parse().unwrap()).await?,
                 None if first.starts_with("run ") => {
-                    let (code, text) = self.reply(&first, 0);
+                    let (code, text) = self.reply(&first, 0).await;
                     format!("{code} {text}\n")
                 }
                 None => self.http(&mut stream, &first).await?,
@@ -138,7 +181,7 @@ impl Port {
         }
         stream.read_exact(&mut body).await?;
         let (status, text) =
-            self.reply(&format!("{request} {}", String::from_utf8_lossy(&body)), 200);
+            self.reply(&format!("{request} {}", String::from_utf8_lossy(&body)), 200).await;
         Ok(format!(
             "HTTP/1.1 {status} X\r\nx-index: 41\r\ncontent-length: {}\r\n\r\n{text}",
             text.len()
@@ -151,7 +194,7 @@ impl Port {
             line(stream).await?;
             request += &format!(" {}", line(stream).await?);
         }
-        let (code, text) = self.reply(&request, 0);
+        let (code, text) = self.reply(&request, 0).await;
         Ok(format!("{}{text}\r\n", if code == 0 { '+' } else { '-' }))
     }
 
@@ -178,26 +221,32 @@ impl Port {
         let (code, text) = match head.uri.path() {
             path if path.starts_with("/KV/") => {
                 let message = DynamicMessage::decode(DESCRIPTOR.clone(), message).unwrap();
-                self.reply(&format!("grpc {path}{own} {}", message.to_text_format()), 0)
+                self.reply(&format!("grpc {path}{own} {}", message.to_text_format()), 0).await
             }
             path => {
                 self.reply(&format!("grpc {path} {message:?}"), tonic::Code::Unimplemented as u16)
+                    .await
             }
         };
         let message =
             DynamicMessage::parse_text_format(DESCRIPTOR.clone(), &text).unwrap().encode_to_vec();
         let response = http::Response::builder().header("content-type", "application/grpc");
         let mut stream = respond.send_response(response.body(()).unwrap(), false)?;
-        stream.send_data(
-            [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat().into(),
-            false,
-        )?;
+        if code != NO_BODY {
+            stream.send_data(
+                [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat().into(),
+                false,
+            )?;
+        }
         stream.send_trailers(
-            [(http::HeaderName::from_static("grpc-status"), code.into())].into_iter().collect(),
+            [(http::HeaderName::from_static("grpc-status"), (code % NO_BODY).into())]
+                .into_iter()
+                .collect(),
         )
     }
 
     /// Asks for a password. Every statement changes one row, and returns the text of its reply, if there is one.
+    /// The code 1 adds an error, 2 repeats the row, and 3 selects nothing.
     async fn postgres(self, mut stream: Stream) -> io::Result<()> {
         let message = |tag: u8, body: &[u8]| {
             [&[tag], &(body.len() as u32 + 4).to_be_bytes()[..], body].concat()
@@ -220,10 +269,18 @@ impl Port {
                     state = b"I";
                 }
                 b'B' => {
-                    let (_, row) = self.reply(&format!("execute {words}"), 0);
+                    let (code, row) = self.reply(&format!("execute {words}"), 0).await;
                     let column = [&[0, 1, 0, 0, 0, row.len() as u8], row.as_bytes()].concat();
                     parts.extend((!row.is_empty()).then(|| message(b'D', &column)));
-                    parts.push(message(b'C', b"UPDATE 1\0"));
+                    parts.extend(match code {
+                        0 => vec![message(b'C', b"UPDATE 1\0")],
+                        1 => {
+                            vec![message(b'C', b"UPDATE 1\0"), message(b'E', b"CXX000\0Mlost\0\0")]
+                        }
+                        2 => vec![message(b'D', &column), message(b'C', b"SELECT 2\0")],
+                        NO_BODY => vec![message(b'I', b"")],
+                        _ => vec![message(b'C', b"SELECT 0\0")],
+                    });
                     state = if words == "begin" { b"T" } else { state };
                 }
                 _ => {}

@@ -15,6 +15,7 @@
 //! transcript. To add a key, put it in a case, and regenerate the indented lines with
 //! `UPDATE_GOLDENFILES=1 cargo test -p whitewater-target --lib transcript`.
 
+mod awkward;
 mod mock;
 mod schema;
 mod steps;

@@ -11,9 +11,9 @@ use whitewater_processes::Launch;
 
 use super::mock::Mock;
 use crate::{
-    AdminRequest, BoxFuture, Change, Client, ClientError, LeaderHint, MessageChannel, NoResponse,
-    NodeAddress, NodeSetup, NodeStatus, Request, ServerBuild, SetupStep, Target, TargetSource,
-    Transaction, TransactionStep, coordination, load,
+    AdminRequest, Change, Client, ClientError, LeaderHint, NodeAddress, NodeSetup, NodeStatus,
+    Request, ServerBuild, SetupStep, Target, TargetSource, Transaction, TransactionStep,
+    coordination, load,
 };
 
 const TIME: Duration = Duration::from_secs(60);
@@ -24,7 +24,9 @@ pub(super) struct Fixture {
     client: Option<Box<dyn Client>>,
     leader: LeaderHint,
     nodes: BTreeMap<u32, NodeSetup>,
-    mock: Mock,
+    pub(super) mock: Mock,
+    /// The deadline of a client operation.
+    pub(super) time: Duration,
     watches: u64,
     folder: TempDir,
 }
@@ -76,6 +78,7 @@ impl Fixture {
             leader: LeaderHint::default(),
             nodes,
             mock,
+            time: TIME,
             watches: 0,
             folder,
         })
@@ -190,13 +193,13 @@ impl Fixture {
     fn client(&mut self) -> &mut dyn Client {
         let addresses = self.nodes.iter().map(|(node, it)| (*node, it.address().client_address()));
         let client = self.client.get_or_insert_with(|| {
-            let wired = self.target.wired_client(Box::new(Echo), self.leader.clone());
+            let wired = self.target.wired_client(self.mock.channel(), self.leader.clone());
             wired.unwrap_or_else(|| self.target.client(addresses.collect(), self.leader.clone()))
         });
         &mut **client
     }
 
-    async fn operation(&mut self, name: &str) -> String {
+    pub(super) async fn operation(&mut self, name: &str) -> String {
         let change = match name {
             "read" => None,
             "write" => Some(Change::Put("7".into())),
@@ -219,7 +222,8 @@ impl Fixture {
             Some(change) => Request::Write { key: "k".into(), change, command: (0, 1) },
             None => Request::Get { key: "k".into(), leader_only: false },
         };
-        outcome(self.client().ask(1, request, TIME).await.map(|it| it.result))
+        let time = self.time;
+        outcome(self.client().ask(1, request, time).await.map(|it| it.result))
     }
 
     async fn coordinate(&mut self, name: &str) -> String {
@@ -241,20 +245,6 @@ impl Fixture {
             _ => panic!("unknown request `{name}`"),
         };
         outcome(self.client().coordinate(1, request, TIME).await)
-    }
-}
-
-/// Fails each request to a Maelstrom node, with the message as the reason.
-struct Echo;
-
-impl MessageChannel for Echo {
-    fn ask(
-        &mut self,
-        _: u32,
-        body: Value,
-        _: Duration,
-    ) -> BoxFuture<'_, Result<Value, NoResponse>> {
-        Box::pin(std::future::ready(Err(NoResponse { is_sent: true, reason: body.to_string() })))
     }
 }
 

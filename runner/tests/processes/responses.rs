@@ -1,0 +1,117 @@
+//! Servers whose responses are easy to misread, and servers that cannot take every value.
+
+use std::fs;
+
+use crate::deterministic;
+use crate::harness::{Bench, Outcome, finish, small_cluster};
+
+const TARGET: &str = r#"
+ports = ["http"]
+command = "python3 {here}/responding.py HABIT {id} {host} {http}"
+promises.persistent = false
+
+[client.http]
+read = { get = "/{key}", value = "/value" }
+write = { put = "/{key}", body = "{value}", previous = "/old" }
+"#;
+const RUN: &str = "run --deterministic --faults none --seed 1 --clients 4 --rate 100";
+const PLAIN: &str = "--nodes 1 --time 3s --choice value_bytes=0 --choice cold_keys=0";
+
+fn target(bench: &Bench, habit: &str, more: &str) -> String {
+    fs::write(bench.path("responding.py"), include_str!("../targets/responding.py")).unwrap();
+    fs::write(bench.path("t.toml"), TARGET.replace("HABIT", habit) + more).unwrap();
+    bench.path("t.toml").display().to_string()
+}
+
+fn run(bench: &Bench, habit: &str, more: &str, flags: &str) -> Outcome {
+    bench.call(&format!("{RUN} --target {} {flags}", target(bench, habit, more)))
+}
+
+/// The terminal's line breaks do not matter.
+#[track_caller]
+fn assert_prints(outcome: Outcome, exit: i32, text: &str) {
+    let printed = Vec::from_iter(outcome.stdout.split_whitespace()).join(" ");
+    assert!(printed.contains(text), "{text}: {outcome:?}");
+    outcome.expect(exit);
+}
+
+#[test]
+fn an_error_with_a_success_status_is_shown_and_is_a_violation_only_if_it_is_forbidden() {
+    let Some(bench) = deterministic::bench() else { return };
+    assert_prints(run(&bench, "busy", "", PLAIN), 0, r#"{"status": "busy"}"#);
+    let rule = "[[errors]]\nbody = 'busy'\nmeans = 'violation'";
+    assert_prints(run(&bench, "busy", rule, PLAIN), 1, "must never happen");
+    let follower = run(&bench, "none", "", &PLAIN.replace("nodes 1", "nodes 2"));
+    assert_prints(follower, 0, r#"{"leader": "n1"}"#);
+}
+
+#[test]
+fn successes_of_a_new_shape_are_not_called_an_outage() {
+    let Some(bench) = deterministic::bench() else { return };
+    let outcome = run(&bench, "changes", "[times]\nliveness = '3s'", &PLAIN.replace("3s", "12s"));
+    assert_prints(outcome, 3, "unless a new kind of response is a success");
+}
+
+#[test]
+fn a_wrong_response_is_quoted_in_the_terminal_and_in_the_report() {
+    let Some(bench) = deterministic::bench() else { return };
+    assert_prints(
+        run(&bench, "forgets", "", PLAIN),
+        1,
+        r#""value": null}” (read as absent, because"#,
+    );
+    assert!(bench.read("report.html").contains("(read as absent, because"));
+    assert_prints(run(&bench, "echoes", "", PLAIN), 1, "returned a previous value");
+}
+
+#[test]
+fn a_value_that_is_cut_or_stops_the_server_is_a_finding_but_a_quota_is_not() {
+    let Some(bench) = deterministic::bench() else { return };
+    let data = |bytes: u32| {
+        format!("--nodes 1 --time 8s --choice cold_keys=200 --choice value_bytes={bytes}")
+    };
+    run(&bench, "none", "", &data(100)).expect(0);
+    run(&bench, "splits", "", &data(100)).expect(1);
+    let wedged = run(&bench, "wedges", "[times]\nelection = '10s'", &data(5_000));
+    assert_prints(wedged, 3, "after a write of 5000 bytes");
+    assert_prints(run(&bench, "quota", "", &data(1 << 20)), 4, "filled a quota");
+}
+
+#[test]
+fn try_finds_a_wrong_claim_about_a_response() {
+    let (bench, _slots) = (Bench::new(), small_cluster());
+    let rule = "[[errors]]\nbody = 'leader'\nmeans = 'not-leader'";
+    for (habit, test) in
+        [("keeps-refused", "WRONG a refused write"), ("echoes", "WRONG the previous value")]
+    {
+        assert_prints(
+            bench.call(&format!("try {} --nodes 2", target(&bench, habit, rule))),
+            2,
+            test,
+        );
+    }
+}
+
+#[test]
+fn the_files_for_ci_follow_the_expectation_of_a_control() {
+    let Some(bench) = deterministic::bench() else { return };
+    for (habit, exit) in [("forgets", 0), ("none", 3)] {
+        let words =
+            format!("{RUN} --target {} {PLAIN} --expect violation", target(&bench, habit, ""));
+        let slots = small_cluster();
+        let child = bench.command(&words).env("GITHUB_ACTIONS", "true").spawn().unwrap();
+        assert_eq!(finish(child, &words).expect(exit).stdout.contains("::error"), exit != 0);
+        drop(slots);
+        assert_eq!(
+            bench.read("summary.md").starts_with("## The positive control passed"),
+            exit == 0
+        );
+        let again = bench.path("again.xml");
+        bench
+            .call(&format!("check latest --expect violation --junit {}", again.display()))
+            .expect(exit);
+        for xml in [bench.read("junit.xml"), fs::read_to_string(again).unwrap()] {
+            assert_eq!(xml.contains("<failure") || xml.contains("<error"), exit != 0, "{xml}");
+        }
+    }
+}
