@@ -23,7 +23,8 @@ const HEAD: &str = r#"# Whitewater target file, drafted from .proto files.
 # Edit the lines marked CHANGE, check those marked GUESS, then run: whitewater try FILE.toml
 
 # Names for the ports that a node listens on. Clients use the first. Whitewater assigns the numbers.
-ports = ["grpc"]
+# GUESS: the nodes may talk to each other on a second port. If they do not, leave {raft} unused.
+ports = ["grpc", "raft"]
 
 # CHANGE: the command that starts a node. It must stay in the foreground and store its data in {dir}.
 command = "./my-server --id {id} --listen {host}:{grpc} --peers {others.grpc} --data {dir}"
