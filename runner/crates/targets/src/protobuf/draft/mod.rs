@@ -41,3 +41,6 @@ pub fn draft_target_file(protos: &[PathBuf], folder: &Path) -> Result<String, Pr
     let (client, status) = (client::draft(&all), status::draft(&all));
     Ok(format!("{HEAD}\n[grpc]\nproto = [{}]\n{client}{status}", paths.join(", ")))
 }
+
+#[cfg(test)]
+mod tests;
