@@ -4,6 +4,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+/// The `f` of the nemesis event that describes an unusual write after which no other succeeded.
+pub const STOPPED_BY: &str = "stopped-by";
+
 /// One response of a third-party server.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Response {

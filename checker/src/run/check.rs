@@ -521,9 +521,12 @@ fn check_all(
     checks.extend(raft.results(&EvidenceTexts { lines, operations }));
     review_quorum(&observed, &mut checks);
     checks.extend(observed.checks());
-    observed.history().into_iter().for_each(|it| attempts.review_final_reads(&mut checks, it));
-    responses.review_outages(&mut checks);
-    observed.history().into_iter().try_for_each(|it| responses.quote(&mut checks, it))?;
+    if let Some(history) = observed.history() {
+        attempts.review_final_reads(&mut checks, history);
+        responses.review_outages(&mut checks);
+        responses::name_last_write(&mut checks, history);
+        responses.quote(&mut checks, history)?;
+    }
     let ending = Ending::from_history(observed.history(), observed.record.as_deref());
     ending.silence(&mut checks);
     ending.excuse(&mut checks);

@@ -8,7 +8,7 @@ use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{History, Source};
 use whitewater_history::internal::{Assessment, Heading, grouped};
 
-use crate::recording::response::Response;
+use crate::recording::response::{Response, STOPPED_BY};
 use crate::store::run_folder::RESPONSES;
 
 pub(crate) const HEADING: Heading =
@@ -123,6 +123,17 @@ impl Responses {
             }
         }
         Ok(())
+    }
+}
+
+/// Names the write with which an outage began, if the test of unusual data has sent it. The history does not have that write.
+pub(crate) fn name_last_write(checks: &mut [Assessment], history: &History) {
+    let event = history.nemesis.iter().find(|(_, it)| it.f == STOPPED_BY);
+    let Some(text) = event.and_then(|(_, it)| it.value["text"].as_str()) else { return };
+    let of_service =
+        checks.iter_mut().filter(|it| ["liveness", "recovery", "strength"].contains(&&*it.name));
+    for problem in of_service.flat_map(|it| &mut it.findings) {
+        problem.explanation.insert_str(0, &format!("Before the faults, {text}. "));
     }
 }
 

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use whitewater_checker::internal::timeline::{Goal, Lag};
 use whitewater_checker::internal::{MILLISECOND, UNSTABLE_LEADER_CHANGES};
 use whitewater_checker::recording::fact::Fact;
+use whitewater_checker::recording::response::STOPPED_BY;
 use whitewater_checker::run::strength::PhaseMinimum;
 use whitewater_checker::store::run_folder::FinalStatus;
 
@@ -106,6 +107,9 @@ impl PhaseLog {
 
     /// Writes the log and an end marker to the history, where the checker reads them.
     pub(crate) fn note(&self, ending: &Ending, history: &mut impl HistoryWriter) {
+        if let Some(text) = &self.stopped_by {
+            history.nemesis(STOPPED_BY, serde_json::json!({ "text": text }));
+        }
         let unhealed = self.unhealed.iter().map(|text| Fact::Unhealed { trouble: text.clone() });
         let incomplete = self.incomplete.iter().chain(&self.stopped_by);
         let incomplete = incomplete.map(|text| Fact::Incomplete { reason: text.clone() });
