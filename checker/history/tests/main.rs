@@ -6,6 +6,7 @@ mod constructed;
 mod counters;
 mod explanations;
 mod foreign;
+mod mappings;
 mod models;
 mod order;
 mod parsers;

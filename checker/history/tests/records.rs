@@ -99,10 +99,10 @@ fn intervals_are_closed_and_a_missing_return_means_unknown() {
 fn records_that_cannot_be_modelled_are_refused_with_their_line() {
     for (input, output, message) in [
         (json!({}), json!({}), "no `op` field"),
-        (json!({"op": 3, "key": "k"}), json!({}), "op 3 is unknown"),
-        (json!({"op": "scan", "key": "k"}), json!({}), "`scan`"),
-        (json!({"op": "put", "value": 1, "version": 4}), json!({}), "`version` (4)"),
-        (json!({"op": "put", "value": 1}), json!({"status": "lost"}), "`status`"),
+        (json!({"op": 3, "key": "k"}), json!({}), "`Input.op` (3) is unknown"),
+        (json!({"op": "scan", "key": "k"}), json!({}), "(\"scan\")"),
+        (json!({"op": "put", "value": 1, "version": 4}), json!({}), "`Input.version` (4)"),
+        (json!({"op": "put", "value": 1}), json!({"status": "lost"}), "`Output.status`"),
         (json!({"op": "cas", "old": 1, "new": 2}), json!({}), "whether it succeeded"),
     ] {
         let text = lines(&sequence(&[put("a", Value::Null), (input, output)]));

@@ -108,7 +108,7 @@ fn invalid_fields_are_reported_with_their_location() {
             "\"time_ns\":-5",
             "time must be a non-negative integer of nanoseconds, not -5",
         ),
-        ("\"time_ns\":1", "\"time\":1.5", "time must be a non-negative integer | not 1.5"),
+        ("\"time_ns\":1", "\"time_ns\":1.5", "time must be a non-negative integer | not 1.5"),
         ("\"time_ns\":1", "\"time\":\"now\"", "time must be a non-negative integer | \"now\""),
         ("\"time_ns\":1", "\"index\":-2", "index must be a non-negative integer, not -2"),
         ("write", "nap", "unknown operation `nap`; expected one of read, write"),

@@ -154,6 +154,39 @@ impl Assembler {
         Ok(())
     }
 
+    /// Takes a whole history whose events are in order. `tables` has their keys and values.
+    pub(crate) fn take_ordered<I: Iterator<Item = CompactEvent>>(
+        &mut self,
+        tables: Chunk,
+        operations: usize,
+        events: impl FnOnce() -> I,
+        memory: &Memory,
+    ) -> Result<(), CheckError> {
+        if 2 * operations as u64 > EVENTS_MAX {
+            return Err(CheckError::TooLarge {
+                file: self.file.clone(),
+                what: "events",
+                limit: EVENTS_MAX,
+            });
+        }
+        let _reserved = self.reserve(memory, operations * SORTING_BYTES)?;
+        (self.history.keys, self.history.values, self.unused) =
+            (tables.keys, tables.values, tables.unused);
+        self.history.operations.reserve(operations);
+        self.history.lines.reserve(2 * operations + 1);
+        self.history.lines.push(0);
+        for (event, position) in events().zip(1..) {
+            self.history.lines.push(event.line);
+            if event.index != NONE {
+                self.history.indices.resize(position as usize, NONE);
+                self.history.indices.push(event.index);
+            }
+            self.event(&CompactEvent { position, ..event }, None)?;
+            self.base += 1;
+        }
+        Ok(())
+    }
+
     fn take_events(&mut self, chunk: &Chunk) -> Result<(), Stop> {
         self.waiting.reserve(if self.mode.is_sorted { chunk.events.len() } else { 0 });
         let keys: Vec<u32> =

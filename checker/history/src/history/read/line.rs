@@ -16,6 +16,7 @@ use super::entry::{
     takes_no_argument, word,
 };
 use super::error::{EventError, ParseError, ParseProblem};
+use super::formats::comments::comment_length;
 use super::formats::scan::{Fields, Scalar, StepPart, scan, scan_steps};
 use super::memory::footprint::Table;
 use super::unused::{Unused, UnusedInput};
@@ -27,7 +28,7 @@ use crate::history::steps::{self, StepTable};
 use crate::history::value::{Interner, Value, Values};
 
 /// The two values of an event that carries no value.
-const NOTHING: (Value, Value) = (Value::UNTOLD, Value::UNTOLD);
+pub(crate) const NOTHING: (Value, Value) = (Value::UNTOLD, Value::UNTOLD);
 
 /// The key of a transaction's completion that has no steps.
 pub(crate) const NO_KEY: u32 = u32::MAX;
@@ -174,6 +175,10 @@ impl Chunk {
         if scan(line, &mut fields).and_then(|()| self.add_scanned(&fields)).is_some()
             || line.trim_ascii().is_empty()
         {
+            return Ok(());
+        }
+        if comment_length(line.trim_ascii_start()).is_some() {
+            self.ignore(Unused::Comment, "");
             return Ok(());
         }
         if let Some(at) = long_number(line) {
@@ -514,7 +519,8 @@ impl Chunk {
         Ok(())
     }
 
-    fn value(
+    /// The two values that an event stores.
+    pub(crate) fn value(
         &mut self,
         function: Function,
         kind: EventType,

@@ -31,8 +31,10 @@ use assemble::{Assembler, ReadMode, Stop};
 use entry::KeyLayout;
 use error::ParseProblem;
 use file::{Rewind, Rewindable};
+use formats::records::Refusal;
+use formats::records::mapping::Mapping;
 use formats::{detect, edn, log, records};
-use line::Chunk;
+use line::{Chunk, LineError};
 use memory::Memory;
 use memory::footprint::{self, PARSED_FACTOR};
 use memory::limits::Limits;
@@ -71,10 +73,21 @@ pub struct Source {
 /// Reading fails if the process has too little memory. Reading transactions also fails if it exceeds
 /// the time or memory limit of `options`.
 pub fn read(path: &Path, options: &Options) -> Result<Source, CheckError> {
+    read_mapped(path, None, options)
+}
+
+/// Like [`read`], with a mapping for the fields of a JSON history.
+pub fn read_mapped(
+    path: &Path,
+    mapping: Option<&Mapping>,
+    options: &Options,
+) -> Result<Source, CheckError> {
     refuse_single_etcd_client(path)?;
     match file::pipe(path)? {
-        Some(pipe) => read_from(&path.display().to_string(), Box::new(pipe), options),
-        None => read_path(path, options, false),
+        Some(pipe) => {
+            read_mapped_from(&path.display().to_string(), Box::new(pipe), mapping, options)
+        }
+        None => read_path(path, mapping, options, false),
     }
 }
 
@@ -104,10 +117,15 @@ fn refuse_single_etcd_client(path: &Path) -> Result<(), CheckError> {
 /// Reads the history of a run. Runs compress their files atomically, so truncation is an error. The
 /// limits of `options` do not apply, because the run's other checks need the history too.
 pub fn read_file(path: &Path, options: &Options) -> Result<Source, CheckError> {
-    read_path(path, options, true)
+    read_path(path, None, options, true)
 }
 
-fn read_path(path: &Path, options: &Options, is_run: bool) -> Result<Source, CheckError> {
+fn read_path(
+    path: &Path,
+    mapping: Option<&Mapping>,
+    options: &Options,
+    is_run: bool,
+) -> Result<Source, CheckError> {
     let file = file::open(path)?;
     let is_compressed = file::uncompressed(path) != path;
     let bytes_total = match file.metadata() {
@@ -116,7 +134,8 @@ fn read_path(path: &Path, options: &Options, is_run: bool) -> Result<Source, Che
         _ => 0,
     };
     let memory = Memory::default();
-    Reading { file: path.display().to_string(), options, memory, bytes_total, is_run }.read(file)
+    Reading { file: path.display().to_string(), options, mapping, memory, bytes_total, is_run }
+        .read(file)
 }
 
 /// Reads a history from any reader. Error messages use `name` as the file name.
@@ -125,9 +144,20 @@ pub fn read_from(
     input: Box<dyn Read + Send>,
     options: &Options,
 ) -> Result<Source, CheckError> {
+    read_mapped_from(name, input, None, options)
+}
+
+/// Like [`read_from`], with a mapping for the fields of a JSON history.
+pub fn read_mapped_from(
+    name: &str,
+    input: Box<dyn Read + Send>,
+    mapping: Option<&Mapping>,
+    options: &Options,
+) -> Result<Source, CheckError> {
     Reading {
         file: name.to_owned(),
         options,
+        mapping,
         memory: Memory::default(),
         bytes_total: 0,
         is_run: false,
@@ -138,6 +168,7 @@ pub fn read_from(
 struct Reading<'a> {
     file: String,
     options: &'a Options,
+    mapping: Option<&'a Mapping>,
     memory: Memory,
     bytes_total: u64,
     /// Any other file may be a truncated gzip stream, as a killed recorder leaves it.
@@ -153,7 +184,14 @@ impl Reading<'_> {
         for _ in 0..READINGS_MAX {
             match self.once(&mut input, mode, &limits) {
                 Err(Stop::Again(other)) => mode = other,
-                Err(Stop::Error(error)) => return Err(error),
+                Err(Stop::Error(mut error)) => {
+                    if let CheckError::Malformed { message, .. } = &mut error {
+                        message.extend(
+                            self.fitting_mapping(&mut input).as_ref().map(records::suggestion),
+                        );
+                    }
+                    return Err(error);
+                }
                 Ok(mut source) => {
                     source.history.notes.extend(self.unused_option(&source.history));
                     let parse_ms = begun.elapsed().as_secs_f64() * 1e3;
@@ -163,6 +201,22 @@ impl Reading<'_> {
             input.restart().map_err(|error| self.failed(error))?;
         }
         panic!("{}: too many passes; the next would use {mode:?}", self.file);
+    }
+
+    /// A mapping for a file that looks like our own format but breaks its rules, for example with
+    /// named processes. It is only suggested, because the file may instead be damaged.
+    fn fitting_mapping(&self, input: &mut impl Rewind) -> Option<Mapping> {
+        input.restart().ok().filter(|()| !self.is_run && self.mapping.is_none())?;
+        let (start, input) = file::peek(file::plain(input).ok()?, detect::PEEK_BYTES).ok()?;
+        let format = self.options.format.unwrap_or(detect::format(&start));
+        if !is_json(format) || records::is_foreign(&start) || steps::has_several(&start) {
+            return None;
+        }
+        match records::parse(&self.all(input).ok()?, &Mapping::default(), &self.memory) {
+            Ok(parsed) => Some(parsed.mapping),
+            Err(Refusal::Invalid(_, suggested)) => suggested,
+            Err(Refusal::Memory(_)) => None,
+        }
     }
 
     fn unused_option(&self, history: &History) -> Option<String> {
@@ -184,7 +238,13 @@ impl Reading<'_> {
             .map_err(|error| self.failed(error))?;
         let detected = detect::format(&start);
         let format = self.options.format.unwrap_or(detected);
-        if matches!(format, Format::Jsonl | Format::Json) && records::is_record(&start) {
+        if self.mapping.is_some() && !is_json(format) {
+            let message =
+                format!("--map applies only to JSON, but the format is {}", format.word());
+            return Err(self.failed(io::Error::new(io::ErrorKind::InvalidData, message)).into());
+        }
+        if self.mapping.is_some() || is_json(format) && !self.is_run && records::is_foreign(&start)
+        {
             return self.records(input, format, &is_cut);
         }
         let failed_cas = self.options.failed_cas.unwrap_or(format.failed_cas());
@@ -224,7 +284,7 @@ impl Reading<'_> {
         Ok(Source { history, format, bytes, parse_ms: 0.0 })
     }
 
-    /// Reads a history that has one record per operation.
+    /// Reads a JSON history through a mapping.
     fn records(
         &self,
         input: impl Read,
@@ -237,15 +297,31 @@ impl Reading<'_> {
                            operation must be complete, because a missing write looks like a violation";
             return Err(self.failed(io::Error::new(io::ErrorKind::InvalidData, message)).into());
         }
-        let parsed = records::parse(&text, &self.memory).map_err(|error| self.failed(error))?;
+        let parsed =
+            records::parse(&text, self.mapping.unwrap_or(&Mapping::default()), &self.memory);
+        let parsed = parsed.map_err(|refusal| match refusal {
+            Refusal::Memory(error) => self.failed(error),
+            Refusal::Invalid(LineError { line, column, message }, _) => {
+                let (file, line, column) = (self.file.clone(), line.into(), column.into());
+                CheckError::Malformed { file, line, column, message }
+            }
+        })?;
         let bytes = text.len() as u64;
         drop(text);
-        let mode =
-            ReadMode { is_mismatch: true, is_sorted: true, is_whole: true, keys: KeyLayout::Apart };
-        let mut assembler = Assembler::new(&self.file, mode);
-        assembler.take(parsed.chunk, &self.memory)?;
+        let is_mismatch = self
+            .options
+            .failed_cas
+            .map_or(!parsed.marks_mismatches, |it| it == FailedCas::Mismatch);
+        let mode = ReadMode { is_mismatch, keys: KeyLayout::Apart, ..ReadMode::default() };
+        let (mut assembler, operations) = (Assembler::new(&self.file, mode), parsed.operations);
+        assembler.take_ordered(
+            parsed.tables,
+            operations.count(),
+            || operations.into_events(),
+            &self.memory,
+        )?;
         let mut history = assembler.finish(&self.options.initial, &self.memory)?;
-        history.notes.extend(parsed.notes);
+        history.notes.splice(..0, parsed.notes);
         if parsed.is_empty_absent {
             history.replace_with_null(&"".into());
             history.reindex();
@@ -355,7 +431,11 @@ impl Reading<'_> {
 
 /// The byte between the members of a list.
 fn separator(format: Format) -> u8 {
-    if matches!(format, Format::Jsonl | Format::Json) { b',' } else { b' ' }
+    if is_json(format) { b',' } else { b' ' }
+}
+
+fn is_json(format: Format) -> bool {
+    matches!(format, Format::Jsonl | Format::Json)
 }
 
 /// Splits a stream into chunks at line breaks.
@@ -478,7 +558,8 @@ mod tests {
         ] {
             let read = |memory| {
                 let (file, options) = ("file".to_owned(), &Options::default());
-                let reading = Reading { file, options, memory, bytes_total: 0, is_run: false };
+                let reading =
+                    Reading { file, options, mapping: None, memory, bytes_total: 0, is_run: false };
                 reading.read(Rewindable::new(text.as_bytes())).map(|_| ())
             };
             let error = read(Memory::new(|| vec![(Limit::Cgroup, 50 << 20)])).unwrap_err();

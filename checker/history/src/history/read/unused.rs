@@ -21,6 +21,11 @@ pub(crate) enum Unused {
     /// An `init` event. The name is its key.
     InitialValue,
     Field,
+    Comment,
+    /// A record that the mapping skips. The name is its operation or event.
+    Record,
+    /// A record whose outcome is unknown. The name is the reason.
+    Reply,
 }
 
 #[derive(Clone, Debug)]
@@ -89,6 +94,11 @@ fn note(what: Unused, tally: &Tally) -> String {
             "ignored {} with only part of an event. An event has the form `0 :invoke :read nil`",
             counted("line")
         ),
+        Unused::Comment => format!("ignored {}", counted("comment line")),
+        Unused::Record => {
+            format!("skipped {} of type {}", counted("record"), names.replace("``", "(none)"))
+        }
+        Unused::Reply => format!("the outcome of {} is unknown: {names}", counted("operation")),
         Unused::Request => format!("ignored {} of type {names}", counted("request")),
         Unused::Error => format!(
             "ignored the error or the text after the value in {} of type `invoke` or `ok`. \

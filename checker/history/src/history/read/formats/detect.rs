@@ -5,9 +5,11 @@
 
 use memchr::{memchr_iter, memrchr};
 
+use super::comments::{after_comments, comment_length};
 use crate::history::read::entry::KeyLayout;
 use crate::history::read::error::{ParseError, ParseProblem};
 use crate::history::read::line::{Chunk, LineError};
+use crate::history::read::unused::Unused;
 use crate::options::Format;
 
 pub(crate) struct Notation {
@@ -85,6 +87,10 @@ fn skip(text: &str, at: usize) -> Result<usize, ParseError> {
 }
 
 fn event(chunk: &mut Chunk, text: &str, at: usize) -> Result<usize, ParseError> {
+    if let Some(length) = comment_length(&text.as_bytes()[at..]) {
+        chunk.ignore(Unused::Comment, "");
+        return Ok(at + length);
+    }
     if text.as_bytes()[at] != b'{' {
         return Err(ParseProblem::ExpectedObject.at(at));
     }
@@ -154,6 +160,13 @@ const KINDS: [&[u8]; 4] = [b":invoke", b":ok", b":fail", b":info"];
 
 /// Detects the format from the first line that has content.
 pub(crate) fn format(start: &[u8]) -> Format {
+    // In EDN, `#` begins a tag, so it is a comment only if JSON follows.
+    let content = after_comments(start);
+    let list = content.strip_prefix(b"[").map(after_comments);
+    let object = list.unwrap_or(content).strip_prefix(b"{");
+    if object.is_some_and(|it| it.trim_ascii_start().starts_with(b"\"")) {
+        return if list.is_none() && is_a_line(content) { Format::Jsonl } else { Format::Json };
+    }
     let Some((line, rest)) = first(start) else { return Format::Jsonl };
     let has = |line: &[u8], known: &[&[u8]]| {
         line.split(u8::is_ascii_whitespace).any(|word| known.contains(&word))

@@ -147,7 +147,7 @@ const HIGHEST: u64 = LOWEST << 7;
 /// Marks the bytes that end the plain part of a string: quotes, backslashes and control characters.
 /// Only the lowest mark is reliable.
 #[inline]
-fn ends_of_plain(word: u64) -> u64 {
+pub(super) fn ends_of_plain(word: u64) -> u64 {
     let zeros = |word: u64| word.wrapping_sub(LOWEST) & !word;
     let is = |byte: u8| zeros(word ^ (LOWEST * u64::from(byte)));
     let below_space = word.wrapping_sub(LOWEST * 0x20) & !word;

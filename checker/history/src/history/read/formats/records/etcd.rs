@@ -5,40 +5,40 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{Record, Translated};
-use crate::event::EventType;
+use super::error::{Problem, Unsupported};
+use super::json::Kind;
+use super::operations::Batch;
+use super::reply::{Reply, Request, Rule};
+use super::table::{Field, Table};
+use super::time::NEVER;
+use super::view::View;
+use crate::history::Function;
+use crate::history::read::unused::Unused;
+use crate::response::{ErrorClass, Shown};
 
 pub(super) const NOTE: &str = "this is a history of etcd's robustness tests. The values of keys \
     were checked; revisions, delete counts and reads of past revisions were not";
 
-/// A request that cannot be expressed as an operation on a register.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Unsupported {
-    #[error("cannot check a request of type {0:?}. {ADVICE}")]
-    Request(String),
-    #[error("cannot check an operation of type {0:?}. {ADVICE}")]
-    Operation(String),
-    #[error("cannot check a transaction that compares revisions or versions. {ADVICE}")]
-    Conditions,
-    #[error("cannot check a transaction with several operations. {ADVICE}")]
-    SeveralOperations,
-    #[error("cannot check a put with a lease. {ADVICE}")]
-    Lease,
-    #[error("cannot check a read of a range of keys. {ADVICE}")]
-    Range,
-    #[error("cannot check a request without a key. {ADVICE}")]
-    NoKey,
-}
+/// An operation, its key, and the value that it writes or reads.
+type Translated = (Function, Json, Json);
 
-const ADVICE: &str = "From etcd's robustness tests, only gets, puts and deletes of single keys are \
-    supported; use etcd's own validator for this history";
-
-pub(super) fn is_request(input: &Json) -> bool {
-    input["Type"].is_string() && (input.get("Txn").is_some() || input.get("Range").is_some())
+/// The columns of the input and the output, if the file is etcd's.
+pub(super) fn columns(table: &Table<'_>) -> Option<[Option<usize>; 2]> {
+    let input = table.child(0, "input")?;
+    let field = |name: &str| {
+        table
+            .child(input, &name.to_lowercase())
+            .filter(|&it| table.columns[it].path.ends_with(name))
+    };
+    field("Txn").or(field("Range")).and(table.child(0, "call"))?;
+    table.columns[field("Type")?]
+        .counts
+        .has(Kind::Text)
+        .then(|| [Some(input), table.child(0, "output")])
 }
 
 /// The type of a request that neither reads nor changes the current value of a key.
-pub(super) fn ignored(input: &Json) -> Option<&str> {
+fn ignored(input: &Json) -> Option<&str> {
     match input["Type"].as_str()? {
         "range" if is_set(&input["Range"]["Revision"]) => Some("range at a revision"),
         // A put with a lease is refused, so no key can depend on these leases.
@@ -47,18 +47,45 @@ pub(super) fn ignored(input: &Json) -> Option<&str> {
     }
 }
 
-pub(super) fn translate(record: &Record) -> Result<Translated, Unsupported> {
-    let Record { input, output, .. } = record;
-    let mut operation = match input["Type"].as_str().unwrap_or_default() {
+pub(super) fn add(
+    batch: &mut Batch,
+    view: &View<'_>,
+    columns: [Option<usize>; 2],
+) -> Result<(), Problem> {
+    let row = view.record.call;
+    let [input, output] =
+        columns.map(|it| it.and_then(|it| row.get(it)).map_or("null", Field::json));
+    let (input, output): (Json, Json) =
+        (serde_json::from_str(input)?, serde_json::from_str(output)?);
+    if let Some(request) = ignored(&input) {
+        batch.tables.unused.add(Unused::Request, request, row.line());
+        return Ok(());
+    }
+    let (function, key, value) = match input["Type"].as_str().unwrap_or_default() {
         "range" => get(&input["Range"], &output["Range"])?,
         "txn" => transaction(&input["Txn"], &output["Txn"])?,
-        other => return Err(Unsupported::Request(other.to_owned())),
+        other => return Err(Unsupported::Request(other.to_owned()).into()),
     };
-    let is_answered = output["Range"].is_object() || output["Txn"].is_object();
-    if is_set(&output["Error"]) || !is_answered {
-        operation.outcome = EventType::Info;
-    }
-    Ok(operation)
+    let (key, value) = (key.to_string(), value.to_string());
+    let has_output = output["Range"].is_object() || output["Txn"].is_object();
+    let reply = Reply {
+        unanswered: (view.returned == NEVER)
+            .then_some(Rule::NoReturn)
+            .or((!has_output).then_some(Rule::NoOutput)),
+        error: is_set(&output["Error"]).then_some((ErrorClass::Unknown, Rule::Error)),
+        value: if function == Function::Read {
+            Shown::Value(Some(&*value))
+        } else {
+            Shown::Nothing
+        },
+        is_swapped: None,
+    };
+    let value = (function == Function::Write).then_some(&*value);
+    batch.add(
+        view,
+        &Request { function, counting: None, key: Some(&key), value, expected: None },
+        &reply,
+    )
 }
 
 fn transaction(request: &Json, response: &Json) -> Result<Translated, Unsupported> {
@@ -73,8 +100,8 @@ fn transaction(request: &Json, response: &Json) -> Result<Translated, Unsupporte
     match step["Type"].as_str().unwrap_or_default() {
         "range-operation" => get(&step["Range"], &response["Results"][0]),
         "put-operation" if is_set(&put["LeaseID"]) => Err(Unsupported::Lease),
-        "put-operation" => Ok(Translated::new("put", Some(key(&put["Key"])?), Some(value(put)))),
-        "delete-operation" => Ok(Translated::new("delete", Some(key(&delete["Key"])?), None)),
+        "put-operation" => Ok((Function::Write, key(&put["Key"])?, value(put))),
+        "delete-operation" => Ok((Function::Delete, key(&delete["Key"])?, Json::Null)),
         other => Err(Unsupported::Operation(other.to_owned())),
     }
 }
@@ -83,8 +110,7 @@ fn get(request: &Json, response: &Json) -> Result<Translated, Unsupported> {
     if is_set(&request["End"]) {
         return Err(Unsupported::Range);
     }
-    let result = Some(response["KVs"].get(0).map_or(Json::Null, value));
-    Ok(Translated { result, ..Translated::new("get", Some(key(&request["Start"])?), None) })
+    Ok((Function::Read, key(&request["Start"])?, response["KVs"].get(0).map_or(Json::Null, value)))
 }
 
 fn key(json: &Json) -> Result<Json, Unsupported> {

@@ -1,321 +1,273 @@
-//! Reads histories that have one record per operation, like Porcupine's `Operation`:
+//! Reads JSON histories whose fields are not ours, such as Porcupine's `Operation`:
 //!
 //! ```json
 //! {"client": 0, "call": 10, "return": 25, "input": {"op": "put", "key": "k", "value": 1}}
 //! {"client": 1, "call": 30, "return": 41, "input": {"op": "get", "key": "k"}, "output": 1}
 //! ```
 //!
-//! Each record becomes an invocation and a completion. As in Porcupine, only the timestamps order
-//! the operations, and intervals are closed. Porcupine leaves the form of `input` and `output` to
-//! its users: [`key_value`] reads the common forms, [`etcd`] those of etcd's robustness tests, and
-//! [`versioned_put`] those of MIT's 6.5840 labs.
+//! Every recorder has its own names, so there is one reader, and a [`Mapping`] tells it what the
+//! fields mean. It works in four steps:
+//!
+//! 1. [`table`] splits the text into fields, and [`pairs`] joins call and return events.
+//! 2. [`draft`] and [`infer`] complete the user's mapping, from [`names`] and from a [`survey`].
+//! 3. [`view`] applies the mapping, and [`translate`] finds each request and reply. [`etcd`] and
+//!    [`versioned_put`] do that for two data models that are not plain registers.
+//! 4. [`operations`] classifies the replies and orders the events.
 
+mod draft;
+mod error;
 mod etcd;
-mod key_value;
+mod infer;
+mod json;
+pub(crate) mod mapping;
+mod names;
+mod operations;
+mod pairs;
+mod reply;
+mod survey;
+mod table;
+mod time;
+mod translate;
 mod versioned_put;
+mod view;
 
-use std::collections::{BTreeMap, HashMap};
 use std::io;
 
-use serde_json::Value as Json;
+use rayon::prelude::*;
 
-use super::detect::{LineCounter, length};
-use crate::error::without_location;
-use crate::event::{EventType, ObservedValue};
-use crate::history::read::entry::{Entry, KeyLayout};
-use crate::history::read::line::{Chunk, CompactEvent, LineError};
-use crate::history::read::memory::Memory;
-use crate::history::read::memory::footprint::{self, PARSED_FACTOR};
-use crate::history::read::unused::Unused;
+use super::comments::after_comments;
+use super::detect::LineCounter;
+use crate::history::read::entry::is_known;
+use crate::history::read::line::{Chunk, LineError};
+use crate::history::read::memory::{Memory, footprint};
+use crate::history::read::unused::{Unused, UnusedInput};
+use crate::history::shell_word;
+use draft::Draft;
+use error::{Problem, RecordError};
+use mapping::{Mapping, PLACEHOLDER, Role, normalized};
+use operations::{BATCH_RECORDS, Batch, Operation, Operations};
+use pairs::Record;
+use survey::Group;
+use table::{Field, Table};
+use translate::{Translator, has_found_flag};
+use versioned_put::Versions;
+use view::{View, Viewer};
 
-/// The fields of a JSON object. Names are in lower case, without `_` and `-`.
-struct Object(BTreeMap<String, Json>);
+/// The most problems that an error lists.
+const PROBLEMS_MAX: usize = 12;
 
-impl Object {
-    fn new(json: Json) -> Object {
-        let fields = if let Json::Object(fields) = json { fields } else { Default::default() };
-        let plain =
-            |(name, value): (String, Json)| (name.to_lowercase().replace(['_', '-'], ""), value);
-        Object(fields.into_iter().map(plain).collect())
-    }
+/// A flag that is never true leaves no trace in a file that omits false flags.
+const ALWAYS_SWAPS: &str = "every cas that was served counts as swapped. If the recorder omits a \
+    false flag for that, name it with --map swapped=FIELD";
 
-    /// Removes and returns the first field that has one of these names.
-    fn take(&mut self, names: &[&str]) -> Option<Json> {
-        names.iter().find_map(|name| self.0.remove(*name))
-    }
-}
-
-/// A record with its input and output still uninterpreted.
-struct Record {
-    input: Json,
-    output: Json,
-    /// The fields other than client, call, return, input and output.
-    rest: Object,
-}
-
-/// The request and the result of an operation, in the terms of our own format.
-struct Translated {
-    function: String,
-    key: Option<Json>,
-    request: Option<Json>,
-    outcome: EventType,
-    result: Option<Json>,
-    error: Option<Json>,
-    saw: Option<Json>,
-    /// The fields that have a value but no effect.
-    unused: Vec<String>,
-}
-
-impl Translated {
-    fn new(function: &str, key: Option<Json>, request: Option<Json>) -> Translated {
-        let (function, outcome) = (function.to_owned(), EventType::Ok);
-        let (result, error, saw, unused) = Default::default();
-        Translated { function, key, request, outcome, result, error, saw, unused }
-    }
-}
-
-struct Interval {
-    /// A number, a name, or null.
-    client: Json,
-    call: u64,
-    /// `None` if the operation never returned.
-    returned: Option<u64>,
-    /// The line and column of the record.
-    location: (u32, u32),
-}
-
-/// The events of a file of records, and how they were interpreted.
+/// The operations of a file, and how they were interpreted.
 pub(crate) struct Parsed {
-    pub(crate) chunk: Chunk,
+    pub(crate) operations: Operations,
+    /// Has the keys, the values and the unused input, but no events.
+    pub(crate) tables: Chunk,
+    pub(crate) mapping: Mapping,
     pub(crate) notes: Vec<String>,
     /// The file follows Porcupine's key-value model, in which a missing key reads as `""`.
     pub(crate) is_empty_absent: bool,
+    /// The recorder marks a mismatch, so a cas that merely failed is not one.
+    pub(crate) marks_mismatches: bool,
 }
 
-/// Whether a JSON text begins with a record rather than an event.
-pub(crate) fn is_record(start: &[u8]) -> bool {
-    objects(start).next().and_then(|(_, text)| serde_json::from_slice(text).ok()).is_some_and(
-        |json| {
-            let has = |object: &Object, name: &str| object.0.contains_key(name);
-            let object = Object::new(json);
-            has(&object, "call")
-                && has(&object, "input")
-                && !(has(&object, "f") && has(&object, "type"))
-        },
+pub(crate) enum Refusal {
+    Memory(io::Error),
+    /// Has the suggested mapping, if it is complete.
+    Invalid(LineError, Option<Mapping>),
+}
+
+/// Whether a JSON text needs a mapping, judging by its first object.
+pub(crate) fn is_foreign(start: &[u8]) -> bool {
+    let mut start = after_comments(start);
+    while let [b'[' | b']' | b',', rest @ ..] = start {
+        start = after_comments(rest);
+    }
+    let members = json::members(start);
+    let get = |name| members.iter().find(|it| it.0 == name).map(|it| it.1);
+    let has = |name| members.iter().any(|it| normalized(&it.0) == name);
+    // A transaction needs no `f`.
+    let has_operation =
+        get("f").is_some() || get("value").is_some_and(|it| it.starts_with('[')) && !has("op");
+    // An `invoke` with an `f` is meant as our format, so its error should name what is missing.
+    let is_invocation = get("type") == Some("\"invoke\"") && get("f").is_some();
+    // Our fields may follow a value that is too long to see its end.
+    let is_ours =
+        get("process").and(get("type")).is_some() && has_operation || get("value") == Some("");
+    let is_other_time = |it: &str| it.contains(['.', ':']) && time::is_time(&json::unquoted(it));
+    has("call") && has("input") && !(has("f") && has("type"))
+        || !is_ours && !is_invocation && members.iter().any(|it| !is_known(&it.0))
+        || get("time").is_some_and(is_other_time)
+}
+
+/// The last lines of an error that a mapping can fix.
+pub(crate) fn suggestion(mapping: &Mapping) -> String {
+    let advice = if is_complete(mapping) { "" } else { "replace each ?, " };
+    format!(
+        "\n  help: this mapping is a guess. Compare it with your recorder, {advice}and add it to the command:\n    {}",
+        option(mapping)
     )
 }
 
-/// The top-level objects of a text with their offsets, whether or not they are in an array.
-fn objects(text: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let mut end = 0;
-    std::iter::from_fn(move || {
-        let is_separator = |byte: &u8| byte.is_ascii_whitespace() || b"[],".contains(byte);
-        let start = end + text[end..].iter().position(|byte| !is_separator(byte))?;
-        end = length(&text[start..]).map_or(text.len(), |length| start + length);
-        Some((start, &text[start..end]))
+fn is_complete(mapping: &Mapping) -> bool {
+    mapping
+        .fields
+        .iter()
+        .map(|it| &it.1)
+        .chain(mapping.words.iter().map(|it| &it.2))
+        .all(|it| it != PLACEHOLDER)
+}
+
+fn option(mapping: &Mapping) -> String {
+    format!("--map {}", shell_word(&mapping.to_string()))
+}
+
+pub(crate) fn parse(text: &[u8], given: &Mapping, memory: &Memory) -> Result<Parsed, Refusal> {
+    let table = Table::read(text, given, memory).map_err(|it| refusal(text, it, None))?;
+    let mut draft = Draft::new(&table, given).map_err(|it| refusal(text, it, None))?;
+    read(&mut draft, memory).map_err(|it| refusal(text, it, Some(draft)))
+}
+
+/// Words an error, with the other doubts and the mapping so far.
+fn refusal(text: &[u8], error: RecordError, draft: Option<Draft<'_>>) -> Refusal {
+    let locate = |offset| LineCounter::new(text).locate(offset);
+    let ((line, column), mut message) = (locate(error.offset), error.problem.to_string());
+    let mut suggested = None;
+    match (*error.problem, draft) {
+        (Problem::Memory(error), _) => return Refusal::Memory(error),
+        (Problem::Etcd(_), _) | (_, None) => {}
+        (Problem::Doubts, Some(draft)) => {
+            message = draft.doubts[0].problem.to_string();
+            for doubt in draft.doubts.iter().take(PROBLEMS_MAX).skip(1) {
+                message += &format!("\n  line {}: {}", locate(doubt.offset).0, doubt.problem);
+            }
+            message += &suggestion(&draft.mapping);
+            suggested = Some(draft.mapping).filter(is_complete);
+        }
+        (_, Some(draft)) => {
+            message += &format!("\n  the file was read with {}", option(&draft.mapping))
+        }
+    }
+    Refusal::Invalid(LineError { line, column, message }, suggested)
+}
+
+fn read(draft: &mut Draft<'_>, memory: &Memory) -> Result<Parsed, RecordError> {
+    let table = draft.table;
+    pairs::find_event_field(draft);
+    draft.assign_by_name();
+    drop(memory.reserve(2 * table.len * size_of::<Record<'_>>())?);
+    let (records, mut unused) = pairs::records(draft)?;
+    unused.absorb(&table.unused, 0);
+    let batches = if let Some(columns) = etcd::columns(table) {
+        draft.notes.push(etcd::NOTE.to_owned());
+        let viewer = Viewer::new(draft);
+        let roles = viewer.roles(!(Role::Call.bit() | Role::Return.bit() | Role::Client.bit()));
+        in_batches(table, &records, memory, |batch, view| {
+            viewer.fill(view, &roles)?;
+            etcd::add(batch, view, columns).map_err(|it| it.at(view.record.call.offset()))
+        })?
+    } else {
+        let groups = infer::complete(draft, &records, &mut unused)?;
+        if let Some(first) = draft.doubts.first() {
+            return Err(Problem::Doubts.at(first.offset));
+        }
+        if draft.mapping != *draft.given {
+            draft.notes.push(format!("the file was read with {}", option(&draft.mapping)));
+        }
+        draft.notes.extend(draft.has(Role::Version).then(|| versioned_put::NOTE.to_owned()));
+        translate_all(draft, &groups, &records, &mut unused, memory)?
+    };
+    let sizes = batches.iter().flat_map(|it| it.tables.tables()).map(|it| it.used);
+    let _joining =
+        memory.reserve(3 * sizes.sum::<usize>() + records.len() * size_of::<Operation>())?;
+    let mut tables = Chunk { unused, ..Chunk::default() };
+    let mut operations = Operations::new(batches, &mut tables, draft.has(Role::Call));
+    let mut notes = std::mem::take(&mut draft.notes);
+    let empty = tables.values.find_text("\"\"").filter(|_| etcd::columns(table).is_none());
+    let is_empty_absent =
+        !has_found_flag(draft) && empty.is_some_and(|it| operations.is_empty_absent(it));
+    if !is_empty_absent && empty.is_some_and(|it| operations.create_from_empty(it)) {
+        notes.push(
+            "a cas from \"\" was read as a cas of an absent key, because no operation writes \"\""
+                .to_owned(),
+        );
+    }
+    let has_own_flag = draft.columns(Role::Swapped).iter().any(|&it| !draft.is(it, Role::Ok));
+    if !has_own_flag && !draft.has(Role::Version) && operations.always_swaps() {
+        notes.push(ALWAYS_SWAPS.to_owned());
+    }
+    let marks_mismatches = draft.has(Role::Swapped) || operations.has_mismatch();
+    Ok(Parsed {
+        operations,
+        tables,
+        mapping: draft.mapping.clone(),
+        notes,
+        is_empty_absent,
+        marks_mismatches,
     })
 }
 
-/// Fails only for lack of memory. An invalid record becomes the error of the chunk.
-pub(crate) fn parse(text: &[u8], memory: &Memory) -> io::Result<Parsed> {
-    let mut parsed =
-        Parsed { chunk: Chunk::new(KeyLayout::Apart), notes: Vec::new(), is_empty_absent: false };
-    match read(text, memory, &mut parsed) {
-        Ok(()) => {}
-        Err(RecordError::Memory(error)) => return Err(error),
-        Err(RecordError::Invalid(error)) => {
-            parsed.chunk = Chunk::new(KeyLayout::Apart);
-            parsed.chunk.error = Some(error);
-        }
-    }
-    Ok(parsed)
-}
-
-enum RecordError {
-    Invalid(LineError),
-    Memory(io::Error),
-}
-
-impl RecordError {
-    /// The error for the invalid record at this line and column.
-    fn invalid((line, column): (u32, u32), error: impl std::error::Error) -> Self {
-        RecordError::Invalid(LineError { line, column, message: error.to_string() })
-    }
-}
-
-/// Why a text is not a record.
-#[derive(Debug, thiserror::Error)]
-enum MalformedRecord {
-    #[error("invalid JSON in this record: {}", without_location(.0))]
-    Json(serde_json::Error),
-    #[error("expected a record with the fields call, return, input and output")]
-    MissingFields,
-    #[error("{field} must be a non-negative integer, not {value}")]
-    Timestamp { field: &'static str, value: Json },
-    #[error("this operation returns at {returned}, before its call at {call}")]
-    ReturnBeforeCall { call: u64, returned: u64 },
-    #[error("a record cannot hold a transaction; write it as an `invoke` event and an `ok` event")]
-    Transaction,
-}
-
-fn read(text: &[u8], memory: &Memory, parsed: &mut Parsed) -> Result<(), RecordError> {
-    let reserve = |bytes| memory.reserve(bytes).map(drop).map_err(RecordError::Memory);
-    let records = || {
-        let mut counter = LineCounter::new(text);
-        objects(text).map(move |(at, object)| {
-            let location = counter.locate(at);
-            // Translating a record copies parts of its tree.
-            reserve(PARSED_FACTOR * object.len() + 2 * footprint::tree_bytes(object, b"\0", b','))?;
-            split(object, location).map_err(|error| RecordError::invalid(location, error))
-        })
-    };
-    // The meaning of a record can depend on the others, so the text is parsed twice. That takes
-    // much less memory than keeping every record as a JSON tree.
-    let mut conventions = key_value::Conventions::default();
-    let (mut is_etcd, mut count) = (false, 0);
-    for record in records() {
-        let (_, record) = record?;
-        (is_etcd, count) = (is_etcd || etcd::is_request(&record.input), count + 1);
-        conventions.observe(record);
-    }
-    let mut versions = conventions.has_versioned_puts().then(versioned_put::Versions::default);
+fn translate_all<'a>(
+    draft: &'a Draft<'a>,
+    groups: &'a [Group<'a>],
+    records: &[Record<'a>],
+    unused: &mut UnusedInput,
+    memory: &Memory,
+) -> Result<Vec<Batch>, RecordError> {
+    let viewer = Viewer::new(draft);
+    let translators: Vec<_> =
+        groups.iter().map(|it| Translator::new(&viewer, groups, it)).collect();
+    translators.iter().flatten().for_each(|it| it.count_unused(unused));
+    let word = |view: &View<'a>| draft.field(view.record.call, Role::Op).map_or("", Field::word);
+    let find = |word| translators[groups.iter().position(|it| it.word == word)?].as_ref();
+    let mut versions = draft.has(Role::Version).then(|| Versions::new(draft.table));
     if let Some(versions) = &mut versions {
-        reserve(count * VERSION_BYTES + text.len())?;
-        for record in records() {
-            let (interval, record) = record?;
-            versions.observe(record, interval.returned.is_some());
+        let _reserved = memory.reserve(records.len() * versioned_put::VERSION_BYTES)?;
+        for mut view in records.iter().copied().map(View::new) {
+            let Some(translator) = find(word(&view)) else { continue };
+            viewer.fill(&mut view, &translator.roles)?;
+            versions.observe(translator, &view).map_err(|it| it.at(view.record.call.offset()))?;
         }
     }
-    // The table is only touched as it fills, so until then a cgroup does not count it.
-    let table = memory.reserve(count * size_of::<(Interval, Translated)>());
-    let (table, mut operations) = (table.map_err(RecordError::Memory)?, Vec::with_capacity(count));
-    for record in records() {
-        let (interval, record) = record?;
-        let (location, unused) = (interval.location, &mut parsed.chunk.unused);
-        if is_etcd && let Some(request) = etcd::ignored(&record.input) {
-            unused.add(Unused::Request, request, location.0);
-            continue;
-        }
-        let mut translated = match &versions {
-            _ if is_etcd => {
-                etcd::translate(&record).map_err(|it| RecordError::invalid(location, it))?
-            }
-            Some(versions) => versions
-                .translate(record, interval.returned.is_some())
-                .map_err(|it| RecordError::invalid(location, it))?,
-            None => {
-                conventions.translate(record).map_err(|it| RecordError::invalid(location, it))?
-            }
+    in_batches(draft.table, records, memory, |batch, view| {
+        let (call, last) = (view.record.call, view.last_row());
+        let Some(translator) = find(word(view)) else {
+            batch.tables.unused.add(Unused::Record, word(view), call.line());
+            return Ok(());
         };
-        for name in std::mem::take(&mut translated.unused) {
-            unused.add(Unused::Field, &name, location.0);
+        viewer.fill(view, &translator.roles)?;
+        let reply = translator.reply(view).map_err(|it| it.at(last.offset()))?;
+        if let Some(column) = translator.unchecked_result(view, &reply) {
+            batch.tables.unused.add(Unused::Field, &translator.label(column), last.line());
         }
-        operations.push((interval, translated));
-    }
-    drop(table);
-    parsed.is_empty_absent = !is_etcd && conventions.is_empty_absent();
-    parsed.notes = if is_etcd { vec![etcd::NOTE.to_owned()] } else { conventions.notes() };
-    parsed.notes.extend(versions.map(|_| versioned_put::NOTE.to_owned()));
-    reserve(count * EVENTS_BYTES + text.len())?;
-    add_events(&mut parsed.chunk, operations)
+        let added = match &versions {
+            Some(versions) => versions.add(batch, translator, view),
+            None => translator.request(view).and_then(|request| batch.add(view, &request, &reply)),
+        };
+        added.map_err(|it| it.at(call.offset()))
+    })
 }
 
-/// The memory for one version of a key, in a hash table that is growing.
-const VERSION_BYTES: usize = 256;
-/// The memory for the two events of a record, and for putting them in order.
-const EVENTS_BYTES: usize = 2 * size_of::<CompactEvent>() + 128;
-
-fn split(object: &[u8], location: (u32, u32)) -> Result<(Interval, Record), MalformedRecord> {
-    let json = serde_json::from_slice(object).map_err(MalformedRecord::Json)?;
-    let mut rest = Object::new(json);
-    let (Some(call), Some(input)) = (rest.take(&["call"]), rest.take(&["input"])) else {
-        return Err(MalformedRecord::MissingFields);
+/// Calls `add` with an empty view of each record, in parallel. Returns the error that is first in the file.
+fn in_batches<'a>(
+    table: &Table<'_>,
+    records: &[Record<'a>],
+    memory: &Memory,
+    add: impl Fn(&mut Batch, &mut View<'a>) -> Result<(), RecordError> + Sync,
+) -> Result<Vec<Batch>, RecordError> {
+    // A value that is a list or an object becomes a JSON tree, which may be copied once.
+    let longest = table.longest_record();
+    let tree = 2 * footprint::tree_bytes(longest, b"\0", b',');
+    let batch = |records: &[Record<'a>]| {
+        let text =
+            records[records.len() - 1].call.offset() - records[0].call.offset() + longest.len();
+        let _reserved = memory.reserve(tree + 2 * text + records.len() * size_of::<Operation>())?;
+        let mut batch = Batch::default();
+        batch.operations.reserve(records.len());
+        records.iter().try_for_each(|&record| add(&mut batch, &mut View::new(record)))?;
+        Ok(batch)
     };
-    let timestamp = |field, json: &Json| {
-        json.as_u64().ok_or_else(|| MalformedRecord::Timestamp { field, value: json.clone() })
-    };
-    let call = timestamp("call", &call)?;
-    let returned = match rest.take(&["return", "ret"]).unwrap_or_default() {
-        Json::Null => None,
-        json if json == -1 || json == 0 && call > 0 => None,
-        json => Some(timestamp("return", &json)?).filter(|&at| at < i64::MAX as u64),
-    };
-    if let Some(returned) = returned.filter(|&returned| returned < call) {
-        return Err(MalformedRecord::ReturnBeforeCall { call, returned });
-    }
-    let client = rest.take(&["clientid", "client", "process"]).unwrap_or_default();
-    let output = rest.take(&["output"]).unwrap_or_default();
-    let interval = Interval { client, call, returned, location };
-    Ok((interval, Record { input, output, rest }))
-}
-
-/// Adds the events of all operations in time order, with calls before returns at equal times.
-fn add_events(
-    chunk: &mut Chunk,
-    mut operations: Vec<(Interval, Translated)>,
-) -> Result<(), RecordError> {
-    operations.sort_unstable_by_key(|(interval, _)| (interval.call, interval.location));
-    let mut events = Vec::with_capacity(2 * operations.len());
-    for (index, (interval, operation)) in operations.iter_mut().enumerate() {
-        interval.returned = interval.returned.filter(|_| operation.outcome != EventType::Info);
-        events.push((interval.call, false, index));
-        events.extend(interval.returned.map(|time| (time, true, index)));
-    }
-    events.sort_unstable();
-    chunk.events.reserve(events.len());
-    let processes = assign_processes(operations.iter().map(|(interval, _)| interval));
-    for (time, is_return, index) in events {
-        let (interval, operation) = &mut operations[index];
-        let mut entry = Entry {
-            process: processes[index].into(),
-            kind: EventType::Invoke,
-            f: operation.function.as_str().into(),
-            key: operation.key.clone(),
-            value: operation.request.take(),
-            time_ns: Some(time),
-            ..Entry::default()
-        };
-        if is_return {
-            (entry.kind, entry.error) = (operation.outcome, operation.error.take());
-            entry.value = operation.result.take();
-            entry.saw = operation.saw.take().map(|is| ObservedValue { is });
-            entry.rejected =
-                (entry.kind == EventType::Fail && entry.error.is_none()).then_some(true);
-        }
-        if entry.is_transaction() {
-            return Err(RecordError::invalid(interval.location, MalformedRecord::Transaction));
-        }
-        chunk.positions += 1;
-        chunk.location = Some(interval.location);
-        chunk.entry(entry).map_err(|error| RecordError::invalid(interval.location, error))?;
-    }
-    Ok(())
-}
-
-/// Gives each operation a process number; `intervals` is ordered by call. A process has at most one
-/// open operation, but Porcupine does not require that of a client. A client keeps its own number
-/// if that is free, and otherwise gets an unused one. A record without a client belongs to no
-/// session, so it also gets an unused number.
-fn assign_processes<'a>(intervals: impl Iterator<Item = &'a Interval> + Clone) -> Vec<u64> {
-    let highest = intervals.clone().filter_map(|it| it.client.as_u64()).max();
-    let mut next = highest.map_or(0, |highest| highest.wrapping_add(1));
-    let mut unused = move || {
-        next = next.wrapping_add(1);
-        next.wrapping_sub(1)
-    };
-    let mut named: HashMap<&Json, u64> = HashMap::new();
-    let mut busy_until: HashMap<u64, u64> = HashMap::new();
-    let assign = |interval: &'a Interval| {
-        let client = match interval.client.as_u64() {
-            Some(number) => number,
-            None if interval.client.is_null() => return unused(),
-            None => *named.entry(&interval.client).or_insert_with(&mut unused),
-        };
-        if busy_until.get(&client).is_some_and(|&until| until >= interval.call) {
-            return unused();
-        }
-        busy_until.insert(client, interval.returned.unwrap_or(u64::MAX));
-        client
-    };
-    intervals.map(assign).collect()
+    records.par_chunks(BATCH_RECORDS).map(batch).collect::<Vec<_>>().into_iter().collect()
 }
