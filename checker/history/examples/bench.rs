@@ -8,6 +8,7 @@
 //! cargo run --profile dist -p whitewater-history --example bench -- quick   # up to 100,000 ops
 //! cargo run --profile dist -p whitewater-history --example bench -- one-hot # rows with this name
 //! cargo run --profile dist -p whitewater-history --example bench -- memory  # bytes per operation
+//! cargo run --profile dist -p whitewater-history --example bench -- reading # our format and mapped ones
 //! ```
 
 use std::collections::HashSet;
@@ -18,6 +19,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use whitewater_history::generate::{Generate, Plant, Random, generate};
+use whitewater_history::history::{Function, History, Outcome, read};
 use whitewater_history::{HistoryReport, Options, check_history, check_source};
 
 /// Runs per measurement. The median is reported.
@@ -83,6 +85,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut out = std::io::stdout().lock();
     if wanted == "memory" {
         return memory(&mut out);
+    }
+    if wanted == "reading" {
+        return reading(&mut out);
     }
     writeln!(
         out,
@@ -173,6 +178,66 @@ fn baselines(count: usize) -> (f64, f64) {
     (sort.as_secs_f64() * 1e3, begun.elapsed().as_secs_f64() * 1e3)
 }
 
+/// Prints the time to read the same million operations in our format and in forms that need a mapping.
+fn reading(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
+    let (folder, options) = (tempfile::tempdir()?, Options::default());
+    let (ours, other) = (folder.path().join("ours"), folder.path().join("other"));
+    let settings = Generate { operations: 1_000_000, keys: 10_000, ..Generate::default() };
+    generate(settings, &mut BufWriter::new(File::create(&ours)?))?;
+    let history = read(&ours, &options)?.history;
+    writeln!(
+        out,
+        "{:<8} {:>6} {:>9} {:>9} {:>6}  verdict",
+        "form", "MB", "parse ms", "ours ms", "speed"
+    )?;
+    for form in ["flat", "nested", "events"] {
+        write_form(&history, form, &mut BufWriter::new(File::create(&other)?))?;
+        // The two files take turns, so that other load on the machine affects both.
+        let mut runs = Vec::new();
+        for _ in 0..RUNS {
+            runs.push([read(&other, &options)?.parse_ms, read(&ours, &options)?.parse_ms]);
+        }
+        runs.sort_by(|one, two| (one[0] / one[1]).total_cmp(&(two[0] / two[1])));
+        let ([mapped, own], (analysis, report)) =
+            (runs[RUNS / 2], check_history(&other, &options)?);
+        let (size, speed, verdict) = (report.bytes / 1_000_000, own / mapped, analysis.verdict);
+        writeln!(out, "{form:<8} {size:>6} {mapped:>9.0} {own:>9.0} {speed:>6.2}  {verdict}")?;
+    }
+    Ok(())
+}
+
+/// Writes a history of registers as another recorder would.
+fn write_form(history: &History, form: &str, file: &mut impl Write) -> std::io::Result<()> {
+    for (id, it) in history.operations.iter().enumerate() {
+        let (value, second) = (history.values.json(it.value), history.values.json(it.second));
+        let (arguments, result) = match it.function {
+            Function::Read => (String::new(), format!(r#","result":{value}"#)),
+            Function::Cas => (format!(r#","old":{value},"new":{second}"#), String::new()),
+            _ => (format!(r#","value":{value}"#), String::new()),
+        };
+        let status = if it.outcome == Outcome::Rejected { "mismatch" } else { it.outcome.word() };
+        let input =
+            format!(r#""op":"{}","key":"{}"{arguments}"#, it.function.word(), history.key(it.key));
+        let output = format!(r#""status":"{status}"{result}"#);
+        let (client, call, end) = (it.process, it.invoked_at_ns, it.completed_at_ns);
+        let common = format!(r#""client":{client},"call_ns":{call},"return_ns":{end}"#);
+        match form {
+            "flat" => writeln!(file, "{{{common},{input},{output}}}")?,
+            "nested" => {
+                writeln!(file, r#"{{{common},"input":{{{input}}},"output":{{{output}}}}}"#)?
+            }
+            _ => {
+                writeln!(
+                    file,
+                    r#"{{"event":"call","id":{id},"client":{client},"ts":{call},{input}}}"#
+                )?;
+                writeln!(file, r#"{{"event":"return","id":{id},"ts":{end},{output}}}"#)?;
+            }
+        }
+    }
+    file.flush()
+}
+
 /// Prints the memory per operation of the history itself and of the check, for 10 million
 /// operations.
 fn memory(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
@@ -193,7 +258,7 @@ fn memory(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
         generate(settings, &mut file)?;
         drop(file);
         let options = Options::default();
-        let source = whitewater_history::history::read(&path, &options)?;
+        let source = read(&path, &options)?;
         std::fs::remove_file(&path)?;
         // Reset the peak resident set size.
         std::fs::write("/proc/self/clear_refs", "5")?;
