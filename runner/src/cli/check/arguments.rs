@@ -10,6 +10,7 @@ use whitewater_checker::Options;
 use whitewater_checker::recording::raft_event::Reduction;
 use whitewater_history::generate::{Generate, Transactions};
 use whitewater_history::history::Assumption;
+use whitewater_history::internal::Mapping;
 use whitewater_history::object::ModelKind;
 use whitewater_history::options::{FailedCas, Format, Initial, MEMORY_BYTES_DEFAULT};
 use whitewater_history::txn::Level;
@@ -43,6 +44,10 @@ pub(crate) struct CheckArguments {
     /// The file format [default: detected from the content]
     #[arg(long, help_heading = HISTORY, value_name = "FORMAT", value_parser = Format::ALL.map(Format::word))]
     format: Option<String>,
+    /// What the fields of a JSON history mean, for example call=t0,return=t1,op=cmd.kind,op.1=write.
+    /// If a file needs a mapping, the error suggests one [default: inferred from the file]
+    #[arg(long, help_heading = HISTORY, value_name = "ROLE=FIELD,...")]
+    pub(super) map: Option<Mapping>,
     #[arg(long, help_heading = HISTORY, value_name = "MODEL", help = model_help())]
     model: Option<ModelKind>,
     /// The isolation level that transactions must keep. In a history without transactions, each
@@ -128,6 +133,7 @@ Examples:
   whitewater check history.edn                     check a history from Jepsen or your own test
   whitewater check history.edn --report page.html  also write an HTML report
   whitewater check register.jsonl --absent '\"\"'    treat an empty string as a missing key
+  whitewater check ops.json --map key=path         say what a field of your recorder means
   whitewater check transactions.edn --consistency snapshot-isolation
 
 Exit codes: 0 pass, 1 violation, 2 invalid input, 3 undecided.";
@@ -222,6 +228,7 @@ impl CheckArguments {
     pub(super) fn history_options(&self) -> Vec<(&'static str, String)> {
         let options = [
             ("--format", Vec::from_iter(self.format.clone())),
+            ("--map", self.map.iter().map(Mapping::to_string).collect()),
             ("--model", self.model.iter().map(ModelKind::to_string).collect()),
             ("--consistency", self.consistency.iter().map(Level::to_string).collect()),
             ("--initial", self.initial.clone()),

@@ -22,7 +22,7 @@ use whitewater_checker::store::run_folder::{HISTORY, RUN};
 use whitewater_checker::{CheckError, Options, Verdict, objectives_of_run};
 use whitewater_history::generate::generate;
 use whitewater_history::history::{self, History};
-use whitewater_history::internal::file;
+use whitewater_history::internal::{file, read_mapped, read_mapped_from};
 use whitewater_history::options::{Progress, ProgressSink};
 use whitewater_history::{check_source, check_source_at};
 use whitewater_processes::OWN_PROGRAM;
@@ -95,9 +95,9 @@ pub(crate) fn run(arguments: &CheckArguments) -> anyhow::Result<Exit> {
     if is_history && arguments.events.is_some() {
         return Err(usage("--events needs a run; a history file has no events"));
     }
-    if !is_history && !arguments.assumptions().is_empty() {
+    if !is_history && (!arguments.assumptions().is_empty() || arguments.map.is_some()) {
         return Err(usage(format!(
-            "--absent and --assume apply only to a history file; to use them on a run, check its {HISTORY}"
+            "--map, --absent and --assume apply only to a history file; to use them on a run, check its {HISTORY}"
         )));
     }
     if !is_history && arguments.consistency.is_some() {
@@ -226,9 +226,11 @@ fn check_history_file(
         Some(Ok((true, stream))) => {
             return check_watches_and_leases(arguments, || check_stream(&name, stream, options));
         }
-        Some(Ok((false, stream))) => history::read_from(&name, stream, options),
+        Some(Ok((false, stream))) => {
+            read_mapped_from(&name, stream, arguments.map.as_ref(), options)
+        }
         Some(Err(error)) => Err(CheckError::read(name.as_ref())(error)),
-        None => history::read(path, options),
+        None => read_mapped(path, arguments.map.as_ref(), options),
     };
     let mut source = source.map_err(refused)?;
     source.history.assume(&arguments.assumptions());
