@@ -142,7 +142,7 @@ pub(super) fn check_absent(facts: &mut TestResults, response: &RequestResult) {
         Err(_) => describe(response),
     };
     let advice = "read: describe the response for a missing key, for example with absent = { status = 404 \
-         }; a rule applies to a 3xx or 5xx response only if it lists that `status`";
+         }, or for gRPC with its status name or a `path`; a rule applies to a 3xx or 5xx response only if it lists that `status`";
     facts.wrong(what, seen, advice);
 }
 
