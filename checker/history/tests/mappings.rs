@@ -338,3 +338,20 @@ fn a_cas_from_the_empty_text_creates_a_key() {
         }
     }
 }
+
+#[test]
+fn a_field_that_is_mapped_for_a_cas_stays_the_result_of_a_read() {
+    let parts = "'op':'put','value':1; 'op':'put','value':2; 'op':'get','result':{'value':2};
+        'op':'cas','expected':7,'value':8,'result':{'swapped':false,'value':$}";
+    assert_decided(&history(TIMES, parts), "current=result.value");
+}
+
+#[test]
+fn a_served_cas_with_an_unread_result_does_not_count_as_swapped() {
+    let parts = "'op':'put','value':1; 'op':'get','result':1; 'op':'cas','expected':1,'value':2,'result':{'differs':null}";
+    let message = refusal(&history("'start':@,'end':@,'outcome':'ok',", parts), "");
+    assert!(
+        message.starts_with("file:3:") && message.contains("whether it succeeded"),
+        "{message}"
+    );
+}

@@ -221,8 +221,10 @@ impl<'a> Draft<'a> {
                 .for_each(|it| [Call, Return].into_iter().for_each(|role| self.assign(it, role)));
         }
         [Call, Return, Client, Op, Key].into_iter().for_each(|role| self.assign_best(role));
-        // If the user names a field as a read's answer, it keeps its usual role for a write.
-        for (given, usual) in [(Found, Role::Ok), (Swapped, Role::Ok), (Role::Result, Value)] {
+        // If the user names a field as one operation's answer, it keeps its usual role for the others.
+        for (given, usual) in
+            [(Found, Role::Ok), (Swapped, Role::Ok), (Role::Result, Value), (Current, Role::Result)]
+        {
             for column in self.columns(given) {
                 if self.rank(column, usual).is_some() {
                     self.assign(column, usual);

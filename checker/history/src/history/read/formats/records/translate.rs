@@ -345,7 +345,15 @@ impl<'a> Translator<'a> {
             let as_result = result.filter(|it| Kind::FLAGS.contains(&it.kind())).map(Field::is_set);
             // A success is enough only if the recorder has no flag for the comparison.
             let has_flag = self.roles.iter().any(|it| it[0] & Role::Swapped.bit() != 0);
-            let as_outcome = (!has_flag && (is_stated || ok.is_some())).then_some(true);
+            // An object in the place of a plain result may describe a mismatch.
+            let output =
+                view.get(Role::Output).filter(|it| self.draft.is(it.column(), Role::Result));
+            let has_more = !self.draft.is_porcupine
+                && result
+                    .or(output)
+                    .is_some_and(|it| it.kind() == Kind::Object && it.json() != "{}");
+            let as_outcome =
+                (!has_flag && !has_more && (is_stated || ok.is_some())).then_some(true);
             swapped.or(as_result).or(self.omitted(Role::Swapped)).or(as_outcome)
         });
         Ok(Reply {
