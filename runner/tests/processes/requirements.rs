@@ -73,11 +73,12 @@ fn after_start_is_suggested_when_needed_and_run_when_set() {
         ("once", once, "try t.toml"),
         ("always", always.clone(), "try t.toml"),
         ("lost", format!("after_start = {lost}\n"), "try t.toml --nodes 1"),
-        ("run", always, RUN),
         ("run-lost", format!("after_start = [{UNSEAL}, {lost}]\n"), RUN_IN_VAIN),
     ];
     let bench = &bench;
-    let [never, once, always, lost, run, run_lost] = thread::scope(|scope| {
+    // This node must restart within the limit, so it does not share the cores with the others.
+    let run = tried(bench, "run", "sealed", &always, RUN);
+    let [never, once, always, lost, run_lost] = thread::scope(|scope| {
         let begun = cases.each_ref().map(|(name, keys, line)| {
             let need = if *name == "lost" { "plain" } else { "sealed" };
             scope.spawn(move || tried(bench, name, need, keys, line))
