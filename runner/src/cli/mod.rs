@@ -102,7 +102,7 @@ pub(crate) enum Command {
     /// Compare two builds of a server under the same faults
     Compare(Box<compare::CompareArguments>),
     /// Check a stored run or a history file, without a cluster
-    Check(check::CheckArguments),
+    Check(Box<check::CheckArguments>),
     /// Repeat a failed run and measure how often it fails
     Replay(replay::ReplayArguments),
     /// Find a smaller plan that causes the same violation

@@ -349,7 +349,6 @@ impl Template {
     }
 
     /// Its text, if it has no placeholder.
-    #[cfg(feature = "grpc")]
     pub(crate) fn constant(&self) -> Option<String> {
         let is_text = |part: &Part| !matches!(part, Part::Placeholder(_));
         self.parts.iter().all(is_text).then(|| self.expand(&Scope::EMPTY, Escape::Plain))
