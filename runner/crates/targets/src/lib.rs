@@ -467,7 +467,7 @@ pub trait Client: Send {
         None
     }
 
-    /// Reads and writes a few keys of its own, so that all clients of the target can tell a success from an error with
+    /// Reads and writes a few keys of its own, so that all clients of the target can distinguish a success from an error with
     /// a success status. `within` is the time that the cluster may need to serve.
     #[doc(hidden)]
     fn learn_responses(&mut self, _within: Duration) -> BoxFuture<'_, ()> {

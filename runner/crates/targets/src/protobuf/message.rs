@@ -200,7 +200,7 @@ fn scalar(field: &FieldDescriptor, text: &str, body: &Spanned<Body>) -> Result<V
     })
 }
 
-/// The fields that the sender has set. Bytes that are not UTF-8 are `true`, which tells them from hexadecimal text.
+/// The fields that the sender has set. Bytes that are not UTF-8 are `true`, which distinguishes them from hexadecimal text.
 pub(crate) fn set_fields(message: &DynamicMessage) -> serde_json::Value {
     let field = |(field, value): (FieldDescriptor, _)| {
         (field.name().to_owned(), value_to_json(&field.kind(), value, true))

@@ -91,7 +91,7 @@ impl Role {
 /// The meaning of a word whose records are not operations.
 pub(super) const SKIP: &str = "skip";
 
-/// Stands in a suggestion where the file gives no hint. It is not accepted as input.
+/// The placeholder in a suggestion if the file gives no hint. It is not accepted as input.
 pub(super) const PLACEHOLDER: &str = "?";
 
 /// Says which fields of a JSON history have which role, such as `call=t0,op=cmd.kind,op.1=write`.

@@ -5,7 +5,7 @@
 //! {"client": 1, "call": 30, "return": 41, "input": {"op": "get", "key": "k"}, "output": 1}
 //! ```
 //!
-//! Every recorder has its own names, so there is one reader, and a [`Mapping`] tells it what the
+//! Every recorder has its own names, so there is one reader, and a [`Mapping`] says what the
 //! fields mean. It works in four steps:
 //!
 //! 1. [`table`] splits the text into fields, and [`pairs`] joins call and return events.

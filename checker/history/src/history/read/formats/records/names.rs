@@ -102,7 +102,7 @@ pub(super) fn is_label(name: &str) -> bool {
         || STARTS.split(' ').any(|it| name.starts_with(it))
 }
 
-/// Tells a list of operations from other lists, such as faults, by its name and its first member.
+/// Distinguishes a list of operations from other lists, such as faults, by its name and its first member.
 pub(super) fn is_list_of_records(path: &str, first: &[(Cow<'_, str>, &str)]) -> bool {
     let has = |role| first.iter().any(|it| has_role(role, &normalized(&it.0)));
     is_in("ops operations history records", &normalized(path)) && !first.is_empty()

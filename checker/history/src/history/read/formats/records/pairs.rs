@@ -22,7 +22,7 @@ pub(super) struct Record<'a> {
     pub(super) returned: Option<Row<'a>>,
 }
 
-/// Finds the field that tells calls from returns, if there is one.
+/// Finds the field that distinguishes calls from returns, if there is one.
 pub(super) fn find_event_field(draft: &mut Draft<'_>) {
     let table = draft.table;
     let name = |field: Field<'_>| &*table.columns[field.column()].name;

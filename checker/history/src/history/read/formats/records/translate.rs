@@ -86,7 +86,7 @@ impl<'a> Translator<'a> {
         let own = |role| count(draft, groups, role, |it| it == function);
         let values = count(draft, groups, Role::Value, |it| !is_read(it)).plus(own(Role::New));
         let zero = if values.has(Kind::Integer) { "0" } else { "\"\"" };
-        // Without a `found` flag, a read cannot tell an empty value from an absent key either.
+        // Without a `found` flag, a read cannot distinguish an empty value from an absent key either.
         let omitted = if has_found_flag(draft) { zero } else { "null" };
         let omits_values = values.is_set() && values.of(&[Kind::Zero, Kind::EmptyText]) == 0;
         let writes_zero = groups.iter().any(|it| {
