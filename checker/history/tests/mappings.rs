@@ -99,6 +99,10 @@ const UNAMBIGUOUS: &[(&str, &str)] = &[
 ];
 
 const AMBIGUOUS: &[(&str, &str)] = &[
+    ("'start':@,'end':@,'outcome':'ok',",
+     "'op':'cas','old':5,'new':6,'result':{'mismatch':null}; 'op':'put','value':1; 'op':'get','result':1;
+      'op':'cas','old':1,'new':2,'result':null; 'op':'cas','old':5,'new':6,'result':{'mismatch':$}"),
+    (TIMES, "'op':'put','value':1; 'op':'cas','old':1,'new':2; 'op':'cas','old':5,'new':1,'cas_failed':true; 'op':'get','value':$"),
     (
         "'thread':4,",
         "'type':'invoke','f':'write','value':2; 'type':'ok'; 'type':'invoke','f':'read'; 'type':'ok','value':$",

@@ -57,15 +57,9 @@ impl<'a> Draft<'a> {
         for (role, path) in
             given.fields.iter().filter(|it| it.0 != Role::Records && !it.1.is_empty())
         {
-            use Role::{Absent, Current, Error, Expected, Found, Ignore, New, Swapped, Unknown};
             match table.columns.iter().position(|it| normalized(&it.path) == normalized(path)) {
                 Some(column) => draft.roles[column] |= role.bit(),
-                // One mapping must fit all runs of a test, also one without an error or a cas.
-                None if matches!(
-                    role,
-                    Absent | Current | Error | Expected | Found | Ignore | New | Swapped | Unknown
-                ) =>
-                {
+                None if role.may_be_missing() => {
                     draft.notes.push(format!(
                         "--map has {}={path}, but no record has that field",
                         role.name()

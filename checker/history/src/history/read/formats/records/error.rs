@@ -64,7 +64,7 @@ pub(super) enum Problem {
     StillOpen { field: String, line: u32 },
     #[error(
         "the output of a cas must say whether it succeeded, as in {{\"swapped\": true}}. If \
-         the recorder omits a false flag, name it with --map swapped=FIELD"
+         the recorder omits a false flag, name it with --map swapped=FIELD or mismatch=FIELD"
     )]
     NoCasResult,
     #[error("a record cannot hold a transaction; write it as an `invoke` event and an `ok` event")]

@@ -268,7 +268,10 @@ fn guess_roles(draft: &Draft<'_>, groups: &[Group<'_>], example: Field<'_>) -> V
     let mentions = |role| {
         names::of(role).iter().flat_map(|it| it.split_whitespace()).any(|it| name.contains(it))
     };
+    let is_mismatch = names::meaning(Role::Outcome, name) == Some("mismatch");
     let role = match example.kind() {
+        Kind::True if is_mismatch => Role::Mismatch,
+        _ if is_mismatch => return vec![Role::Mismatch, Role::Current],
         Kind::True if mentions(Role::Unknown) || mentions(Role::Error) => Role::Unknown,
         Kind::True if is_set(Role::Ok, is_update) => {
             if fills(Role::Ok, is_update)
@@ -386,6 +389,7 @@ fn flags(draft: &mut Draft<'_>, groups: &[Group<'_>]) {
             (group.usage(column, role).counts.of(&Kind::SET), &draft.table.columns[column].name);
         let is_answer = match role {
             _ if draft.given.has(role) || group.counts(draft, role).total() > 0 => false,
+            Role::Swapped if draft.mapping.has(Role::Mismatch) => false,
             Role::Swapped => !of_cas(draft, Role::Result).has(Kind::True) && name != "completed",
             // A flag that is true for a read without a value does not mean "found".
             _ => {

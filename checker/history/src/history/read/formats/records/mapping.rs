@@ -26,6 +26,7 @@ pub(super) enum Role {
     Found,
     Absent,
     Swapped,
+    Mismatch,
     Current,
     Ok,
     Unknown,
@@ -38,7 +39,7 @@ pub(super) enum Role {
 pub(super) type Roles = u32;
 
 impl Role {
-    pub(super) const ALL: [(Role, &'static str); 24] = [
+    pub(super) const ALL: [(Role, &'static str); 25] = [
         (Role::Records, "records"),
         (Role::Event, "event"),
         (Role::Id, "id"),
@@ -57,6 +58,7 @@ impl Role {
         (Role::Found, "found"),
         (Role::Absent, "absent"),
         (Role::Swapped, "swapped"),
+        (Role::Mismatch, "mismatch"),
         (Role::Current, "current"),
         (Role::Ok, "ok"),
         (Role::Unknown, "unknown"),
@@ -71,6 +73,12 @@ impl Role {
 
     pub(super) const fn bit(self) -> Roles {
         1 << self as u32
+    }
+
+    /// One mapping must fit all runs of a test, also one without an error or a cas.
+    pub(super) fn may_be_missing(self) -> bool {
+        matches!(self, Role::Expected | Role::New)
+            || self >= Role::Found && !matches!(self, Role::Ok | Role::Outcome)
     }
 
     pub(super) fn name(self) -> &'static str {

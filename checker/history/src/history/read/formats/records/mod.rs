@@ -195,10 +195,12 @@ fn read(draft: &mut Draft<'_>, memory: &Memory) -> Result<Parsed, RecordError> {
         );
     }
     let has_own_flag = draft.columns(Role::Swapped).iter().any(|&it| !draft.is(it, Role::Ok));
+    let has_own_flag = has_own_flag || draft.mapping.has(Role::Mismatch);
     if !has_own_flag && !draft.has(Role::Version) && operations.always_swaps() {
         notes.push(ALWAYS_SWAPS.to_owned());
     }
-    let marks_mismatches = draft.has(Role::Swapped) || operations.has_mismatch();
+    let marks_mismatches =
+        draft.has(Role::Swapped) || draft.mapping.has(Role::Mismatch) || operations.has_mismatch();
     Ok(Parsed {
         operations,
         tables,

@@ -30,6 +30,7 @@ pub(super) struct Translator<'a> {
     outcomes: Vec<(&'a str, Failure)>,
     /// Some of these records have an output object, so one without it got no reply.
     has_output: bool,
+    marks_mismatches: bool,
     /// Keys are texts, so a missing one is not an omitted 0.
     needs_key: bool,
     /// The roles whose flag is false if a record lacks it.
@@ -65,7 +66,11 @@ fn unused_roles(function: Function) -> Roles {
     let unless = |is_used: bool, roles: Roles| if is_used { 0 } else { roles };
     unless(
         function == Cas,
-        Role::Expected.bit() | Role::New.bit() | Role::Swapped.bit() | Role::Current.bit(),
+        Role::Expected.bit()
+            | Role::New.bit()
+            | Role::Swapped.bit()
+            | Role::Mismatch.bit()
+            | Role::Current.bit(),
     ) | unless(
         is_read(function),
         Role::Found.bit() | Role::Absent.bit() | Role::ResultVersion.bit(),
@@ -117,6 +122,7 @@ impl<'a> Translator<'a> {
                 .chain(meaning(0, ""))
                 .collect(),
             has_output: own(Role::Output).has(Kind::Object),
+            marks_mismatches: draft.mapping.paths(Role::Mismatch).any(|it| !it.is_empty()),
             needs_key: !draft.is_porcupine
                 && count(draft, groups, Role::Key, |_| true).has(Kind::Text),
             false_if_omitted: 0,
@@ -341,27 +347,37 @@ impl<'a> Translator<'a> {
             }
             _ => None,
         };
-        let is_swapped = (self.function == Function::Cas).then(|| {
-            let as_result = result.filter(|it| Kind::FLAGS.contains(&it.kind())).map(Field::is_set);
-            // A success is enough only if the recorder has no flag for the comparison.
-            let has_flag = self.roles.iter().any(|it| it[0] & Role::Swapped.bit() != 0);
-            // An object in the place of a plain result may describe a mismatch.
-            let output =
-                view.get(Role::Output).filter(|it| self.draft.is(it.column(), Role::Result));
-            let has_more = !self.draft.is_porcupine
-                && result
-                    .or(output)
-                    .is_some_and(|it| it.kind() == Kind::Object && it.json() != "{}");
-            let as_outcome =
-                (!has_flag && !has_more && (is_stated || ok.is_some())).then_some(true);
-            swapped.or(as_result).or(self.omitted(Role::Swapped)).or(as_outcome)
-        });
-        Ok(Reply {
-            unanswered,
-            error,
-            value: self.value(view, ok)?,
-            is_swapped: is_swapped.flatten(),
-        })
+        let is_swapped = match self.function {
+            Function::Cas => {
+                swapped.or(self.is_swapped_without_flag(view, is_stated || ok.is_some()))
+            }
+            _ => None,
+        };
+        Ok(Reply { unanswered, error, value: self.value(view, ok)?, is_swapped })
+    }
+
+    /// The result of a cas whose record has no `swapped` field.
+    #[inline]
+    fn is_swapped_without_flag(&self, view: &View<'a>, has_outcome: bool) -> Option<bool> {
+        let (result, output) = (view.get(Role::Result), view.get(Role::Output));
+        if self.marks_mismatches {
+            // Serde writes `Mismatch(None)` as an object with only that field.
+            let is_variant = output.is_some_and(|it| !it.json().contains(','));
+            let marks = |it: Field<'_>| {
+                it.is_set() || is_variant && matches!(it.kind(), Kind::Null | Kind::Zero)
+            };
+            return Some(!view.get(Role::Mismatch).is_some_and(marks));
+        }
+        let as_result = result.filter(|it| Kind::FLAGS.contains(&it.kind())).map(Field::is_set);
+        // A success is enough only if the recorder has no flag for the comparison.
+        let has_flag = self.roles.iter().any(|it| it[0] & Role::Swapped.bit() != 0);
+        // An object in the place of a plain result may describe a mismatch.
+        let result = result.or(output.filter(|it| self.draft.is(it.column(), Role::Result)));
+        let has_more = !self.draft.is_porcupine
+            && result.is_some_and(|it| it.kind() == Kind::Object && it.json() != "{}");
+        as_result
+            .or(self.omitted(Role::Swapped))
+            .or((has_outcome && !has_flag && !has_more).then_some(true))
     }
 
     #[inline]
