@@ -57,6 +57,8 @@ const STALE: &str = "'op':'put','value':1; 'op':'put','value':2; 'op':'get','val
 
 const UNAMBIGUOUS: &[(&str, &str)] = &[
     (TIMES, STALE),
+    (TIMES, "'op':'put','value':0; 'op':'get','value':0; 'op':'cas','value':1,'swapped':true;
+      'op':'cas','from':1,'value':2,'swapped':true; 'op':'get','value':$"),
 (TIMES, "'op':'put','value':2,'result':true; 'op':'get','value':$,'result':true"),
     ("'client':1,'call_ns':@,'return_ns':@,'key':'k',",
      "'op':'get','output':{},'outcome':'ok'; 'op':'put','input':{'value':'2'},'outcome':'indeterminate';

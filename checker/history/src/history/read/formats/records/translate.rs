@@ -60,6 +60,22 @@ fn failure(meaning: &str) -> Failure {
     }
 }
 
+/// The meaning of each word in the outcome fields of a group.
+fn outcomes<'a>(
+    draft: &Draft<'_>,
+    group: &Group<'a>,
+    function: Function,
+) -> Vec<(&'a str, Failure)> {
+    let meaning = |column, word| match draft.mapping.meaning(Role::Outcome, word) {
+        None if draft.is(column, Role::Result) && is_read(function) => None,
+        given => Some((word, failure(given.or(names::meaning(Role::Outcome, word))?))),
+    };
+    let words = |column| {
+        group.usage(column, Role::Outcome).words.iter().filter_map(move |it| meaning(column, it.0))
+    };
+    draft.columns(Role::Outcome).into_iter().flat_map(words).chain(meaning(0, "")).collect()
+}
+
 /// The roles that mean nothing for an operation.
 fn unused_roles(function: Function) -> Roles {
     use Function::{Cas, Delete, Dequeue, Drain, Read};
@@ -98,16 +114,24 @@ impl<'a> Translator<'a> {
             it.function() == Some(Function::Write)
                 && it.counts(draft, Role::Value).total() < it.count
         });
-        let meaning = |column, word| match draft.mapping.meaning(Role::Outcome, word) {
-            None if draft.is(column, Role::Result) && is_read(function) => None,
-            given => Some((word, failure(given.or(names::meaning(Role::Outcome, word))?))),
-        };
-        let words = |column| {
-            group
-                .usage(column, Role::Outcome)
-                .words
+        // If an unwritten key reads as 0, that is also what a cas expects of it.
+        let results = count(draft, groups, Role::Result, is_read);
+        let expects_zero = results.has(Kind::Zero)
+            && !results.has(Kind::Null)
+            && !has_found_flag(draft)
+            && !own(Role::Expected).has(Kind::Zero)
+            && groups
                 .iter()
-                .filter_map(move |it| meaning(column, it.0))
+                .filter(|it| it.function().is_some_and(is_read))
+                .map(|it| it.count)
+                .sum::<usize>()
+                == results.total();
+        let expected = if writes_zero {
+            omitted
+        } else if expects_zero {
+            "0"
+        } else {
+            "null"
         };
         let mut translator = Translator {
             draft,
@@ -115,12 +139,7 @@ impl<'a> Translator<'a> {
             function,
             counting: Counting::from_word(group.name.as_bytes()),
             roles: viewer.roles(unused_roles(function)),
-            outcomes: draft
-                .columns(Role::Outcome)
-                .into_iter()
-                .flat_map(words)
-                .chain(meaning(0, ""))
-                .collect(),
+            outcomes: outcomes(draft, group, function),
             has_output: own(Role::Output).has(Kind::Object),
             marks_mismatches: draft.mapping.paths(Role::Mismatch).any(|it| !it.is_empty()),
             needs_key: !draft.is_porcupine
@@ -129,11 +148,7 @@ impl<'a> Translator<'a> {
             not_ok: None,
             omitted_value: (omits_values && own(Role::Value).plus(own(Role::New)).is_set())
                 .then_some(omitted),
-            omitted_expected: draft.mapping.has(Role::Expected).then_some(if writes_zero {
-                omitted
-            } else {
-                "null"
-            }),
+            omitted_expected: draft.mapping.has(Role::Expected).then_some(expected),
             zero,
         };
         translator.learn_flags(groups);
