@@ -361,3 +361,11 @@ fn a_served_cas_with_an_unread_result_does_not_count_as_swapped() {
         "{message}"
     );
 }
+
+#[test]
+fn an_entry_that_is_unused_or_displaces_a_field_is_named() {
+    let text = history("'start':@,'end':@,'key':'k','node':1,", STALE);
+    assert!(assert_decided(&text, "op.scna=skip").contains("op.scna, but no record"));
+    let message = refusal(&text.replace('$', "2"), "key=node");
+    assert!(message.contains("key=node, but `key`"), "{message}");
+}

@@ -196,6 +196,16 @@ impl<'a> Draft<'a> {
         meaning
     }
 
+    /// Explains a field without a role. The cause may be an entry that gives its role to another field.
+    pub(super) fn without_role(&self, field: Field<'_>) -> Problem {
+        let rival = self.given.fields.iter().find(|it| self.rank(field.column(), it.0).is_some());
+        let field = self.table.describe(field);
+        match rival.cloned() {
+            Some((role, path)) => Problem::Displaced { role, path, field },
+            None => Problem::UnknownField(field),
+        }
+    }
+
     pub(super) fn missing(&self, role: Role) -> Problem {
         Problem::Missing(
             self.mapping.paths(role).find(|it| !it.is_empty()).unwrap_or(role.name()).to_owned(),

@@ -44,6 +44,8 @@ pub(super) enum Problem {
     NoRole { role: Role, present: String },
     #[error("the meaning of the field {0} is unknown, and it may change the verdict")]
     UnknownField(String),
+    #[error("--map has {}={path}, but {field} looks like that role. Correct the entry, or ignore the field", role.name())]
+    Displaced { role: Role, path: String, field: String },
     #[error("the meaning of {field} is unknown, because recorders differ; map it to one of {}", role.meanings().join(", "))]
     UnknownWord { role: Role, field: String },
     #[error("if `{path}` is false for a {operation}, that can be its answer (--map {0}={path}) or \

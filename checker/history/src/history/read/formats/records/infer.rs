@@ -3,7 +3,7 @@
 use super::draft::{Draft, Place};
 use super::error::{Problem, RecordError};
 use super::json::Kind;
-use super::mapping::{Role, SKIP};
+use super::mapping::{Role, SKIP, normalized};
 use super::names::{self, is_in};
 use super::pairs::Record;
 use super::reply::{is_read, is_update};
@@ -23,6 +23,11 @@ pub(super) fn complete<'a>(
     essentials(draft);
     let mut groups = survey(draft, records)?;
     operations(draft, &mut groups)?;
+    for (_, word, _) in draft.given.words.iter().filter(|it| it.0 == Role::Op) {
+        if groups.iter().all(|it| normalized(it.word) != normalized(word)) {
+            draft.notes.push(format!("--map has op.{word}, but no record has that operation"));
+        }
+    }
     versions(draft, &groups, unused);
     let outcome_columns = draft.columns(Role::Outcome);
     results(draft, &groups);
@@ -238,7 +243,7 @@ fn leftovers<'a>(draft: &mut Draft<'a>, groups: &[Group<'a>], unused: &mut Unuse
         {
             unused.add(Unused::Field, &table.columns[column].path, row.line());
         } else {
-            draft.doubts.push(Problem::UnknownField(table.describe(field)).at(row.offset()));
+            draft.doubts.push(draft.without_role(field).at(row.offset()));
             guess_roles(draft, groups, field)
                 .into_iter()
                 .for_each(|role| draft.assign(column, role));
