@@ -369,3 +369,15 @@ fn an_entry_that_is_unused_or_displaces_a_field_is_named() {
     let message = refusal(&text.replace('$', "2"), "key=node");
     assert!(message.contains("key=node, but `key`"), "{message}");
 }
+
+#[test]
+fn a_finding_quotes_the_record_and_the_entry_that_read_it() {
+    let text = history(TIMES, STALE).replace('$', "1");
+    for text in [text.replace('\n', ""), text.replace(',', ",\n  "), text] {
+        let checked = check_source("file", &read(&text, "").unwrap(), &Options::default());
+        let explanation = &checked.unwrap().0.checks[0].findings[0].explanation;
+        let quote =
+            r#"For C: {"start":14,"end":15,"op":"get","value":1} (read with result=value)."#;
+        assert!(explanation.contains(quote), "{explanation}");
+    }
+}

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use whitewater_history::CheckError;
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{History, Source};
+use whitewater_history::internal::response::{QUOTED_MAX, answered};
 use whitewater_history::internal::{Assessment, Heading, grouped};
 
 use crate::recording::response::{Response, STOPPED_BY};
@@ -13,8 +14,6 @@ use crate::store::run_folder::RESPONSES;
 
 pub(crate) const HEADING: Heading =
     Heading::new("responses", "no wrong previous value or forbidden error");
-/// An explanation quotes the operation that is blamed, and the one that it contradicts. The evidence has the others.
-const QUOTED_MAX: usize = 2;
 
 #[derive(Default)]
 pub(crate) struct Responses {
@@ -171,15 +170,12 @@ fn cited((number, response): &(u32, Response)) -> String {
 fn operations(finding: &Finding, history: &History) -> Vec<(String, (u64, u64))> {
     let invoked_at = |at_ns: u64| history.invoked_during((at_ns, at_ns + 1));
     if let Some(witness) = &finding.witness {
-        let mut all = Vec::from_iter(
-            witness.operations.iter().rev().filter(|it| it.completed_at_ns.is_some()),
-        );
-        all.sort_by_key(|it| witness.blocked.as_ref() != Some(&it.label));
-        let ids = all.into_iter().map(|shown| match invoked_at(shown.invoked_at_ns) {
-            // An observation that stands for an update has another process.
-            [only] => (shown.label.clone(), (only.process, only.invoked_at_ns)),
-            _ => (shown.label.clone(), (shown.process, shown.invoked_at_ns)),
-        });
+        let ids =
+            answered(witness).into_iter().map(|shown| match invoked_at(shown.invoked_at_ns) {
+                // An observation that stands for an update has another process.
+                [only] => (shown.label.clone(), (only.process, only.invoked_at_ns)),
+                _ => (shown.label.clone(), (shown.process, shown.invoked_at_ns)),
+            });
         return ids.collect();
     }
     // A finding about a final read has that read's key and time.

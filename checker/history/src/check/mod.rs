@@ -3,6 +3,7 @@
 pub(crate) mod guarantees;
 mod isolation;
 mod notes;
+pub(crate) mod responses;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -139,6 +140,9 @@ fn analyze_history(
         (vec![check, acknowledged(history, history.census().observations)], report)
     };
     checks.extend(versions::check(history));
+    for finding in checks.iter_mut().flat_map(|it| &mut it.findings) {
+        responses::quote_records(finding, history);
+    }
     checks.extend(options.canary.then(canary));
     Ok((conclude(checks), report))
 }

@@ -90,6 +90,8 @@ pub struct History {
     pub(crate) ambiguities: Ambiguities,
     /// For versioned registers: operations by index, each with the version that it read or created.
     pub(crate) versions: Vec<(u32, u64)>,
+    /// For a file that was read through a mapping.
+    pub(crate) origins: Option<std::sync::Arc<read::formats::records::origins::Origins>>,
     /// The line of each position. Empty if positions are line numbers.
     lines: Vec<u32>,
     /// The lines of individual positions that were moved.

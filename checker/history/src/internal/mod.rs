@@ -4,6 +4,7 @@ pub mod written;
 
 /// Decides what a response means.
 pub mod response {
+    pub use crate::check::responses::{QUOTED_MAX, answered};
     pub use crate::response::{ErrorClass, Expects, Meaning, Response, Shown, classify};
 }
 

@@ -213,7 +213,7 @@ impl Reading<'_> {
             return None;
         }
         match records::parse(&self.all(input).ok()?, &Mapping::default(), &self.memory) {
-            Ok(parsed) => Some(parsed.mapping),
+            Ok(parsed) => Some(parsed.origins.mapping),
             Err(Refusal::Invalid(_, suggested)) => suggested,
             Err(Refusal::Memory(_)) => None,
         }
@@ -299,7 +299,7 @@ impl Reading<'_> {
         }
         let parsed =
             records::parse(&text, self.mapping.unwrap_or(&Mapping::default()), &self.memory);
-        let parsed = parsed.map_err(|refusal| match refusal {
+        let mut parsed = parsed.map_err(|refusal| match refusal {
             Refusal::Memory(error) => self.failed(error),
             Refusal::Invalid(LineError { line, column, message }, _) => {
                 let (file, line, column) = (self.file.clone(), line.into(), column.into());
@@ -307,7 +307,7 @@ impl Reading<'_> {
             }
         })?;
         let bytes = text.len() as u64;
-        drop(text);
+        parsed.origins.text = text;
         let is_mismatch = self
             .options
             .failed_cas
@@ -322,6 +322,7 @@ impl Reading<'_> {
         )?;
         let mut history = assembler.finish(&self.options.initial, &self.memory)?;
         history.notes.splice(..0, parsed.notes);
+        history.origins = Some(parsed.origins.into());
         if parsed.is_empty_absent {
             history.replace_with_null(&"".into());
             history.reindex();

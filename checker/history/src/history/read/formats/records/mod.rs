@@ -22,6 +22,7 @@ mod json;
 pub(crate) mod mapping;
 mod names;
 mod operations;
+pub(crate) mod origins;
 mod pairs;
 mod reply;
 mod survey;
@@ -46,6 +47,7 @@ use draft::Draft;
 use error::{Problem, RecordError};
 use mapping::{Mapping, PLACEHOLDER, Role, normalized};
 use operations::{BATCH_RECORDS, Batch, Operation, Operations};
+use origins::Origins;
 use pairs::Record;
 use survey::Group;
 use table::{Field, Table};
@@ -65,7 +67,8 @@ pub(crate) struct Parsed {
     pub(crate) operations: Operations,
     /// Has the keys, the values and the unused input, but no events.
     pub(crate) tables: Chunk,
-    pub(crate) mapping: Mapping,
+    /// Its text is still empty.
+    pub(crate) origins: Origins,
     pub(crate) notes: Vec<String>,
     /// The file follows Porcupine's key-value model, in which a missing key reads as `""`.
     pub(crate) is_empty_absent: bool,
@@ -160,7 +163,7 @@ fn read(draft: &mut Draft<'_>, memory: &Memory) -> Result<Parsed, RecordError> {
     drop(memory.reserve(2 * table.len * size_of::<Record<'_>>())?);
     let (records, mut unused) = pairs::records(draft)?;
     unused.absorb(&table.unused, 0);
-    let batches = if let Some(columns) = etcd::columns(table) {
+    let mut batches = if let Some(columns) = etcd::columns(table) {
         draft.notes.push(etcd::NOTE.to_owned());
         let viewer = Viewer::new(draft);
         let roles = viewer.roles(!(Role::Call.bit() | Role::Return.bit() | Role::Client.bit()));
@@ -183,6 +186,8 @@ fn read(draft: &mut Draft<'_>, memory: &Memory) -> Result<Parsed, RecordError> {
     let _joining =
         memory.reserve(3 * sizes.sum::<usize>() + records.len() * size_of::<Operation>())?;
     let mut tables = Chunk { unused, ..Chunk::default() };
+    let origins = batches.iter_mut().map(|it| std::mem::take(&mut it.origins)).collect();
+    let origins = Origins { text: Vec::new(), mapping: draft.mapping.clone(), batches: origins };
     let mut operations = Operations::new(batches, &mut tables, draft.has(Role::Call));
     let mut notes = std::mem::take(&mut draft.notes);
     let empty = tables.values.find_text("\"\"").filter(|_| etcd::columns(table).is_none());
@@ -201,14 +206,7 @@ fn read(draft: &mut Draft<'_>, memory: &Memory) -> Result<Parsed, RecordError> {
     }
     let marks_mismatches =
         draft.has(Role::Swapped) || draft.mapping.has(Role::Mismatch) || operations.has_mismatch();
-    Ok(Parsed {
-        operations,
-        tables,
-        mapping: draft.mapping.clone(),
-        notes,
-        is_empty_absent,
-        marks_mismatches,
-    })
+    Ok(Parsed { operations, tables, origins, notes, is_empty_absent, marks_mismatches })
 }
 
 fn translate_all<'a>(
@@ -268,6 +266,7 @@ fn in_batches<'a>(
         let _reserved = memory.reserve(tree + 2 * text + records.len() * size_of::<Operation>())?;
         let mut batch = Batch::default();
         batch.operations.reserve(records.len());
+        batch.origins.reserve(records.len());
         records.iter().try_for_each(|&record| add(&mut batch, &mut View::new(record)))?;
         Ok(batch)
     };

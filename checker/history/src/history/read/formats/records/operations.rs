@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 use super::error::Problem;
 use super::json::unquoted;
 use super::mapping::Role;
+use super::origins::Origin;
 use super::reply::{Reply, Request, Rule, is_read};
 use super::time::{NEVER, Time};
 use super::view::View;
@@ -55,6 +56,7 @@ pub(super) struct Operation {
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) operations: Vec<Operation>,
+    pub(super) origins: Vec<Origin>,
     /// Has their keys and values, but no events.
     pub(super) tables: Chunk,
     clients: Interner,
@@ -109,6 +111,8 @@ impl Batch {
             is_silent: function == Function::Add && counting.is_none() && request.value.is_none(),
         };
         self.complete(&mut operation, reply)?;
+        let (call, offset) = ((operation.lines[0], operation.row), view.last_row().offset());
+        self.origins.push(Origin { call, offset, function, rule: operation.rule });
         self.operations.push(operation);
         Ok(())
     }
@@ -309,11 +313,8 @@ impl Operations {
             ..Processes::default()
         };
         // `json.Marshal` writes one line, so only an index can identify a record.
-        let needs_index = self
-            .all()
-            .zip(self.all().skip(1))
-            .take(BATCH_RECORDS)
-            .any(|(one, next)| one.lines[0] == next.lines[0]);
+        let needs_index =
+            self.all().zip(self.all().skip(1)).any(|(one, next)| one.lines[0] == next.lines[0]);
         std::iter::from_fn(move || {
             let call = calls.next_if(|call| returns.peek().is_none_or(|it| call.0 <= it.0));
             let (time, batch, index) = call.or_else(|| returns.next())?;
