@@ -381,3 +381,36 @@ fn a_finding_quotes_the_record_and_the_entry_that_read_it() {
         assert!(explanation.contains(quote), "{explanation}");
     }
 }
+
+#[test]
+fn what_updates_return_is_checked() {
+    for (parts, mapping) in [
+        ("'op':'put','value':1; 'op':'put','value':2,'prev':1; 'op':'put','value':3,'prev':$", ""),
+        ("'op':'put','value':0; 'op':'put','value':2; 'op':'put','value':3,'prev':$", ""),
+        (
+            "'op':'put','value':1,'prev':0; 'op':'put','value':2,'prev':0; 'op':'delete','prev':$",
+            "",
+        ),
+        (
+            "'op':'put','value':2; 'op':'put','value':7,'error':'x'; 'op':'put','value':3,'out':$",
+            "previous=out",
+        ),
+        ("'op':'put','value':'2'; 'op':'append','value':'a','prev':'$'", ""),
+        ("'op':'append','value':'2'; 'op':'put','value':'a','prev':'$'", ""),
+        (
+            "'op':'put','key':2,'value':1; 'op':'delete','key':$,'existed':true; 'op':'delete','key':2",
+            "",
+        ),
+    ] {
+        let text = history(TIMES, &format!("'op':'get'; {parts}"));
+        let suggested = read(&text.replace('$', "2"), mapping).err();
+        let mapping = suggested.as_deref().map_or(mapping, mapping_in);
+        assert_decided(&text, mapping);
+        assert_decided(&text.replace('\n', ""), mapping);
+    }
+    let never = history(
+        TIMES,
+        "'op':'put','value':1; 'op':'get','value':1,'found':true; 'op':'delete','found':false",
+    );
+    assert!(check(&never, "").1.contains("`found of delete`"));
+}

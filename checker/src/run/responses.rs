@@ -6,14 +6,12 @@ use std::path::{Path, PathBuf};
 use whitewater_history::CheckError;
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{History, Source};
-use whitewater_history::internal::response::{QUOTED_MAX, answered};
-use whitewater_history::internal::{Assessment, Heading, grouped};
+pub(crate) use whitewater_history::internal::response::HEADING;
+use whitewater_history::internal::response::{QUOTED_MAX, answered, with_wrong_previous};
+use whitewater_history::internal::{Assessment, grouped};
 
 use crate::recording::response::{Response, STOPPED_BY};
 use crate::store::run_folder::RESPONSES;
-
-pub(crate) const HEADING: Heading =
-    Heading::new("responses", "no wrong previous value or forbidden error");
 
 #[derive(Default)]
 pub(crate) struct Responses {
@@ -57,10 +55,8 @@ impl Responses {
         let counts = [checked.as_ref().map_or(0, |_| reports.len()), errors.len()]
             .map(|it| grouped(it as u64));
         let summary = format!("{} previous values, {} forbidden errors", counts[0], counts[1]);
-        let Assessment { mut findings, counted, .. } = checked.unwrap_or_default();
-        findings.iter_mut().filter(|it| it.is_violation()).for_each(|it| as_wrong_previous(it));
-        let result = HEADING.broken(summary, errors.into_iter().map(forbidden)).with(findings);
-        Ok(Some(result.counting(Some(WRONG_PREVIOUS), counted.values().sum())))
+        let check = HEADING.broken(summary, errors.into_iter().map(forbidden));
+        Ok(Some(with_wrong_previous(check, checked.unwrap_or_default())))
     }
 
     /// An outage is not proven if the server may have been serving, with responses of a new shape.
@@ -134,16 +130,6 @@ pub(crate) fn name_last_write(checks: &mut [Assessment], history: &History) {
     for problem in of_service.flat_map(|it| &mut it.findings) {
         problem.explanation.insert_str(0, &format!("Before the faults, {text}. "));
     }
-}
-
-const WRONG_PREVIOUS: &str = "wrong-previous-value";
-
-fn as_wrong_previous(finding: &mut Finding) {
-    finding.anomaly = WRONG_PREVIOUS.into();
-    finding.headline = "An update returned a previous value that its key did not have.".into();
-    finding.explanation.insert_str(0, "What an update returned is shown here as a cas or a read. ");
-    // The lines of the history alone do not prove it.
-    finding.witness.iter_mut().for_each(|it| it.file = Default::default());
 }
 
 fn forbidden(line: &(u32, Response)) -> Finding {

@@ -133,12 +133,18 @@ fn analyze_history(
         .and_then(|note| Some((note.model.as_ref()?.parse::<Level>().ok()?, note)));
     let (noted_level, note) = noted.unzip();
     let level = level.or(noted_level);
-    let (mut checks, report) = if level.is_some() || history.has(OperationKind::Transaction) {
+    let (mut checks, mut report) = if level.is_some() || history.has(OperationKind::Transaction) {
         isolation::isolation(name, source, level.unwrap_or_default(), note.as_ref(), options)?
     } else {
         let (check, report) = linearizability(name, source, None, options)?;
         (vec![check, acknowledged(history, history.census().observations)], report)
     };
+    if !history.previous.is_empty() && level.is_some() {
+        report.notes.push("previous values were not checked, because of --consistency".to_owned());
+    } else if !history.previous.is_empty() && checks[0].state != CheckState::Broken {
+        // A history that is wrong already would fail again, whatever its updates returned.
+        checks.push(responses::check_records(name, source, options)?);
+    }
     checks.extend(versions::check(history));
     for finding in checks.iter_mut().flat_map(|it| &mut it.findings) {
         responses::quote_records(finding, history);

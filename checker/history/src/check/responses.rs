@@ -1,7 +1,15 @@
-//! Quotes responses in findings, for runs and for imported records alike.
+//! Reports wrong previous values and quotes responses, for runs and for imported records alike.
 
-use crate::analysis::{Finding, Witness, WitnessOperation};
-use crate::history::History;
+use crate::analysis::{Assessment, Finding, Heading, Witness, WitnessOperation};
+use crate::error::CheckError;
+use crate::history::{History, Source};
+use crate::numbers::grouped;
+use crate::options::Options;
+
+/// The name and title of the check.
+pub const HEADING: Heading =
+    Heading::new("responses", "no wrong previous value or forbidden error");
+const WRONG_PREVIOUS: &str = "wrong-previous-value";
 
 /// An explanation quotes the operation that is blamed, and the one that it contradicts.
 pub const QUOTED_MAX: usize = 2;
@@ -21,4 +29,38 @@ pub(super) fn quote_records(finding: &mut Finding, history: &History) {
         Some(format!(" For {}: {}.", it.label, origins.quote(it.line?, it.index)?))
     };
     finding.explanation.extend(answered(witness).into_iter().filter_map(quote).take(QUOTED_MAX));
+}
+
+/// Adds to a check what the linearizability check found in [`History::with_previous_values`].
+pub fn with_wrong_previous(check: Assessment, strict: Assessment) -> Assessment {
+    let Assessment { mut findings, counted, .. } = strict;
+    for finding in findings.iter_mut().filter(|it| it.is_violation()) {
+        finding.anomaly = WRONG_PREVIOUS.into();
+        finding.headline = "An update returned a previous value that its key did not have.".into();
+        finding
+            .explanation
+            .insert_str(0, "What an update returned is shown here as a cas or a read. ");
+        // The lines of the history alone do not prove it.
+        finding.witness.iter_mut().for_each(|it| it.file = Default::default());
+    }
+    check.with(findings).counting(Some(WRONG_PREVIOUS), counted.values().sum())
+}
+
+/// Checks the previous values of imported records.
+pub(super) fn check_records(
+    name: &str,
+    source: &Source,
+    options: &Options,
+) -> Result<Assessment, CheckError> {
+    let history = &source.history;
+    crate::history::read::memory::ensure(3 * history.bytes())
+        .map_err(CheckError::read(name.as_ref()))?;
+    let count = history.operations.iter().filter_map(|it| history.recorded_previous(it)).count();
+    let strict = Source {
+        history: history.with_previous_values(|it| history.recorded_previous(it)),
+        ..*source
+    };
+    let check =
+        HEADING.broken(format!("{} previous values", grouped(count as u64)), std::iter::empty());
+    Ok(with_wrong_previous(check, super::linearizability(name, &strict, None, options)?.0))
 }

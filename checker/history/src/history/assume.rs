@@ -206,6 +206,9 @@ impl History {
 
     pub(super) fn replace_with_null(&mut self, absent: &Json) -> bool {
         use Function::{Cas, Dequeue, Read, Write};
+        for previous in self.previous.iter_mut().filter(|it| it.value.as_ref() == Some(absent)) {
+            (previous.existed, previous.value) = (false, None);
+        }
         let (is_list, absent) = (absent.is_array(), self.values.intern(absent));
         let members = is_list.then(|| self.values.members(absent));
         let mut has_occurred = self.steps.replace_with_null(absent, members.as_deref());

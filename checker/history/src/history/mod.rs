@@ -92,6 +92,8 @@ pub struct History {
     pub(crate) versions: Vec<(u32, u64)>,
     /// For a file that was read through a mapping.
     pub(crate) origins: Option<std::sync::Arc<read::formats::records::origins::Origins>>,
+    /// In the order of the file.
+    pub(crate) previous: Vec<previous::Previous>,
     /// The line of each position. Empty if positions are line numbers.
     lines: Vec<u32>,
     /// The lines of individual positions that were moved.

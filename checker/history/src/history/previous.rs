@@ -5,8 +5,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value as Json;
 
 use super::{Function, History, Operation, Outcome, Value};
+use crate::object::{self, ModelKind};
+
+/// What the record of an update says about the key before it.
+#[derive(Clone, Debug)]
+pub(crate) struct Previous {
+    /// The line of the call, and its index among all rows.
+    pub(crate) call: (u32, u32),
+    pub(crate) existed: bool,
+    pub(crate) value: Option<Json>,
+}
 
 impl History {
+    /// What an imported update has returned, if it succeeded.
+    pub(crate) fn recorded_previous(&self, update: &Operation) -> Option<(bool, Option<&Json>)> {
+        let (line, index) = (self.line(update.invoked) as u32, self.index(update.invoked));
+        let order = |it: &Previous| it.call.cmp(&(line, index.map_or(it.call.1, |it| it as u32)));
+        let found = &self.previous[self.previous.binary_search_by(order).ok()?];
+        (update.outcome == Outcome::Ok).then_some((found.existed, found.value.as_ref()))
+    }
+
     /// A copy that is linearizable only if each update has found what it reported. `reported` says whether the key existed,
     /// and with which value if that is known.
     ///
@@ -19,9 +37,16 @@ impl History {
     ) -> History {
         use Function::{Append, Cas, Delete, Read, Write};
         let (mut strict, mut observations) = (self.clone(), BTreeMap::new());
-        let empty = strict.values.intern(&"".into());
-        let emptied = self.operations.iter().filter(|it| it.function == Write && it.value == empty);
-        let emptied = BTreeSet::from_iter(emptied.map(|it| it.key));
+        let empty = ["".into(), 0.into(), false.into()].map(|it| strict.values.intern(&it));
+        let may_hold_empty = |it: &&Operation| {
+            let stored = if it.function == Cas { it.second } else { it.value };
+            !it.is_read_only() && empty.contains(&stored) || empty.contains(&self.initial(it.key))
+        };
+        let emptied =
+            BTreeSet::from_iter(self.operations.iter().filter(may_hold_empty).map(|it| it.key));
+        let models = object::models("", self, None).ok();
+        let has_cas =
+            |key| models.as_ref().is_some_and(|it| it.for_key(key) == ModelKind::Register);
         for (index, &own) in self.operations.iter().enumerate() {
             let Some((existed, value)) =
                 reported(&own).filter(|_| own.outcome == Outcome::Ok && own.is_single_key())
@@ -37,7 +62,7 @@ impl History {
                 None => self.is_first_update(&own).then(|| "some value".into()),
             };
             match (own.function, old) {
-                (Write | Delete | Cas, Some(old)) => {
+                (Write | Delete | Cas, Some(old)) if has_cas(own.key) => {
                     let second = match own.function {
                         Write => own.value,
                         Cas => own.second,
@@ -47,10 +72,14 @@ impl History {
                     strict.operations[index] = Operation { function: Cas, value, second, ..own };
                 }
                 // Only a key that exists refuses a cas from "absent".
-                (Write | Delete, None) => {
+                (Write | Delete, None) if has_cas(own.key) => {
                     let (value, second, outcome) = (Value::NIL, Value::NIL, Outcome::Rejected);
                     observations
                         .insert(index, Operation { function: Cas, value, second, outcome, ..own });
+                }
+                (Write | Delete, Some(old)) => {
+                    let value = strict.values.intern(&old);
+                    observations.insert(index, Operation { function: Read, value, ..own });
                 }
                 (Append, Some(old)) => {
                     let parts = [old, self.values.json(own.value)];
@@ -68,9 +97,10 @@ impl History {
     /// Whether nothing else can have created the key before this update ended.
     fn is_first_update(&self, own: &Operation) -> bool {
         let others = self.by_key().operations(own.key).iter().map(|index| &self[*index]);
-        others
-            .take_while(|it| it.invoked < own.completed)
-            .all(|it| it.invoked == own.invoked || it.is_read_only())
+        self.initial(own.key) == Value::NIL
+            && others
+                .take_while(|it| it.invoked < own.completed)
+                .all(|it| it.invoked == own.invoked || it.is_read_only())
     }
 
     /// Adds each operation with the interval of the one at its index.

@@ -4,7 +4,7 @@ pub mod written;
 
 /// Decides what a response means.
 pub mod response {
-    pub use crate::check::responses::{QUOTED_MAX, answered};
+    pub use crate::check::responses::{HEADING, QUOTED_MAX, answered, with_wrong_previous};
     pub use crate::response::{ErrorClass, Expects, Meaning, Response, Shown, classify};
 }
 

@@ -323,6 +323,7 @@ impl Reading<'_> {
         let mut history = assembler.finish(&self.options.initial, &self.memory)?;
         history.notes.splice(..0, parsed.notes);
         history.origins = Some(parsed.origins.into());
+        history.previous = parsed.previous;
         if parsed.is_empty_absent {
             history.replace_with_null(&"".into());
             history.reindex();

@@ -226,9 +226,14 @@ impl<'a> Draft<'a> {
         }
         [Call, Return, Client, Op, Key].into_iter().for_each(|role| self.assign_best(role));
         // If the user names a field as one operation's answer, it keeps its usual role for the others.
-        for (given, usual) in
-            [(Found, Role::Ok), (Swapped, Role::Ok), (Role::Result, Value), (Current, Role::Result)]
-        {
+        for (given, usual) in [
+            (Found, Role::Ok),
+            (Swapped, Role::Ok),
+            (Role::Result, Value),
+            (Current, Role::Result),
+            (Role::Previous, Role::Result),
+            (Role::Existed, Found),
+        ] {
             for column in self.columns(given) {
                 if self.rank(column, usual).is_some() {
                     self.assign(column, usual);

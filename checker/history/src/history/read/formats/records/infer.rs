@@ -273,20 +273,19 @@ fn guess_roles(draft: &Draft<'_>, groups: &[Group<'_>], example: Field<'_>) -> V
     let mentions = |role| {
         names::of(role).iter().flat_map(|it| it.split_whitespace()).any(|it| name.contains(it))
     };
+    let is_reported = is_set(Role::Previous, is_update) && draft.place(column) != Place::Input;
+    let is_common = draft.table.columns[column].counts.of(&[Kind::True]) * 4 > draft.table.len;
     let is_mismatch = names::meaning(Role::Outcome, name) == Some("mismatch");
     let role = match example.kind() {
+        Kind::True if is_in("existed deleted removed replaced", name) && is_reported => {
+            Role::Existed
+        }
+        Kind::Text | Kind::Integer if is_in(names::PREVIOUS, name) && is_reported => Role::Previous,
         Kind::True if is_mismatch => Role::Mismatch,
         _ if is_mismatch => return vec![Role::Mismatch, Role::Current],
         Kind::True if mentions(Role::Unknown) || mentions(Role::Error) => Role::Unknown,
-        Kind::True if is_set(Role::Ok, is_update) => {
-            if fills(Role::Ok, is_update)
-                && draft.table.columns[column].counts.of(&[Kind::True]) * 4 > draft.table.len
-            {
-                Role::Ok
-            } else {
-                Role::Ignore
-            }
-        }
+        Kind::True if fills(Role::Ok, is_update) && is_common => Role::Ok,
+        Kind::True if is_set(Role::Ok, is_update) => Role::Ignore,
         Kind::True
             if fills(Role::Swapped, is_cas)
                 && draft.place(column) != Place::Input

@@ -28,6 +28,8 @@ pub(super) enum Role {
     Swapped,
     Mismatch,
     Current,
+    Previous,
+    Existed,
     Ok,
     Unknown,
     Outcome,
@@ -39,7 +41,7 @@ pub(super) enum Role {
 pub(super) type Roles = u32;
 
 impl Role {
-    pub(super) const ALL: [(Role, &'static str); 25] = [
+    pub(super) const ALL: [(Role, &'static str); 27] = [
         (Role::Records, "records"),
         (Role::Event, "event"),
         (Role::Id, "id"),
@@ -60,6 +62,8 @@ impl Role {
         (Role::Swapped, "swapped"),
         (Role::Mismatch, "mismatch"),
         (Role::Current, "current"),
+        (Role::Previous, "previous"),
+        (Role::Existed, "existed"),
         (Role::Ok, "ok"),
         (Role::Unknown, "unknown"),
         (Role::Outcome, "outcome"),

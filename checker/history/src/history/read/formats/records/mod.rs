@@ -38,6 +38,7 @@ use rayon::prelude::*;
 
 use super::comments::after_comments;
 use super::detect::LineCounter;
+use crate::history::previous::Previous;
 use crate::history::read::entry::is_known;
 use crate::history::read::line::{Chunk, LineError};
 use crate::history::read::memory::{Memory, footprint};
@@ -69,6 +70,7 @@ pub(crate) struct Parsed {
     pub(crate) tables: Chunk,
     /// Its text is still empty.
     pub(crate) origins: Origins,
+    pub(crate) previous: Vec<Previous>,
     pub(crate) notes: Vec<String>,
     /// The file follows Porcupine's key-value model, in which a missing key reads as `""`.
     pub(crate) is_empty_absent: bool,
@@ -188,6 +190,7 @@ fn read(draft: &mut Draft<'_>, memory: &Memory) -> Result<Parsed, RecordError> {
     let mut tables = Chunk { unused, ..Chunk::default() };
     let origins = batches.iter_mut().map(|it| std::mem::take(&mut it.origins)).collect();
     let origins = Origins { text: Vec::new(), mapping: draft.mapping.clone(), batches: origins };
+    let previous = batches.iter_mut().flat_map(|it| it.previous.drain(..)).collect();
     let mut operations = Operations::new(batches, &mut tables, draft.has(Role::Call));
     let mut notes = std::mem::take(&mut draft.notes);
     let empty = tables.values.find_text("\"\"").filter(|_| etcd::columns(table).is_none());
@@ -206,7 +209,7 @@ fn read(draft: &mut Draft<'_>, memory: &Memory) -> Result<Parsed, RecordError> {
     }
     let marks_mismatches =
         draft.has(Role::Swapped) || draft.mapping.has(Role::Mismatch) || operations.has_mismatch();
-    Ok(Parsed { operations, tables, origins, notes, is_empty_absent, marks_mismatches })
+    Ok(Parsed { operations, tables, origins, previous, notes, is_empty_absent, marks_mismatches })
 }
 
 fn translate_all<'a>(
@@ -241,6 +244,15 @@ fn translate_all<'a>(
         let reply = translator.reply(view).map_err(|it| it.at(last.offset()))?;
         if let Some(column) = translator.unchecked_result(view, &reply) {
             batch.tables.unused.add(Unused::Field, &translator.label(column), last.line());
+        }
+        if let Some((existed, value)) =
+            translator.previous(view).map_err(|it| it.at(last.offset()))?
+        {
+            batch.previous.push(Previous {
+                call: (call.line(), call.number() as u32),
+                existed,
+                value,
+            });
         }
         let added = match &versions {
             Some(versions) => versions.add(batch, translator, view),

@@ -18,6 +18,7 @@ pub(super) const OUTPUT: &str =
     "output out result res response resp reply ret return observed outcome completion";
 /// An event has the input or the output in one of these.
 pub(super) const PAYLOAD: &str = "value data payload body";
+pub(super) const PREVIOUS: &str = "previous previousvalue prev prevvalue prevval old oldvalue";
 pub(super) const EVENT: &str =
     "event eventtype eventkind ev type kind action phase stage status state";
 

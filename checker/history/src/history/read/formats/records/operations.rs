@@ -13,6 +13,7 @@ use super::time::{NEVER, Time};
 use super::view::View;
 use crate::event::EventType;
 use crate::history::operation::NO_NODE;
+use crate::history::previous::Previous;
 use crate::history::read::dialects::counting::Counting;
 use crate::history::read::dialects::failure::ErrorAnswer;
 use crate::history::read::line::{Chunk, CompactEvent, NONE, NOTHING};
@@ -57,6 +58,7 @@ pub(super) struct Operation {
 pub(super) struct Batch {
     pub(super) operations: Vec<Operation>,
     pub(super) origins: Vec<Origin>,
+    pub(super) previous: Vec<Previous>,
     /// Has their keys and values, but no events.
     pub(super) tables: Chunk,
     clients: Interner,

@@ -47,7 +47,7 @@ impl Origins {
             Rule::Result if origin.function == Function::Cas => {
                 &[Role::Swapped, Role::Mismatch, Role::Current]
             }
-            Rule::Result => &[],
+            Rule::Result => &[Role::Previous, Role::Existed],
             _ => &[Role::Outcome, Role::Error, Role::Ok],
         };
         let fields = self.mapping.fields.iter().filter(|it| roles.contains(&it.0)).cloned();

@@ -27,6 +27,7 @@ pub(super) struct Translator<'a> {
     pub(super) function: Function,
     counting: Option<Counting>,
     pub(super) roles: ColumnRoles,
+    unused: Roles,
     outcomes: Vec<(&'a str, Failure)>,
     /// Some of these records have an output object, so one without it got no reply.
     has_output: bool,
@@ -77,23 +78,34 @@ fn outcomes<'a>(
 }
 
 /// The roles that mean nothing for an operation.
-fn unused_roles(function: Function) -> Roles {
-    use Function::{Cas, Delete, Dequeue, Drain, Read};
+fn unused_roles(draft: &Draft<'_>, group: &Group<'_>, function: Function) -> Roles {
+    use Function::{Append, Cas, Delete, Dequeue, Drain, Read, Write};
     let unless = |is_used: bool, roles: Roles| if is_used { 0 } else { roles };
-    unless(
-        function == Cas,
-        Role::Expected.bit()
-            | Role::New.bit()
-            | Role::Swapped.bit()
-            | Role::Mismatch.bit()
-            | Role::Current.bit(),
-    ) | unless(
-        is_read(function),
-        Role::Found.bit() | Role::Absent.bit() | Role::ResultVersion.bit(),
-    ) | unless(
-        !matches!(function, Read | Dequeue | Drain | Delete),
-        Role::Value.bit() | Role::Version.bit(),
-    )
+    // Go also writes the fields that an operation never fills.
+    let unless_filled = |role: Role| {
+        unless(
+            matches!(function, Write | Delete | Append) && group.counts(draft, role).is_set(),
+            role.bit(),
+        )
+    };
+    unless_filled(Role::Previous)
+        | unless_filled(Role::Existed)
+        | unless(
+            function == Cas,
+            Role::Expected.bit()
+                | Role::New.bit()
+                | Role::Swapped.bit()
+                | Role::Mismatch.bit()
+                | Role::Current.bit(),
+        )
+        | unless(
+            is_read(function),
+            Role::Found.bit() | Role::Absent.bit() | Role::ResultVersion.bit(),
+        )
+        | unless(
+            !matches!(function, Read | Dequeue | Drain | Delete),
+            Role::Value.bit() | Role::Version.bit(),
+        )
 }
 
 impl<'a> Translator<'a> {
@@ -133,12 +145,14 @@ impl<'a> Translator<'a> {
         } else {
             "null"
         };
+        let unused = unused_roles(draft, group, function);
         let mut translator = Translator {
             draft,
             group,
             function,
             counting: Counting::from_word(group.name.as_bytes()),
-            roles: viewer.roles(unused_roles(function)),
+            roles: viewer.roles(unused),
+            unused,
             outcomes: outcomes(draft, group, function),
             has_output: own(Role::Output).has(Kind::Object),
             marks_mismatches: draft.mapping.paths(Role::Mismatch).any(|it| !it.is_empty()),
@@ -223,7 +237,12 @@ impl<'a> Translator<'a> {
     pub(super) fn count_unused(&self, unused: &mut UnusedInput) {
         for (column, &roles) in self.draft.roles.iter().enumerate() {
             let first = self.group.sides.iter().find_map(|it| it[column].first_set);
-            let is_unused = roles != 0 && roles & !unused_roles(self.function) == 0;
+            // That a delete never finds its key may be the very bug.
+            let is_report = self.function == Function::Delete
+                && roles & (Role::Found.bit() | Role::Existed.bit() | Role::Previous.bit()) != 0
+                && self.group.usage(column, Role::Found).counts.total() > 0;
+            let first = first.or(is_report.then_some(self.group.first));
+            let is_unused = roles != 0 && roles & !self.unused == 0;
             if let Some(row) = first.filter(|_| is_unused && !self.draft.is_container(column)) {
                 unused.add(Unused::Field, &self.label(column), row.line());
             }
@@ -427,11 +446,27 @@ impl<'a> Translator<'a> {
         })
     }
 
+    /// Whether an update found its key, and with which value, if the recorder reports that.
+    #[inline]
+    pub(super) fn previous(
+        &self,
+        view: &View<'a>,
+    ) -> Result<Option<(bool, Option<serde_json::Value>)>, Problem> {
+        if !self.unused & (Role::Previous.bit() | Role::Existed.bit()) == 0 {
+            return Ok(None);
+        }
+        let value = view.get(Role::Previous).filter(|it| it.is_set());
+        let existed = self.flag(view, Role::Existed)?.unwrap_or(value.is_some());
+        let value = value.filter(|_| existed).map(|it| serde_json::from_str(it.json()));
+        Ok(Some((existed, value.transpose()?)))
+    }
+
     /// The column of what an update returned, if that is neither checked nor a mere confirmation.
     #[inline]
     pub(super) fn unchecked_result(&self, view: &View<'a>, reply: &Reply<'a>) -> Option<usize> {
         let result = view.get(Role::Result).filter(|it| !is_read(self.function) && it.is_set())?;
         let is_used = Some(result.json()) == view.json(Role::Value)
+            || Some(result.json()) == view.json(Role::Previous)
             || reply.value == Shown::Value(Some(result.json()))
             || self.outcomes.iter().any(|it| it.0 == result.word())
             || serde_json::from_str(result.json()).is_ok_and(|it| is_acknowledgement(&it));
