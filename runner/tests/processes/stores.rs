@@ -72,25 +72,40 @@ fn plan(faults: &[Fault]) -> Value {
     })
 }
 
-/// Injects the faults in order, checks the exit code, and returns the fault records.
-fn run(environment: &[(&str, &str)], faults: &[Fault], exit: i32) -> String {
-    let (_slots, bench) = (small_cluster(), Bench::new());
+/// Injects the faults in order, requires a pass, and returns the fault records.
+fn run(environment: &[(&str, &str)], faults: &[Fault]) -> String {
+    run_plan(environment, &plan(faults), 0)
+}
 
-    let plan = plan(faults).to_string();
-    std::fs::write(bench.path("plan.json"), plan).unwrap();
+/// A lost write shows only if it was acknowledged, and its key is read before the next write. So the plan waits for
+/// many writes that the fault will lose, however slow the disk is.
+fn assert_caught(environment: &[(&str, &str)], fault: Fault) {
+    let mut plan = plan(&[fault]);
+    let wait_stage = if fault == FAILED_SYNCS { 2 } else { 0 };
+    plan["faults"][0]["stage"] = json!({"sequence": 1, "number": 1, "until": 3});
+    plan["faults"].as_array_mut().unwrap().push(json!({
+        "id": 2, "fault": "wait", "at_ms": 400, "duration_ms": 0, "pick": 0,
+        "until_failover": {"writes": 40, "within_ms": 60_000}, "stage": {"sequence": 1, "number": wait_stage},
+    }));
+    run_plan(environment, &plan, 1);
+}
+
+fn run_plan(environment: &[(&str, &str)], plan: &Value, exit: i32) -> String {
+    let (_slots, bench) = (small_cluster(), Bench::new());
+    std::fs::write(bench.path("plan.json"), plan.to_string()).unwrap();
     let mut command = bench.command("run --plan plan.json --target");
     command.arg(TARGET).current_dir(bench.path("")).env("PATH", search_path());
     let child = command.envs(environment.iter().copied()).spawn().unwrap();
-    finish(child, &format!("{environment:?} {faults:?}")).expect(exit);
+    finish(child, &format!("{environment:?} {plan}")).expect(exit);
     bench.read("faults.jsonl")
 }
 
 /// Returns the records of the `disk` faults.
 fn check_engine(engine: &str) -> String {
-    let records = run(&[("ENGINE", engine)], &[FAILED_SYNCS, TORN_WRITE], 0);
+    let records = run(&[("ENGINE", engine)], &[FAILED_SYNCS, TORN_WRITE]);
     if has_power_faults() {
-        run(&[("ENGINE", engine)], &[POWER_AFTER_FAILED_SYNC, POWER], 0);
-        run(&[("ENGINE", engine), ("SYNC", "off")], &[POWER], 1);
+        run(&[("ENGINE", engine)], &[POWER_AFTER_FAILED_SYNC, POWER]);
+        assert_caught(&[("ENGINE", engine), ("SYNC", "off")], POWER);
     }
     records
 }
@@ -127,7 +142,7 @@ fn redb_loses_data_only_without_syncs() {
 fn a_store_that_ignores_or_retries_a_failed_sync_is_caught() {
     if is_installed("log", "pass") {
         for policy in ["ignore", "retry"] {
-            run(&[("ENGINE", "log"), ("ON_SYNC_ERROR", policy)], &[FAILED_SYNCS], 1);
+            assert_caught(&[("ENGINE", "log"), ("ON_SYNC_ERROR", policy)], FAILED_SYNCS);
         }
     }
 }
@@ -137,10 +152,10 @@ fn a_store_that_panics_at_a_failed_sync_passes() {
     if !is_installed("log", "pass") {
         return;
     }
-    let records = run(&[("ENGINE", "log")], &[FAILED_SYNCS], 0);
+    let records = run(&[("ENGINE", "log")], &[FAILED_SYNCS]);
     assert!(records.contains("failed with EIO"), "{records}");
     if has_power_faults() {
-        let records = run(&[("ENGINE", "log")], &[POWER_AFTER_FAILED_SYNC; 2], 0);
+        let records = run(&[("ENGINE", "log")], &[POWER_AFTER_FAILED_SYNC; 2]);
         assert!(records.contains("failed sync"), "{records}");
     }
 }
