@@ -81,9 +81,11 @@ fn a_value_that_is_cut_or_stops_the_server_is_a_finding_but_a_quota_is_not() {
 fn try_finds_a_wrong_claim_about_a_response() {
     let (bench, _slots) = (Bench::new(), small_cluster());
     let rule = "[[errors]]\nbody = 'leader'\nmeans = 'not-leader'";
-    for (habit, test) in
-        [("keeps-refused", "WRONG a refused write"), ("echoes", "WRONG the previous value")]
-    {
+    for (habit, test) in [
+        ("keeps-refused", "WRONG a refused write"),
+        ("echoes", "WRONG the previous value"),
+        ("inserts", "WRONG a second write"),
+    ] {
         assert_prints(
             bench.call(&format!("try {} --nodes 2", target(&bench, habit, rule))),
             2,
@@ -114,4 +116,15 @@ fn the_files_for_ci_follow_the_expectation_of_a_control() {
             assert_eq!(xml.contains("<failure") || xml.contains("<error"), exit != 0, "{xml}");
         }
     }
+}
+
+#[test]
+fn a_write_that_only_inserts_is_not_blamed_for_stale_reads() {
+    let Some(bench) = deterministic::bench() else { return };
+    let outcome = run(&bench, "inserts", "", PLAIN);
+    assert!(
+        outcome.stdout.contains("were recorded as unknown")
+            && !outcome.stdout.contains("VIOLATION"),
+        "{outcome:?}"
+    );
 }

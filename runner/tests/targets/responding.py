@@ -20,6 +20,8 @@ def write(key, value):
     if habit == "wedges" and len(value) > 4096:
         threading.Event().wait()
     old = values.get(key)
+    if habit == "inserts" and old:
+        return 200, {"status": "exists"}
     values[key] = value.split(",")[0] if habit == "splits" else value
     if habit == "changes" and len(sizes) > 150:
         return 200, {"status": "fine", "old": old}

@@ -4,7 +4,7 @@ use whitewater_target::internal::Previous;
 use whitewater_target::{Answer, Answered, Change, Request};
 
 use super::SmokeTest;
-use super::requests::get;
+use super::requests::{get, put};
 use super::responses::{RequestResult, describe};
 use super::results::Suspect;
 
@@ -74,6 +74,23 @@ impl SmokeTest<'_> {
             }
             _ => self.facts.good(what, describe(&result)),
         }
+    }
+
+    /// A request that only inserts would look like lost writes in a run.
+    pub(super) async fn second_write(&mut self) {
+        let key = self.fresh_key();
+        if !self.write_anywhere(&key, "3").await {
+            return;
+        }
+        let within = self.settling();
+        let result = self.send_until(None, put(&key, "4"), within, |_, it| it.is_ok()).await;
+        let (what, quote) = ("a second write of a key", self.quote());
+        if result.is_ok() && self.is_readable(&key, "4").await {
+            return self.facts.good(what, "replaces the value");
+        }
+        let seen = format!("{}, and no read returns its value{quote}", describe(&result));
+        let advice = "write: use a request that both creates and replaces a key, or a shim that chooses between two";
+        self.facts.wrong_in(Suspect::Either, what, seen, advice);
     }
 
     pub(super) async fn previous_values(&mut self) {

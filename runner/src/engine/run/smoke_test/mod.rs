@@ -195,6 +195,7 @@ impl<'a> SmokeTest<'a> {
         }
         if self.has_registers() {
             self.absent_key().await;
+            self.second_write().await;
             self.cas().await;
             self.previous_values().await;
         }

@@ -95,7 +95,7 @@ impl SmokeTest<'_> {
     /// Sends a request to `node`, or to each node in turn, until `is_enough` accepts the result or
     /// time runs out. If the cluster is up and keeps giving definite answers that are not
     /// accepted, more time will not help, so it gives up sooner.
-    async fn send_until(
+    pub(super) async fn send_until(
         &mut self,
         node: Option<u32>,
         mut request: Request,
