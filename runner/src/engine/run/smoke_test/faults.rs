@@ -4,7 +4,7 @@
 use tokio::time::Instant;
 use whitewater_target::ClientError;
 
-use super::requests::put;
+use super::requests::{get, put};
 use super::responses::{
     advice_after_start, check_durable, check_without_majority, describe, is_redirect,
 };
@@ -109,8 +109,14 @@ impl SmokeTest<'_> {
                 Err(failure) => {
                     // A write shows whether the node was unreachable or refused the request; a
                     // failed read does not.
-                    let key = self.fresh_key();
-                    let written = self.through(node, put(&key, "1")).await;
+                    let other = self.fresh_key();
+                    let written = self.through(node, put(&other, "1")).await;
+                    if written.is_ok() && self.send_once(node, get(&other)).await.is_ok() {
+                        // The node works, so the failure is about the key.
+                        let again = self.send_once(node, get(&key)).await;
+                        check_durable(&mut self.facts, &what, "41", &again);
+                        return Ok(());
+                    }
                     let advice = advice_after_start(&written.err().unwrap_or(failure.clone()));
                     self.facts.wrong(what, describe(&result), advice);
                 }

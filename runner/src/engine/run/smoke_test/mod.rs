@@ -108,6 +108,8 @@ struct SmokeTest<'a> {
     keeper: Option<u32>,
     /// Whether any write has been acknowledged.
     has_written: bool,
+    /// The node that acknowledged the latest write.
+    last_writer: Option<u32>,
     /// The keys that had a write with an unknown outcome.
     unknown_writes: BTreeSet<String>,
     facts: TestResults,
@@ -125,6 +127,7 @@ impl<'a> SmokeTest<'a> {
             keys: 0,
             keeper: None,
             has_written: false,
+            last_writer: None,
             unknown_writes: BTreeSet::new(),
             facts,
         }

@@ -85,6 +85,7 @@ impl SmokeTest<'_> {
         *command = (*session, *sequence);
         let key = key.clone();
         let response = self.client.ask(node, request, REQUEST).await;
+        self.last_writer = response.is_ok().then_some(node).or(self.last_writer);
         if let Err(error) = &response {
             self.unknown_writes.extend(error.is_indefinite.then_some(key));
             self.session = None;
@@ -155,7 +156,11 @@ impl SmokeTest<'_> {
 
     /// Reads a key from a cluster that is known to work, and so needs no time for an election.
     pub(super) async fn read_soon(&mut self, key: &str) -> RequestResult {
-        self.send_until(None, get(key), self.settling(), |_, response| response.is_ok()).await
+        match self.send_until(None, get(key), self.settling(), |_, it| it.is_ok()).await {
+            // The last failure may be the refusal of a follower, which says nothing about the key.
+            Err(_) => self.send_once(self.in_turn()[0], get(key)).await,
+            answer => answer,
+        }
     }
 
     /// Whether any node returns this value soon.
@@ -309,9 +314,9 @@ impl SmokeTest<'_> {
         self.context.profile.manner.election * ELECTIONS_MAX
     }
 
-    /// All nodes, with the leader first if it is known.
+    /// All nodes, with the leader first if it is known or likely.
     pub(super) fn in_turn(&self) -> Vec<u32> {
-        let leader = self.leader();
+        let leader = self.leader().or(self.last_writer);
         let mut nodes = self.nodes.clone();
         nodes.sort_by_key(|node| (Some(*node) != leader, *node));
         nodes

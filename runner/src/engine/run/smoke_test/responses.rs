@@ -76,7 +76,8 @@ pub(super) fn check_read(
             what,
             format!("{seen}, but `{wanted}` was written"),
             "read: set `value` to the JSON pointer of the value (or \"text\" if the body is the \
-             value), and check that the request uses {key}",
+             value, or a regular expression with one group), and check that the request uses {key}; if this is \
+             the server's text for a missing key, set absent = \"TEXT\"",
         ),
         Ok(Answer { result: Answered::Value(None), .. }) => facts.wrong_in(
             Suspect::Either,
