@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use whitewater_history::CheckError;
-use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::history::{History, Source};
+use whitewater_history::analysis::{CheckState, Finding, Witness};
+use whitewater_history::history::{Function, History, Source, Value};
 pub(crate) use whitewater_history::internal::response::HEADING;
-use whitewater_history::internal::response::{QUOTED_MAX, answered, with_wrong_previous};
+use whitewater_history::internal::response::{
+    QUOTED_MAX, WRONG_PREVIOUS, answered, with_wrong_previous,
+};
 use whitewater_history::internal::{Assessment, grouped};
 
 use crate::recording::response::{Response, STOPPED_BY};
@@ -162,7 +164,7 @@ fn operations(finding: &Finding, history: &History) -> Vec<(String, (u64, u64))>
                 [only] => (shown.label.clone(), (only.process, only.invoked_at_ns)),
                 _ => (shown.label.clone(), (shown.process, shown.invoked_at_ns)),
             });
-        return ids.collect();
+        return deletes_within(finding, witness, history).into_iter().chain(ids).collect();
     }
     // A finding about a final read has that read's key and time.
     let key = finding.key.as_ref().and_then(|key| history.find_key(key));
@@ -176,4 +178,31 @@ fn operations(finding: &Finding, history: &History) -> Vec<(String, (u64, u64))>
     let named = finding.operations.iter().map(|it| (it.process, it.invoked_at_ns));
     let ids = BTreeSet::from_iter(read.chain(named));
     ids.into_iter().map(|id| (format!("process {}", id.0), id)).collect()
+}
+
+/// A delete that claims to have found nothing has changed nothing, so a witness shows only the reads around it.
+fn deletes_within(
+    finding: &Finding,
+    witness: &Witness,
+    history: &History,
+) -> Vec<(String, (u64, u64))> {
+    let key = finding
+        .key
+        .as_ref()
+        .filter(|_| finding.anomaly == WRONG_PREVIOUS)
+        .and_then(|key| history.find_key(key));
+    let times = || witness.operations.iter().map(|it| it.invoked_at_ns);
+    let during = history.invoked_during(times().min().zip(times().max()).unwrap_or_default());
+    let deletes = during.iter().filter(|it| {
+        let is_delete = matches!(
+            (it.function, it.value),
+            (Function::Delete, _) | (Function::Write, Value::NIL)
+        );
+        is_delete && Some(it.key) == key && times().all(|at_ns| at_ns != it.invoked_at_ns)
+    });
+    deletes
+        .map(|it| {
+            (format!("client {}’s delete in between", it.process), (it.process, it.invoked_at_ns))
+        })
+        .collect()
 }

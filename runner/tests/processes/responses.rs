@@ -128,3 +128,13 @@ fn a_write_that_only_inserts_is_not_blamed_for_stale_reads() {
         "{outcome:?}"
     );
 }
+
+#[test]
+fn a_delete_must_say_rightly_whether_its_key_existed() {
+    let Some(bench) = deterministic::bench() else { return };
+    let delete = "delete = { delete = '/{key}', existed = '/existed' }";
+    let flags = "--nodes 1 --time 8s --choice cold_keys=200 --choice value_bytes=0";
+    run(&bench, "none", delete, flags).expect(0);
+    assert_prints(run(&bench, "counts-tombstones", delete, flags), 1, r#"{"existed": true}"#);
+    assert_prints(run(&bench, "counts-none", delete, flags), 1, r#"{"existed": false}"#);
+}

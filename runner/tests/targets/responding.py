@@ -38,6 +38,10 @@ def answer(key, value):
         return 200, {"leader": "n1"}
     if habit == "busy" and count % 23 == 0:
         return 200, {"status": "busy"}
+    if value is False:
+        existed = {"counts-tombstones": key in values, "counts-none": False}.get(habit, values.get(key) is not None)
+        values[key] = None
+        return 200, {"existed": existed}
     if value is not None:
         return write(key, value)
     is_lost = habit == "forgets" and count > 100
@@ -50,6 +54,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self):
         self.respond(None)
+
+    def do_DELETE(self):
+        self.respond(False)
 
     def do_PUT(self):
         length = int(self.headers.get("Content-Length", 0))

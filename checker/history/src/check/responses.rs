@@ -9,16 +9,17 @@ use crate::options::Options;
 /// The name and title of the check.
 pub const HEADING: Heading =
     Heading::new("responses", "no wrong previous value or forbidden error");
-const WRONG_PREVIOUS: &str = "wrong-previous-value";
+/// Its anomaly.
+pub const WRONG_PREVIOUS: &str = "wrong-previous-value";
 
 /// An explanation quotes the operation that is blamed, and the one that it contradicts.
 pub const QUOTED_MAX: usize = 2;
 
-/// The completed operations of a witness, from the one that it blames backwards.
+/// The completed operations of a witness: the one that it blames, then the updates, and then the reads.
 pub fn answered(witness: &Witness) -> Vec<&WitnessOperation> {
     let mut all =
         Vec::from_iter(witness.operations.iter().rev().filter(|it| it.completed_at_ns.is_some()));
-    all.sort_by_key(|it| witness.blocked.as_ref() != Some(&it.label));
+    all.sort_by_key(|it| (witness.blocked.as_ref() != Some(&it.label), it.f == "read"));
     all
 }
 

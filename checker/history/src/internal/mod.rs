@@ -4,7 +4,9 @@ pub mod written;
 
 /// Decides what a response means.
 pub mod response {
-    pub use crate::check::responses::{HEADING, QUOTED_MAX, answered, with_wrong_previous};
+    pub use crate::check::responses::{
+        HEADING, QUOTED_MAX, WRONG_PREVIOUS, answered, with_wrong_previous,
+    };
     pub use crate::response::{ErrorClass, Expects, Meaning, Response, Shown, classify};
 }
 

@@ -288,6 +288,7 @@ impl Run<'_> {
                 notes: Vec::new(),
                 damage: Vec::new(),
                 stopped_by: None,
+                has_previous: false,
                 text_values: capabilities.text_values,
                 has_stale_reads: self.context.profile.promised.reads
                     == whitewater_target::Reads::Stale,

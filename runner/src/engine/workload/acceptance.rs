@@ -57,6 +57,8 @@ pub(crate) struct DataProbe {
     pub(crate) damage: Vec<String>,
     /// The first write after which the server no longer took a number.
     pub(crate) stopped_by: Option<String>,
+    /// Whether the response to the latest update said what the key had held.
+    pub(crate) has_previous: bool,
 }
 
 impl DataProbe {
@@ -87,6 +89,8 @@ impl DataProbe {
                 result => self.note("deletes", "a delete", result).is_some(),
             };
         }
+        accepted.second_deletes =
+            accepted.deletes && self.has_previous && self.store("delete", None).await.is_ok();
         if wanted.value_bytes == 0 {
             return accepted;
         }
@@ -212,6 +216,8 @@ impl DataProbe {
             command: (0, 0),
         })
         .await?;
+        self.has_previous =
+            self.connections.take_response().is_some_and(|it| it.previous.is_some());
         let (time, mut refusal) = (start.elapsed(), Refusal::Absent);
         for _ in 0..TRIES {
             refusal = match self.read(name).await? {

@@ -32,6 +32,8 @@ const PACED_MS: u64 = 45_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DataKinds {
     pub(crate) deletes: bool,
+    /// Deletes of deleted keys. They test something only if the server says whether the key existed.
+    pub(crate) second_deletes: bool,
     pub(crate) empty_values: bool,
     /// The size of the largest value, or 0 if values must be numbers.
     pub(crate) value_bytes: usize,
@@ -149,7 +151,8 @@ impl ColdKeys {
         }
         let (key, deletes) = self.read.pop().unwrap_or((self.created, false));
         if rng.below(4) < if is_new { 3 } else { 1 } {
-            self.unfinished.push((key, self.kinds.deletes && !deletes && !rng.one_in(4)));
+            let may_delete = self.kinds.deletes && (!deletes || self.kinds.second_deletes);
+            self.unfinished.push((key, may_delete && !rng.one_in(4)));
         }
         // If all are accepted, half of the keys have special characters.
         let kind = key as usize % (2 * SPECIALS.len());
@@ -192,6 +195,7 @@ mod tests {
     fn some_keys_stay_deleted_or_empty_and_large_values_stay_within_their_total() {
         let all = changes(DataKinds {
             deletes: true,
+            second_deletes: false,
             empty_values: true,
             value_bytes: 1 << 20,
             specials: [true; 4],
@@ -212,6 +216,7 @@ mod tests {
     fn no_change_hides_a_value_that_was_not_read() {
         let kinds = DataKinds {
             deletes: true,
+            second_deletes: false,
             empty_values: true,
             value_bytes: 5_000,
             specials: [true; 4],
