@@ -127,8 +127,9 @@ impl Builder<'_> {
             }
             (_, Body::Text(text), Some(scope)) => Some(text.expand(scope, Escape::Plain)),
             (_, Body::Text(text), None) if text.uses("key") => {
-                let help = "keys are text, such as k7; use [client.shim] to convert them";
-                let sample = scalar(field, "k7", body);
+                let help = "keys are text, such as k7; write {key|number} for an integer";
+                let sample =
+                    scalar(field, if text.source() == "{key|number}" { "7" } else { "k7" }, body);
                 return sample.map(Some).map_err(|it| Misfit { help: help.into(), ..it });
             }
             (_, Body::Text(text), None) => text.constant(),

@@ -98,6 +98,7 @@ impl Prefix {
 enum Filter {
     Base64,
     Json,
+    Number,
     /// Rejected by [`Template::check`].
     Unknown(String),
 }
@@ -458,6 +459,7 @@ impl Placeholder {
         let filter = |word: &str| match word {
             "base64" => Filter::Base64,
             "json" => Filter::Json,
+            "number" => Filter::Number,
             other => Filter::Unknown(other.to_owned()),
         };
         let (of, name) = match path.split_once('.') {
@@ -577,14 +579,20 @@ impl Placeholder {
         for filter in &self.filters {
             match filter {
                 Filter::Unknown(name) => {
-                    let known = "the filters are `|base64` and `|json`".to_owned();
+                    let known = "the filters are `|base64`, `|json` and `|number`".to_owned();
                     return Some((format!("unknown filter `{name}`"), known));
                 }
                 Filter::Json if is_quoted => {
                     let message = "`|json` already adds quotes".to_owned();
                     return Some((message, format!("remove the quotes around `{}`", self.source)));
                 }
-                Filter::Base64 | Filter::Json => {}
+                Filter::Number if self.name != "key" => {
+                    return Some((
+                        "`|number` applies only to a key".to_owned(),
+                        "remove it".to_owned(),
+                    ));
+                }
+                Filter::Base64 | Filter::Json | Filter::Number => {}
             }
         }
         None
@@ -649,9 +657,21 @@ impl Placeholder {
         self.filters.iter().fold(value, |value, filter| match filter {
             Filter::Base64 => STANDARD.encode(value),
             Filter::Json => serde_json::Value::String(value).to_string(),
+            Filter::Number => key_number(&value).to_string(),
             Filter::Unknown(_) => value,
         })
     }
+}
+
+/// A number for a key, which fits an `int32`. The workloads' keys have their own, as `k7` and `append-k8` do. The few
+/// others get a hash (FNV-1a) above those.
+fn key_number(key: &str) -> u64 {
+    const OWN_END: u64 = 1_000_000_000;
+    let digits = key.rsplit('-').next().and_then(|it| it.strip_prefix('k'));
+    digits.and_then(|it| it.parse().ok()).filter(|it| *it < OWN_END).unwrap_or_else(|| {
+        let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        OWN_END + key.bytes().fold(0xcbf2_9ce4_8422_2325, mix) % OWN_END
+    })
 }
 
 impl Escape {

@@ -64,7 +64,8 @@ pub(super) fn draft(
         None => (body.command(name).map(|()| Evidence::Command)?, false),
         Some(key) => {
             let is_selected = body.select(name, &key);
-            body.set_text(key, "{key}");
+            let text = if key.is_number() { "{key|number}" } else { "{key}" };
+            body.set_text(key, text);
             let evidence = rank.map(Evidence::Name).or(is_selected.then_some(Evidence::Selector));
             (
                 evidence.or(is_similar.then_some(Evidence::SimilarName))?,
@@ -120,7 +121,9 @@ impl Body {
 
     fn key(&mut self, is_method_named: bool) -> Option<Field> {
         let own = find(&self.all, KEY, |it| it.is_text() && self.is_in_own_part(it));
-        own.or_else(|| find(&self.all, KEY, Field::is_text)).or_else(|| match &self.all[..] {
+        let plain =
+            find(&self.all, KEY, Field::is_text).or_else(|| find(&self.all, KEY, Field::is_number));
+        own.or(plain).or_else(|| match &self.all[..] {
             [only] if is_method_named && only.is_text() && !is_one_of(only.name(), COMMAND) => {
                 self.guesses.push(format!("`{}` is the key", only.name()));
                 Some(only.clone())

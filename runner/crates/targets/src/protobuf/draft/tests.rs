@@ -274,3 +274,17 @@ fn the_status_is_the_role_of_the_node_itself() {
     status("string state").has(r#"equals = ["Leader", "leader","#);
     status("repeated Node members; Node leader").lacks("[status.grpc]");
 }
+
+#[test]
+fn an_integer_key_gets_a_number_of_its_own() {
+    use crate::template::{Escape, Scope, Template};
+    draft(&[rpc("Get", "int32 key", VALUE), rpc("Put", "int32 key; string value", "")], "")
+        .has(r#"key = "{key|number}""#);
+    let keys = ["k7", "append-k8", "k900000001", "try-7", "probe07", "probe07x", "never-written"];
+    let numbers = keys.map(|key| {
+        let scope = Scope { words: &[("key", key.into())], ..Scope::EMPTY };
+        Template::parse("{key|number}").expand(&scope, Escape::Plain).parse::<i32>().unwrap()
+    });
+    assert_eq!(numbers[..2], [7, 8]);
+    assert_eq!(std::collections::BTreeSet::from(numbers).len(), keys.len());
+}
