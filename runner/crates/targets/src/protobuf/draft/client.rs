@@ -3,6 +3,7 @@
 use prost_reflect::{MessageDescriptor, MethodDescriptor};
 
 use super::errors;
+use super::fields::Nouns;
 use super::operation::Operation;
 use super::request::{self, Evidence, Request};
 use super::response::{self, Response};
@@ -12,6 +13,9 @@ use crate::protobuf::names::short_name;
 /// Words in the names of the methods with which nodes talk to each other.
 const PEER_METHODS: Names =
     "vote votes prevote entries appendentry appendlog snapshot heartbeat timeoutnow";
+
+/// A large API has too many pairs of methods to try them all.
+const NOUNS_MAX: usize = 20;
 
 struct Call {
     operation: Operation,
@@ -30,7 +34,14 @@ impl Call {
 }
 
 pub(super) fn draft(all: &[MethodDescriptor]) -> String {
-    let Some(calls) = choose_service(all) else { return unknown_client(all) };
+    let named =
+        |operation: Operation| all.iter().filter(move |it| has(it.name(), operation.verbs()));
+    let own = named(Operation::Read)
+        .flat_map(|read| named(Operation::Write).filter_map(|write| Nouns::shared_by(read, write)));
+    let mut nouns = [Nouns::usual()].into_iter().chain(own.take(NOUNS_MAX));
+    let Some(calls) = nouns.find_map(|it| choose_service(all, &it)) else {
+        return unknown_client(all);
+    };
     let (read, write) = (&calls[0], &calls[1]);
     let mut text = "\n[client.grpc]".to_owned();
     let mut rules = Vec::new();
@@ -69,24 +80,24 @@ pub(super) fn draft(all: &[MethodDescriptor]) -> String {
 }
 
 /// Different services may belong to different programs, so one that has both a read and a write gets all requests.
-fn choose_service(all: &[MethodDescriptor]) -> Option<Vec<Call>> {
+fn choose_service(all: &[MethodDescriptor], nouns: &Nouns) -> Option<Vec<Call>> {
     let services = all.chunk_by(|a, b| a.parent_service() == b.parent_service());
     let complete =
-        services.filter_map(|it| Some((choose_methods(it)?, it.iter().any(is_for_peers))));
+        services.filter_map(|it| Some((choose_methods(it, nouns)?, it.iter().any(is_for_peers))));
     // A service with Raft's own methods certainly belongs to a node. `rev` makes the first of equals win.
     let best = complete.rev().max_by_key(|(calls, is_node)| {
         (matches!(calls[0].request.evidence, Evidence::Name(_)), *is_node, calls.len())
     });
-    best.map(|it| it.0).or_else(|| choose_methods(all))
+    best.map(|it| it.0).or_else(|| choose_methods(all, nouns))
 }
 
 /// Returns a read and then the other calls, or `None` if they are not enough for a workload.
-fn choose_methods(methods: &[MethodDescriptor]) -> Option<Vec<Call>> {
+fn choose_methods(methods: &[MethodDescriptor], nouns: &Nouns) -> Option<Vec<Call>> {
     let choose = |operation, has_version| {
         let calls = methods.iter().filter(|it| !is_for_peers(it)).filter_map(|method| {
-            let request = request::draft(method, operation, has_version)?;
+            let request = request::draft(method, operation, has_version, nouns)?;
             let is_conditional = request.needs_version || operation == Operation::Cas;
-            let response = response::draft(&method.output(), operation, is_conditional)?;
+            let response = response::draft(&method.output(), operation, is_conditional, nouns)?;
             Some(Call { operation, method: method.clone(), request, response })
         });
         // Next to a `LinearizableGet`, a plain `Get` may be stale.

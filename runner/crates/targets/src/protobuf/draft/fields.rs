@@ -1,6 +1,8 @@
 //! Lists the fields of a message, including nested ones, and finds them by name and type.
 
-use prost_reflect::{EnumValueDescriptor, FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{
+    EnumValueDescriptor, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
+};
 
 use super::operation::Operation;
 use super::words::{Names, position};
@@ -9,9 +11,37 @@ use super::words::{Names, position};
 const DEPTH_MAX: usize = 4;
 const FIELDS_MAX: usize = 500;
 
-pub(super) const VALUE: Names = "value val v newvalue data payload content";
+const KEY: Names = "key k keyname name path";
+const VALUE: Names = "value val v newvalue data payload content";
 pub(super) const VERSION: Names =
     "expectedversion ifversion prevversion version expectedrevision modrevision revision";
+
+/// What an API may call its keys and its values, as lists of names.
+pub(super) struct Nouns {
+    pub(super) key: String,
+    pub(super) value: String,
+}
+
+impl Nouns {
+    pub(super) fn usual() -> Self {
+        Self { key: KEY.into(), value: VALUE.into() }
+    }
+
+    /// In an API about prices or users, the key is what both requests have, and the value is what goes into the write and
+    /// comes out of the read.
+    pub(super) fn shared_by(read: &MethodDescriptor, write: &MethodDescriptor) -> Option<Self> {
+        let names = |message, operation| {
+            let all = fields(&message, operation).into_iter().filter(Field::is_value);
+            Vec::from_iter(all.map(|it| it.name().replace('_', "")))
+        };
+        let (asked, answered) =
+            (names(read.input(), Operation::Read), names(read.output(), Operation::Read));
+        let written = names(write.input(), Operation::Write);
+        let key = asked.iter().find(|it| written.contains(it))?.clone();
+        let value = written.into_iter().find(|it| answered.contains(it) && !asked.contains(it))?;
+        Some(Self { key, value })
+    }
+}
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Field {
@@ -43,7 +73,7 @@ pub(super) fn fields(message: &MessageDescriptor, operation: Operation) -> Vec<F
 }
 
 /// The outermost field that fits and has one of the names.
-pub(super) fn find(all: &[Field], names: Names, fits: impl Fn(&Field) -> bool) -> Option<Field> {
+pub(super) fn find(all: &[Field], names: &str, fits: impl Fn(&Field) -> bool) -> Option<Field> {
     let named =
         all.iter().filter(|it| fits(it)).filter_map(|it| Some((it, position(it.name(), names)?)));
     named.min_by_key(|(it, rank)| (it.parents.len(), *rank)).map(|it| it.0.clone())

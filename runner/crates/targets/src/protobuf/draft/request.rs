@@ -2,11 +2,10 @@
 
 use prost_reflect::{Cardinality, Kind, MethodDescriptor};
 
-use super::fields::{Field, VALUE, VERSION, fields, find, unused};
+use super::fields::{Field, Nouns, VERSION, fields, find, unused};
 use super::operation::Operation;
 use super::words::{Names, has, is_one_of, stem};
 
-const KEY: Names = "key k keyname name path";
 const OLD: Names =
     "expected expectedvalue old oldvalue oldval expect prev prevvalue compare comparevalue from";
 const NEW: Names = "newvalue newval new desired update value val to";
@@ -47,9 +46,10 @@ pub(super) fn draft(
     method: &MethodDescriptor,
     operation: Operation,
     has_version: bool,
+    nouns: &Nouns,
 ) -> Option<Request> {
     let (name, all) = (method.name(), fields(&method.input(), operation));
-    let mut body = Body { operation, all, set: Vec::new(), guesses: Vec::new() };
+    let mut body = Body { operation, nouns, all, set: Vec::new(), guesses: Vec::new() };
     let rank = operation.rank(name);
     let is_similar = operation.is_required()
         && (has(name, operation.verbs()) || operation == Operation::Write && has(name, "propose"));
@@ -83,7 +83,8 @@ pub(super) fn draft(
     Some(Request { evidence, body: text, guesses: body.guesses, needs_version })
 }
 
-struct Body {
+struct Body<'a> {
+    nouns: &'a Nouns,
     operation: Operation,
     all: Vec<Field>,
     /// Fields and their values in TOML.
@@ -91,7 +92,7 @@ struct Body {
     guesses: Vec<String>,
 }
 
-impl Body {
+impl Body<'_> {
     /// The fields that can still be set. Only one member of a `oneof` can be.
     fn free(&self) -> Vec<Field> {
         let conflicts = |a: &Field, b: &Field| match a.path().zip(b.path()).find(|(a, b)| a != b) {
@@ -111,7 +112,7 @@ impl Body {
         self.set.push((field, format!("\"{text}\"")));
     }
 
-    fn fill(&mut self, names: Names, text: &str) -> Option<()> {
+    fn fill(&mut self, names: &str, text: &str) -> Option<()> {
         find(&self.free(), names, Field::is_value).map(|it| self.set_text(it, text))
     }
 
@@ -120,9 +121,9 @@ impl Body {
     }
 
     fn key(&mut self, is_method_named: bool) -> Option<Field> {
-        let own = find(&self.all, KEY, |it| it.is_text() && self.is_in_own_part(it));
-        let plain =
-            find(&self.all, KEY, Field::is_text).or_else(|| find(&self.all, KEY, Field::is_number));
+        let own = find(&self.all, &self.nouns.key, |it| it.is_text() && self.is_in_own_part(it));
+        let plain = find(&self.all, &self.nouns.key, Field::is_text)
+            .or_else(|| find(&self.all, &self.nouns.key, Field::is_number));
         own.or(plain).or_else(|| match &self.all[..] {
             [only] if is_method_named && only.is_text() && !is_one_of(only.name(), COMMAND) => {
                 self.guesses.push(format!("`{}` is the key", only.name()));
@@ -195,7 +196,7 @@ impl Body {
         });
         let version = match self.operation {
             Operation::Read => None,
-            Operation::Write => self.fill(VALUE, "{value}").map(|()| version)?,
+            Operation::Write => self.fill(&self.nouns.value, "{value}").map(|()| version)?,
             Operation::Cas => {
                 let by_value = self.fill(OLD, "{old}");
                 self.fill(NEW, "{new}")?;
@@ -203,7 +204,7 @@ impl Body {
             }
             // Only a write can go on if `before` finds no key.
             _ if version.is_some() => return None,
-            Operation::Append => self.fill(VALUE, "{value}").map(|()| None)?,
+            Operation::Append => self.fill(&self.nouns.value, "{value}").map(|()| None)?,
             Operation::Delete => None,
         };
         let Some(version) = version else { return Some(false) };

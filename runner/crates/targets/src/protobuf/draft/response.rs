@@ -7,13 +7,14 @@ use prost_reflect::MessageDescriptor;
 
 use super::codes::Code;
 use super::errors::{ErrorRule, Meaning};
-use super::fields::{Field, VALUE, VERSION, fields, find, unused};
+use super::fields::{Field, Nouns, VERSION, fields, find, unused};
 use super::operation::Operation;
 use super::words::{Names, has, is_one_of, words};
 
 const RESULT: Names = "result response reply output ret message msg";
 const FOUND: Names = "found isfound keyfound exists exist isexist keyexists hasvalue present";
-const SUCCESS: Names = "ok status result ack acknowledged accepted committed applied done stored";
+const SUCCESS: Names =
+    "ok status outcome result ack acknowledged accepted committed applied done stored";
 const SWAPPED: Names = "swapped matched exchanged updated applied succeeded";
 const DETAIL: Names = "message msg reason detail details";
 const PREVIOUS: Names = "previous previousvalue prev prevvalue oldvalue";
@@ -38,10 +39,11 @@ pub(super) fn draft(
     output: &MessageDescriptor,
     operation: Operation,
     is_conditional: bool,
+    nouns: &Nouns,
 ) -> Option<Response> {
     let mut it = Response { all: fields(output, operation), ..Response::default() };
     let is_read = operation == Operation::Read;
-    let found = if is_read { it.value()? } else { None };
+    let found = if is_read { it.value(nouns)? } else { None };
     let swapped = (operation == Operation::Cas).then(|| it.take(SWAPPED, Field::is_bool)).flatten();
     it.failures();
     let (code, mut flag) = (it.code(), it.flag());
@@ -84,7 +86,7 @@ impl Response {
         self.free().into_iter().filter(move |it| !it.parents.iter().any(|it| has(it.name(), nodes)))
     }
 
-    fn take(&mut self, names: Names, fits: impl Fn(&Field) -> bool) -> Option<Field> {
+    fn take(&mut self, names: &str, fits: impl Fn(&Field) -> bool) -> Option<Field> {
         find(&self.free(), names, fits).inspect(|it| self.used.push(it.clone()))
     }
 
@@ -93,8 +95,8 @@ impl Response {
     }
 
     /// Drafts `value`, and returns the flag that says whether the key exists. `None` if there is no value.
-    fn value(&mut self) -> Option<Option<Field>> {
-        let value = self.take(VALUE, Field::is_value).or_else(|| {
+    fn value(&mut self, nouns: &Nouns) -> Option<Option<Field>> {
+        let value = self.take(&nouns.value, Field::is_value).or_else(|| {
             let value = self.take(RESULT, |it| it.is_text() && it.parents.is_empty())?;
             self.guesses.push(format!("`{}` holds the value and nothing else", value.name()));
             Some(value)

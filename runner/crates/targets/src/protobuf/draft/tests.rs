@@ -288,3 +288,12 @@ fn an_integer_key_gets_a_number_of_its_own() {
     assert_eq!(numbers[..2], [7, 8]);
     assert_eq!(std::collections::BTreeSet::from(numbers).len(), keys.len());
 }
+
+#[test]
+fn fields_with_other_names_are_found_by_what_the_methods_share() {
+    let methods =
+        [rpc("GetUser", "string login", "User user"), rpc("PutUser", "User user", "bool ok")];
+    draft(&methods, "message User { string login = 1; string full_name = 2; }")
+        .has(r#"body = { user = { login = "{key}", full_name = "{value}" } }"#)
+        .has(r#"value = "/user/full_name""#);
+}

@@ -17,7 +17,7 @@ pub(super) fn words(name: &str) -> Vec<String> {
     text.split('_').filter(|it| !it.is_empty()).map(str::to_owned).collect()
 }
 
-pub(super) fn position(name: &str, names: Names) -> Option<usize> {
+pub(super) fn position(name: &str, names: &str) -> Option<usize> {
     let name = name.replace('_', "");
     names.split(' ').position(|it| it.eq_ignore_ascii_case(&name))
 }
