@@ -150,9 +150,14 @@ impl ColdKeys {
             self.created += 1;
         }
         let (key, deletes) = self.read.pop().unwrap_or((self.created, false));
-        if rng.below(4) < if is_new { 3 } else { 1 } {
+        if rng.below(4) < if is_new || deletes && self.kinds.second_deletes { 3 } else { 1 } {
             let may_delete = self.kinds.deletes && (!deletes || self.kinds.second_deletes);
-            self.unfinished.push((key, may_delete && !rng.one_in(4)));
+            let next = (key, may_delete && !rng.one_in(4));
+            // Some follow at once, so that a short run has them too.
+            match deletes && next.1 && rng.one_in(2) {
+                true => self.read.push(next),
+                false => self.unfinished.push(next),
+            }
         }
         // If all are accepted, half of the keys have special characters.
         let kind = key as usize % (2 * SPECIALS.len());
