@@ -138,3 +138,18 @@ fn a_delete_must_say_rightly_whether_its_key_existed() {
     assert_prints(run(&bench, "counts-tombstones", delete, flags), 1, r#"{"existed": true}"#);
     assert_prints(run(&bench, "counts-none", delete, flags), 1, r#"{"existed": false}"#);
 }
+
+#[test]
+fn a_successful_read_that_no_rule_fits_is_shown() {
+    let Some(bench) = deterministic::bench() else { return };
+    let path = target(&bench, "busy", "");
+    let text = fs::read_to_string(&path)
+        .unwrap()
+        .replace("value = \"/value\"", "value = '/value', absent = { body = 'null' }");
+    fs::write(&path, text).unwrap();
+    assert_prints(
+        bench.call(&format!("{RUN} --target {path} {PLAIN}")),
+        0,
+        "`value` matches nothing",
+    );
+}
