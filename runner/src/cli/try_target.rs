@@ -148,9 +148,11 @@ fn print_conclusion(
         }
     }
     if trouble.is_none() && facts.passed() {
+        let count = arguments.nodes.to_string();
         let words = ["run", "--target", &arguments.target, "--time", "20s"];
         let faults = facts.faults.iter().flat_map(|faults| ["--faults", faults]);
-        let nodes = (arguments.nodes == 1).then_some(["--nodes", "1"]).into_iter().flatten();
+        // A run has another default, for which the file may not work.
+        let nodes = ["--nodes", &count];
         let again = command(words.into_iter().chain(nodes).chain(faults));
         print(&format!("\nThe target is ready. Next: {again}\n"));
     }

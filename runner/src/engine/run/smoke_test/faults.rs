@@ -39,7 +39,7 @@ impl SmokeTest<'_> {
         let cluster = &self.context.cluster;
         let key = self.fresh_key();
         let has_key = self.has_registers() && self.write_anywhere(&key, "43").await;
-        let contacted = self.leader().unwrap_or(self.nodes[0]);
+        let contacted = self.leader().or(self.keeper).unwrap_or(self.in_turn()[0]);
         let others = self.nodes.iter().copied().filter(|node| *node != contacted);
         let stopped: Vec<u32> = others.take(self.nodes.len() / 2 + 1).collect();
         for node in &stopped {
