@@ -194,12 +194,12 @@ fn reading(out: &mut impl Write) -> Result<(), Box<dyn std::error::Error>> {
         write_form(&history, form, &mut BufWriter::new(File::create(&other)?))?;
         // The two files take turns, so that other load on the machine affects both.
         let mut runs = Vec::new();
-        for _ in 0..RUNS {
+        for _ in 0..3 * RUNS {
             runs.push([read(&other, &options)?.parse_ms, read(&ours, &options)?.parse_ms]);
         }
         runs.sort_by(|one, two| (one[0] / one[1]).total_cmp(&(two[0] / two[1])));
         let ([mapped, own], (analysis, report)) =
-            (runs[RUNS / 2], check_history(&other, &options)?);
+            (runs[runs.len() / 2], check_history(&other, &options)?);
         let (size, speed, verdict) = (report.bytes / 1_000_000, own / mapped, analysis.verdict);
         writeln!(out, "{form:<8} {size:>6} {mapped:>9.0} {own:>9.0} {speed:>6.2}  {verdict}")?;
     }

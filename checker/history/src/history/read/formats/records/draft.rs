@@ -123,6 +123,23 @@ impl<'a> Draft<'a> {
         row.fields().find(|it| self.is(it.column(), role))
     }
 
+    /// Like [`Self::field`] for several roles, in one pass.
+    #[inline]
+    pub(super) fn fields<const N: usize>(
+        &self,
+        row: Row<'a>,
+        roles: [Role; N],
+    ) -> [Option<Field<'a>>; N] {
+        let mut found = [None; N];
+        for field in row.fields() {
+            let own = self.roles[field.column()];
+            for at in (0..N).filter(|&at| own & roles[at].bit() != 0) {
+                found[at].get_or_insert(field);
+            }
+        }
+        found
+    }
+
     /// The columns that have no role, and are not part of a value or of an ignored field.
     pub(super) fn free(&self) -> Vec<usize> {
         let containers = Role::Output.bit() | Role::Op.bit() | Role::Outcome.bit();

@@ -190,7 +190,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// A string with its quotes.
-    #[inline]
+    #[inline(always)]
     pub(super) fn string(&mut self) -> Option<&'a [u8]> {
         self.peek().filter(|&byte| byte == b'"')?;
         let (start, mut end) = (self.at, self.at + 1);
@@ -207,7 +207,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Skips a value.
-    #[inline]
+    #[inline(always)]
     pub(super) fn value(&mut self) -> Option<Kind> {
         let (first, rest) = (self.peek()?, &self.text[self.at..]);
         let (kind, length) = match first {

@@ -51,7 +51,7 @@ use operations::{BATCH_RECORDS, Batch, Operation, Operations};
 use origins::Origins;
 use pairs::Record;
 use survey::Group;
-use table::{Field, Table};
+use table::{Field, Table, is_same};
 use translate::{Translator, has_found_flag};
 use versioned_put::Versions;
 use view::{View, Viewer};
@@ -224,7 +224,7 @@ fn translate_all<'a>(
         groups.iter().map(|it| Translator::new(&viewer, groups, it)).collect();
     translators.iter().flatten().for_each(|it| it.count_unused(unused));
     let word = |view: &View<'a>| draft.field(view.record.call, Role::Op).map_or("", Field::word);
-    let find = |word| translators[groups.iter().position(|it| it.word == word)?].as_ref();
+    let find = |word| translators[groups.iter().position(|it| is_same(it.word, word))?].as_ref();
     let mut versions = draft.has(Role::Version).then(|| Versions::new(draft.table));
     if let Some(versions) = &mut versions {
         let _reserved = memory.reserve(records.len() * versioned_put::VERSION_BYTES)?;

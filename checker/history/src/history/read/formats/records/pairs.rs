@@ -6,7 +6,7 @@ use super::draft::Draft;
 use super::error::{Problem, RecordError};
 use super::mapping::{Role, SKIP};
 use super::names::{self, is_in};
-use super::table::{Field, Row};
+use super::table::{Field, Row, is_same};
 use crate::history::read::unused::{Unused, UnusedInput};
 
 /// A field with more different words than this does not hold events, operations or outcomes.
@@ -21,6 +21,9 @@ pub(super) struct Record<'a> {
     pub(super) call: Row<'a>,
     pub(super) returned: Option<Row<'a>>,
 }
+
+/// The index of each open call, by its ID and, if that is needed, its client.
+type OpenCalls<'a> = HashMap<(&'a str, Option<&'a str>), usize>;
 
 /// Finds the field that distinguishes calls from returns, if there is one.
 pub(super) fn find_event_field(draft: &mut Draft<'_>) {
@@ -85,15 +88,15 @@ fn pair<'a>(draft: &mut Draft<'a>) -> Result<(Vec<Record<'a>>, UnusedInput), Rec
     };
     let is_per_client = by == Role::Id && count(Role::Client) >= count(Role::Id);
     let mut words: Vec<(&str, Option<bool>)> = Vec::new();
-    let mut open: HashMap<(&str, &str), usize> = HashMap::new();
+    let mut open: OpenCalls<'a> = HashMap::new();
     for row in table.rows() {
-        let word = draft.field(row, Role::Event).map_or("", Field::word);
-        let client = draft.field(row, Role::Client).map_or("", Field::word);
+        let [word, client, id] = draft.fields(row, [Role::Event, Role::Client, by]);
+        let (word, client) = (word.map_or("", Field::word), client.map_or("", Field::word));
         if client == "nemesis" {
             skipped.add(Unused::Record, client, row.line());
             continue;
         }
-        let is_call = match words.iter().find(|it| it.0 == word) {
+        let is_call = match words.iter().find(|it| is_same(it.0, word)) {
             Some(known) => known.1,
             None if words.len() == WORDS_MAX => {
                 return Err(Problem::TooMany("events").at(row.offset()));
@@ -108,11 +111,11 @@ fn pair<'a>(draft: &mut Draft<'a>) -> Result<(Vec<Record<'a>>, UnusedInput), Rec
             skipped.add(Unused::Record, word, row.line());
             continue;
         };
-        let id = draft.field(row, by).ok_or_else(|| draft.missing(by).at(row.offset()))?;
-        let key = (id.json(), if is_per_client { client } else { "" });
+        let id = id.ok_or_else(|| draft.missing(by).at(row.offset()))?;
+        let key = (id.json(), is_per_client.then_some(client));
         if !is_call {
             // Go writes client 0 if the recorder sets it only in the call.
-            let only = |open: &HashMap<(&'a str, &'a str), usize>| {
+            let only = |open: &OpenCalls<'a>| {
                 let mut same = open.keys().filter(|it| it.0 == key.0 && client == "0");
                 same.next().copied().filter(|_| same.next().is_none())
             };

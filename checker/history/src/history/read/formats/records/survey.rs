@@ -11,7 +11,7 @@ use super::json::{Counts, Kind};
 use super::mapping::Role;
 use super::names;
 use super::pairs::{Record, WORDS_MAX};
-use super::table::{Field, Row};
+use super::table::{Field, Row, is_same};
 use crate::history::Function;
 
 /// The use of one column by one type of operation.
@@ -25,7 +25,7 @@ pub(super) struct Usage<'a> {
 
 impl<'a> Usage<'a> {
     fn add_word(&mut self, (word, row, count): (&'a str, Row<'a>, usize)) {
-        match self.words.iter().position(|it| it.0 == word) {
+        match self.words.iter().position(|it| is_same(it.0, word)) {
             Some(at) => self.words[at].2 += count,
             // An outcome among many values must not be missed.
             None if self.words.len() < WORDS_MAX
@@ -121,7 +121,7 @@ pub(super) fn survey<'a>(
         let mut groups: Vec<Group<'a>> = Vec::new();
         for &Record { call, returned } in records {
             let word = draft.field(call, Role::Op).map_or("", Field::word);
-            let at = groups.iter().position(|it| it.word == word).unwrap_or(groups.len());
+            let at = groups.iter().position(|it| is_same(it.word, word)).unwrap_or(groups.len());
             if at == WORDS_MAX {
                 return Err(Problem::TooMany("operations").at(call.offset()));
             } else if at == groups.len() {

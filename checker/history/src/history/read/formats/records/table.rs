@@ -117,16 +117,27 @@ impl<'a> Field<'a> {
 
     /// The value as a word of the mapping. Serde writes an enum as `{"Put": {…}}`, so the word of
     /// an object is its first name.
-    #[inline]
+    #[inline(always)]
     pub(super) fn word(self) -> &'a str {
         let json = self.json();
         match self.kind() {
             Kind::Null | Kind::EmptyText => "",
             Kind::Text => &json[1..json.len() - 1],
-            Kind::Object => json.split('"').nth(1).unwrap_or_default(),
+            Kind::Object => first_name(json),
             _ => json,
         }
     }
+}
+
+#[inline(never)]
+fn first_name(object: &str) -> &str {
+    object.split('"').nth(1).unwrap_or_default()
+}
+
+/// Compares two words. They are so short that a call of `memcmp` costs more than the comparison.
+#[inline]
+pub(super) fn is_same(one: &str, other: &str) -> bool {
+    one.len() == other.len() && one.bytes().zip(other.bytes()).all(|(a, b)| a == b)
 }
 
 #[derive(Default)]

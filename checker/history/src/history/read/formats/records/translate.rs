@@ -7,7 +7,7 @@ use super::mapping::{Role, Roles};
 use super::names;
 use super::reply::{Reply, Request, Rule, is_read, is_update};
 use super::survey::{Group, count};
-use super::table::Field;
+use super::table::{Field, is_same};
 use super::time::NEVER;
 use super::view::{ColumnRoles, View, Viewer};
 use crate::history::Function;
@@ -318,7 +318,7 @@ impl<'a> Translator<'a> {
         {
             return Ok(None);
         }
-        let find = |word| self.outcomes.iter().find(|it| it.0 == word).map(|it| it.1);
+        let find = |word| self.outcomes.iter().find(|it| is_same(it.0, word)).map(|it| it.1);
         let weight = |it: &Option<Failure>| {
             it.map(|it| {
                 it.map(|(class, _)| (class == ErrorClass::Unknown, class != ErrorClass::Refused))

@@ -20,8 +20,9 @@ pub(super) struct View<'a> {
 }
 
 impl<'a> View<'a> {
+    #[inline]
     pub(super) fn new(record: Record<'a>) -> Self {
-        View { fields: Default::default(), record, call: NEVER, returned: NEVER }
+        View { fields: [None; Role::ALL.len()], record, call: NEVER, returned: NEVER }
     }
 
     #[inline]
