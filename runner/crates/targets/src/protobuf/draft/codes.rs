@@ -57,7 +57,8 @@ impl Code {
 }
 
 fn is_success(value: &EnumValueDescriptor, is_error: bool) -> bool {
-    has(value.name(), OK) && !has(value.name(), "not partial stale")
+    // A digit can join words, as in `OK2CLIENT`.
+    has(&value.name().replace(char::is_numeric, "_"), OK) && !has(value.name(), "not partial stale")
         || is_one_of(&stem(value), DONE)
         // Elsewhere, NONE stands for a result that was never set.
         || (is_error || has(value.parent_enum().name(), ERROR)) && is_one_of(&stem(value), "none nil")

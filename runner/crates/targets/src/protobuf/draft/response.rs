@@ -12,7 +12,8 @@ use super::operation::Operation;
 use super::words::{Names, has, is_one_of, words};
 
 const RESULT: Names = "result response reply output ret message msg";
-const FOUND: Names = "found isfound keyfound exists exist isexist keyexists hasvalue present";
+const FOUND: Names =
+    "found isfound keyfound exists exist isexist keyexists hasvalue present defined isset hit";
 const SUCCESS: Names =
     "ok status outcome result ack acknowledged accepted committed applied done stored";
 const SWAPPED: Names = "swapped matched exchanged updated applied succeeded";

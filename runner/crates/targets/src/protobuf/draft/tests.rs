@@ -82,9 +82,12 @@ fn an_enum_with_ok_is_a_result_code_under_any_name() {
 
 #[test]
 fn every_sign_of_failure_gets_a_rule() {
-    let types = "message H { int32 err_code = 1; } message E { string why = 1; }";
+    let types = "enum S { EXPIRED = 0; OK2YOU = 1; } message H { int32 err_code = 1; } message E { string why = 1; }";
     for (fields, rule) in [
         ("int32 error_code", r#"ok = { path = "/error_code", equals = "0" }"#),
+        ("S s", r#"equals = "OK2YOU""#),
+        ("bool defined", r#"absent = { path = "/defined""#),
+        ("bool outcome", r#"ok = { path = "/outcome""#),
         ("bytes Err", r#"ok = { path = "/Err", equals = ["", "OK", "ok"] }"#),
         ("optional string error", r#"ok = { path = "/error", present = false }"#),
         ("H header", r#"ok = { path = "/header/err_code", equals = "0", missing = true }"#),
