@@ -15,6 +15,7 @@ pub use crate::recording::raft_event::problem::{
     EvidenceLimit, GroupSign, ProbeRequest, SourceProblem,
 };
 pub use crate::recording::skip::SkipCause;
+pub use crate::recording::statement::{StatementOutcome, StatementRecord};
 pub use crate::recording::stored_fault::StoredFault;
 pub use crate::run::check::{check_run_for, check_run_in_detail, check_run_reduced_with_report};
 pub use crate::run::custom::known::check_model_past_known;

@@ -20,5 +20,6 @@ pub mod response;
 pub(crate) mod skip;
 pub(crate) mod spans;
 pub mod starvation;
+pub(crate) mod statement;
 pub(crate) mod stored_fault;
 pub mod target;

@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::StatementRecord;
 use whitewater_checker::internal::message_form;
 use whitewater_checker::store::run_folder::{LOGS, log};
 use whitewater_checker::store::statistics::Recording;
@@ -215,6 +216,8 @@ fn row(time_ns: u64, who: &str, kind: Kind, text: &str, kept: bool) -> Row {
 fn history_rows(run: &Run, finding: Option<&Finding>, window: (u64, u64), rows: &mut Vec<Row>) {
     let key = finding.and_then(|finding| finding.key.as_ref());
     read_events(&run.folder, window, |event, _| match (event.process, finding) {
+        // The "Program" section has these.
+        (Process::Nemesis, _) if event.f == StatementRecord::EVENT => {}
         (Process::Nemesis, _) => {
             rows.push(row(event.time_ns, "nemesis", FAULT, &nemesis_words(run, &event), true));
         }

@@ -14,6 +14,7 @@ mod findings;
 pub(crate) mod history;
 mod log_clock;
 mod logs;
+mod program;
 mod reproduce;
 mod tested;
 mod transactions;
@@ -98,6 +99,7 @@ fn sections(
         later.filter(|_| !run.has_only_checks()),
         coverage::coverage(run),
         run.lines.as_ref().map(crate::lines::section),
+        program::program(run),
         faults::faults(run, story),
         client_errors::all(run),
         logs::section(run, story.finding),
