@@ -5,7 +5,7 @@ use whitewater_processes::monotonic_ns;
 
 use super::{Cluster, end_script};
 use crate::engine::nemesis::{
-    CUSTOM, KILL, PlannedFault, REPLACE, find, replacement_omitted_reason, slugs,
+    CUSTOM, KILL, REPLACE, Statement, find, replacement_omitted_reason, slugs,
 };
 use crate::engine::run::script::Command;
 
@@ -86,7 +86,7 @@ impl Cluster {
         self.inject(fault, nodes)
     }
 
-    fn plan_fault(&self, fault: &str, nodes: Vec<u32>) -> PlannedFault {
+    fn plan_fault(&self, fault: &str, nodes: Vec<u32>) -> Statement {
         nodes.iter().for_each(|node| self.check_node(*node));
         let name = self.target.custom_faults().into_iter().map(|it| it.name).find(|it| it == fault);
         let slug = match name {
@@ -109,13 +109,13 @@ impl Cluster {
         {
             self.reject(format_args!("`{fault}` is not allowed: {reason}"));
         }
-        let planned = PlannedFault {
+        let planned = Statement {
             fault: slug.to_owned(),
             name,
             nodes,
             at_once: family.name == KILL.name,
             duration_ms: 1,
-            ..PlannedFault::default()
+            ..Statement::default()
         };
         self.plan.validate_fault(0, &planned).unwrap_or_else(|error| self.reject(error));
         planned

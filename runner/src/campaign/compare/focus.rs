@@ -3,7 +3,7 @@
 use whitewater_checker::internal::StoredFault;
 use whitewater_target::choices::Chosen;
 
-use crate::engine::nemesis::PlannedFault;
+use crate::engine::nemesis::Statement;
 use crate::engine::plan::Plan;
 use crate::engine::program::{Sequence, Timeline};
 use crate::engine::rng::SeededRng;
@@ -30,12 +30,12 @@ impl Focus {
         };
         let mut sequences: Vec<Sequence> = Vec::new();
         for fault in reached.iter().filter_map(|it| last_before(it.0)) {
-            let number = |it: &PlannedFault| it.stage.as_ref().map(|stage| stage.sequence);
+            let number = |it: &Statement| it.stage.as_ref().map(|stage| stage.sequence);
             let own = plan.faults.iter().filter(|it| {
                 it.id == fault.id || number(it).is_some() && number(it) == number(fault)
             });
             let mut faults: Vec<_> = own.cloned().collect();
-            faults.sort_by_key(PlannedFault::stage_number);
+            faults.sort_by_key(Statement::stage_number);
             let sequence = Sequence::from(faults);
             if !sequences.contains(&sequence) {
                 sequences.push(sequence);
@@ -63,7 +63,7 @@ impl Focus {
             own[number].faults.push(fault);
         }
         own.retain(|it| !it.faults.is_empty());
-        own.iter_mut().for_each(|it| it.faults.sort_by_key(PlannedFault::stage_number));
+        own.iter_mut().for_each(|it| it.faults.sort_by_key(Statement::stage_number));
         let (rng, mut chains) = (&mut SeededRng::new(plan.seed, 0), Sequence::chains(&own));
         while timeline.at_ms < plan.time_ms {
             let mut focus = self.sequences[rng.index(self.sequences.len())].clone();

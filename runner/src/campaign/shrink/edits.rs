@@ -8,7 +8,7 @@ use whitewater_checker::recording::target::BUNDLED;
 use whitewater_history::analysis::Witness;
 use whitewater_target::choices::{SNAPSHOT_ENTRIES, VALUE_BYTES, number};
 
-use crate::engine::nemesis::{PlannedFault, WAIT, effects, find, slugs};
+use crate::engine::nemesis::{Statement, WAIT, effects, find, slugs};
 use crate::engine::plan::Plan;
 use crate::engine::workload::Load;
 use crate::engine::workload::catalogue::specs;
@@ -139,7 +139,7 @@ impl Edit {
 }
 
 impl Clause {
-    fn simplify(self, fault: &mut PlannedFault) {
+    fn simplify(self, fault: &mut Statement) {
         match (self, &mut fault.stage) {
             (Clause::Load, Some(stage)) => stage.load = None,
             (Clause::Burst, _) => fault.burst = false,
@@ -184,12 +184,12 @@ fn fewer(count: u32) -> impl Iterator<Item = u32> {
     BTreeSet::from([1, count / 4, count / 2]).into_iter().filter(move |it| (1..count).contains(it))
 }
 
-pub(super) fn sequence_of(fault: &PlannedFault) -> Option<u32> {
+pub(super) fn sequence_of(fault: &Statement) -> Option<u32> {
     fault.stage.as_ref().map(|stage| stage.sequence)
 }
 
 /// The sequences and the faults outside them, in the order in which they begin.
-pub(super) fn units(faults: &[PlannedFault]) -> Vec<Vec<&PlannedFault>> {
+pub(super) fn units(faults: &[Statement]) -> Vec<Vec<&Statement>> {
     let (mut units, mut places) = (Vec::<Vec<_>>::new(), BTreeMap::new());
     for fault in faults {
         let at =
@@ -202,9 +202,9 @@ pub(super) fn units(faults: &[PlannedFault]) -> Vec<Vec<&PlannedFault>> {
 
 /// Removes faults. The other statements of their sequences keep their load and their node.
 pub(super) fn without(
-    faults: &[PlannedFault],
-    is_removed: impl Fn(&PlannedFault) -> bool,
-) -> Vec<PlannedFault> {
+    faults: &[Statement],
+    is_removed: impl Fn(&Statement) -> bool,
+) -> Vec<Statement> {
     let mut kept = Vec::new();
     for mut unit in units(faults) {
         if !unit.iter().any(|it| is_removed(it)) {
@@ -229,16 +229,16 @@ pub(super) fn without(
 }
 
 /// Returns `None` if no other fault depends on the length of this one.
-fn mute(faults: &mut [PlannedFault], id: u32) -> Option<()> {
+fn mute(faults: &mut [Statement], id: u32) -> Option<()> {
     let at = faults.iter().position(|it| it.id == id && !it.is_wait())?;
     let own = faults[at].clone();
-    let is_active = |it: &PlannedFault| {
+    let is_active = |it: &Statement| {
         sequence_of(it) == sequence_of(&own)
             && it.id != id
             && (it.stage_number()..it.kept_until().unwrap_or(0)).contains(&own.stage_number())
     };
     faults.iter().any(is_active).then_some(())?;
-    faults[at] = PlannedFault {
+    faults[at] = Statement {
         fault: WAIT.into(),
         trigger: own.trigger.filter(|it| !it.on.is_step()),
         step: None,
@@ -251,8 +251,8 @@ fn mute(faults: &mut [PlannedFault], id: u32) -> Option<()> {
     Some(())
 }
 
-pub(super) fn end_ms(faults: &[PlannedFault]) -> Option<u64> {
-    faults.iter().map(PlannedFault::end_ms).max()
+pub(super) fn end_ms(faults: &[Statement]) -> Option<u64> {
+    faults.iter().map(Statement::end_ms).max()
 }
 
 /// The fault-free time before the first fault and after the last.
@@ -262,7 +262,7 @@ fn margins_ms(plan: &Plan) -> (u64, u64) {
 }
 
 /// Moves the first fault to `lead_ms`, and shortens long gaps. Faults that overlap keep their distance.
-pub(super) fn pack(faults: &mut [PlannedFault], lead_ms: u64) {
+pub(super) fn pack(faults: &mut [Statement], lead_ms: u64) {
     let mut shifts = BTreeMap::new();
     // The shift of the current group of faults, and its end before the shift.
     let mut group: Option<(i64, u64)> = None;

@@ -10,7 +10,7 @@ use whitewater_checker::run::ranking::{full_signature, ranked};
 use whitewater_checker::store::run_folder::RunRecord;
 
 use super::edits::{LEAD_MS, TAIL_MS, end_ms, fitted, pack, sequence_of, units, without};
-use crate::engine::nemesis::{PlannedFault, Trigger, TriggerKind};
+use crate::engine::nemesis::{Statement, Trigger, TriggerKind};
 use crate::engine::plan::Plan;
 use crate::engine::workload::Load;
 
@@ -90,11 +90,11 @@ impl Clues {
         Self { injected, violation_ms, node }
     }
 
-    fn of(&self, fault: &PlannedFault) -> Option<&Injected> {
+    fn of(&self, fault: &Statement) -> Option<&Injected> {
         self.injected.iter().rfind(|it| it.id == fault.id)
     }
 
-    fn has_hit_node(&self, fault: &PlannedFault) -> bool {
+    fn has_hit_node(&self, fault: &Statement) -> bool {
         self.node
             .as_ref()
             .is_none_or(|node| self.of(fault).is_some_and(|it| it.nodes.contains(node)))
@@ -104,7 +104,7 @@ impl Clues {
 pub(super) fn guesses(plan: &Plan, clues: &Clues) -> Vec<Guess> {
     let executed = as_executed(&plan.faults, clues);
     let mut all = Vec::new();
-    let mut add = |mut faults: Vec<PlannedFault>, worth: f64| {
+    let mut add = |mut faults: Vec<Statement>, worth: f64| {
         for (lead_ms, tail_ms, worth) in
             [(LEAD_MS, TAIL_MS, worth), (LONG_MARGIN_MS, LONG_MARGIN_MS / 2, worth / 2.0)]
         {
@@ -123,7 +123,7 @@ pub(super) fn guesses(plan: &Plan, clues: &Clues) -> Vec<Guess> {
         let fit = if own.iter().any(|it| clues.has_hit_node(it)) { 1.0 } else { 0.5 };
         let worth = fit / (age + 1) as f64;
         let span_ms = own[0].at_ms.saturating_sub(REACH_MS)..=end_ms(&own).unwrap_or(0) + REACH_MS;
-        let is_near = |it: &PlannedFault| it.stage.is_none() && span_ms.contains(&it.at_ms);
+        let is_near = |it: &Statement| it.stage.is_none() && span_ms.contains(&it.at_ms);
         add(own, worth);
         add(without(&executed, |it| !ids.contains(&it.id) && !is_near(it)), 0.7 * worth);
     }
@@ -152,7 +152,7 @@ fn prefix(plan: &Plan, clues: &Clues) -> Plan {
     let begun = || plan.faults.iter().filter(|it| clues.of(it).is_some());
     let (sequence, at_ms) =
         (begun().filter_map(sequence_of).max(), begun().map(|it| it.at_ms).max());
-    let is_later = |it: &PlannedFault| match sequence_of(it) {
+    let is_later = |it: &Statement| match sequence_of(it) {
         Some(own) => Some(own) > sequence,
         None => Some(it.at_ms) > at_ms,
     };
@@ -163,7 +163,7 @@ fn prefix(plan: &Plan, clues: &Clues) -> Plan {
 
 /// The faults that were injected, with the times and the durability steps that they had. Sequences run later
 /// than planned, and the step that a fault chooses depends on all the faults before it.
-fn as_executed(faults: &[PlannedFault], clues: &Clues) -> Vec<PlannedFault> {
+fn as_executed(faults: &[Statement], clues: &Clues) -> Vec<Statement> {
     let mut all = Vec::new();
     for unit in units(faults) {
         let Some(mut at_ms) = unit.iter().find_map(|it| Some(clues.of(it)?.span_ms.start)) else {
@@ -196,7 +196,7 @@ fn lasted_ms(fault: &Injected) -> u64 {
     fault.span_ms.end.saturating_sub(fault.span_ms.start)
 }
 
-fn name_step(fault: &mut PlannedFault, point: Option<&CrashPoint>) {
+fn name_step(fault: &mut Statement, point: Option<&CrashPoint>) {
     // A program could not name such a file.
     let point = point.filter(|it| {
         !it.step.file.is_empty()
@@ -217,7 +217,7 @@ fn name_step(fault: &mut PlannedFault, point: Option<&CrashPoint>) {
 
 /// The ids of each sequence together with those that continue on its last node. In a plan without sequences, each
 /// fault stands for one.
-fn chains(faults: &[PlannedFault]) -> Vec<Vec<u32>> {
+fn chains(faults: &[Statement]) -> Vec<Vec<u32>> {
     let mut units = units(faults);
     units.retain(|it| {
         it[0].stage.is_some()
@@ -229,7 +229,7 @@ fn chains(faults: &[PlannedFault]) -> Vec<Vec<u32>> {
 }
 
 /// One fault as a sequence of its own.
-fn alone(executed: &[PlannedFault], fault: &PlannedFault, clues: &Clues) -> Vec<PlannedFault> {
+fn alone(executed: &[Statement], fault: &Statement, clues: &Clues) -> Vec<Statement> {
     let mut faults = without(executed, |it| it.id != fault.id);
     for it in &mut faults {
         // Other faults gave it its length and its event.

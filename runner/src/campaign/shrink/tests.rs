@@ -7,7 +7,7 @@ use super::edits::{Edit, sequence_of};
 use super::guesses::{Guess, Injected};
 use super::search::{Attempt, Decided};
 use super::*;
-use crate::engine::nemesis::{PlannedFault, TriggerKind, default_families};
+use crate::engine::nemesis::{Statement, TriggerKind, default_families};
 use crate::engine::plan::{PlanSettings, ServerSettings, WorkloadPlan};
 use crate::engine::rng::SeededRng;
 use crate::engine::timing::Timing;
@@ -40,7 +40,7 @@ fn ids(plan: &Plan) -> Vec<u32> {
 
 /// A run that kept to its plan, and had its violation just after this fault.
 fn clues(plan: &Plan, last: u32) -> Clues {
-    let injected = |it: &PlannedFault| Injected {
+    let injected = |it: &Statement| Injected {
         id: it.id,
         span_ms: it.at_ms..it.end_ms(),
         ..Injected::default()
@@ -121,7 +121,7 @@ fn a_fault_is_not_moved_if_its_time_matters() {
     let plan = generated(4);
     let needed =
         plan.faults.iter().filter(|it| it.trigger.is_none() && !it.is_wait()).nth(6).unwrap();
-    let is_there = |it: &PlannedFault| (it.id, it.at_ms) == (needed.id, needed.at_ms);
+    let is_there = |it: &Statement| (it.id, it.at_ms) == (needed.id, needed.at_ms);
     let mut fake = Fake::new(&plan, needed.id + 2, SIMULATED);
     assert_eq!(ids(fake.run(Some(1), |it| it.faults.iter().any(is_there))), [needed.id]);
 }
@@ -210,14 +210,14 @@ fn guesses_name_the_step_at_which_a_node_was_crashed() {
 
 #[test]
 fn the_rest_of_a_sequence_keeps_the_load_of_a_removed_statement() {
-    let sets_load = |it: &&PlannedFault| it.load() == Some(Load::Heavy) && it.stage_number() == 0;
+    let sets_load = |it: &&Statement| it.load() == Some(Load::Heavy) && it.stage_number() == 0;
     let plan = generated(1);
     let first = plan.faults.iter().find(sets_load).unwrap();
     let rest = Edit::Remove { ids: vec![first.id], closes_gaps: true }.apply(&plan).unwrap();
     let load_of = |plan: &Plan, id| {
         let own =
             plan.faults.iter().filter(|it| sequence_of(it) == sequence_of(first) && it.id <= id);
-        own.filter_map(PlannedFault::load).next_back()
+        own.filter_map(Statement::load).next_back()
     };
     let others: Vec<_> =
         rest.faults.iter().filter(|it| sequence_of(it) == sequence_of(first)).collect();

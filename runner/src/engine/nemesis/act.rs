@@ -136,7 +136,7 @@ pub(crate) struct ActiveActs {
     /// Killed nodes whose restart is deferred because another fault still holds them. They restart
     /// when the last such fault ends.
     pub(super) deferred_restarts: BTreeSet<u32>,
-    /// Recent restarts as `(time, node)`. The injector drains this list.
+    /// Recent restarts as `(time, node)`. The interpreter drains this list.
     pub(super) started: Vec<(u64, u32)>,
     /// Every node whose membership was ever changed. A change can take effect long after its fault
     /// has ended.

@@ -16,7 +16,7 @@ use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
 use super::footprint::footprint;
-use super::trigger::{PlannedFault, UntilFailover};
+use super::trigger::{Statement, UntilFailover};
 use crate::engine::cluster::{DiskFault, ProcessState};
 use crate::engine::record::Recorder;
 use crate::engine::timing::Samples;
@@ -38,7 +38,7 @@ const BURST_ELECTIONS: u64 = 5;
 #[derive(Debug)]
 pub(super) struct ActiveFault {
     number: u32,
-    pub(super) planned: PlannedFault,
+    pub(super) planned: Statement,
     pub(super) nodes: Vec<u32>,
     pub(super) record: FaultRecord,
     acts: Vec<Act>,
@@ -87,7 +87,7 @@ impl ActiveFault {
     /// Creates a fault that starts now. `number` distinguishes its acts from those of other faults.
     pub(super) fn new(
         number: u32,
-        planned: &PlannedFault,
+        planned: &Statement,
         (resolved, clients): (ResolvedFault, u32),
         record: FaultRecord,
         backend: &dyn FaultBackend,
@@ -132,7 +132,7 @@ impl ActiveFault {
     }
 
     /// Whether a new fault with these acts must not begin during this one.
-    pub(super) fn excludes(&self, planned: &PlannedFault, acts: &[Act]) -> bool {
+    pub(super) fn excludes(&self, planned: &Statement, acts: &[Act]) -> bool {
         // A sequence is planned around a joining or a corrupted node, but a background fault is not.
         let is_delicate = |act: &Act| match act {
             // Another fault would only keep the writes from being made.

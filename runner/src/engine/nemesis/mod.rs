@@ -2,7 +2,7 @@
 //!
 //! A plan names faults from the [`catalogue`]. Each is *resolved* at injection time, by a pure
 //! function from the cluster's state (such as the current leader) to a list of acts. The
-//! [`Injector`] executes the plan and records the effects, and an [`execution`] applies or undoes
+//! [`Interpreter`] executes the plan and records the effects, and an [`execution`] applies or undoes
 //! each act. [`ActiveActs`] tracks the active acts, so that faults can overlap and everything can be
 //! undone at any time.
 //!
@@ -16,9 +16,8 @@ mod catalogue;
 mod execution;
 mod exploration;
 mod footprint;
-mod injector;
+mod interpreter;
 mod outage_wait;
-mod pending_fault;
 mod real;
 mod recovery;
 mod roles;
@@ -42,11 +41,11 @@ pub(crate) use catalogue::{
     signal_only_argument, slugs, unsupported_reason, without_replacements,
 };
 pub(crate) use execution::Healer;
-pub(crate) use injector::Injector;
+pub(crate) use interpreter::Interpreter;
 pub(crate) use outage_wait::LivenessDemand;
 pub(crate) use real::RealBackend;
 pub(crate) use roles::Role;
 pub(crate) use trigger::{
-    PICK_END, PlannedFault, Stage, Trigger, TriggerError, TriggerKind, UntilFailover, WAIT,
+    PICK_END, Stage, Statement, Trigger, TriggerError, TriggerKind, UntilFailover, WAIT,
 };
 pub(crate) use trigger_event::{BurstDetector, TriggerEvent, TriggerEventKind};

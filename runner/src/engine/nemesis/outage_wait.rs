@@ -232,7 +232,7 @@ impl Situation<'_> {
 #[cfg(test)]
 mod tests {
     use super::super::tests::{FakeBackend, execute_with, planned, times};
-    use super::super::{Injector, PlannedFault};
+    use super::super::{Interpreter, Statement};
     use super::*;
 
     const DEMAND: LivenessDemand = LivenessDemand {
@@ -256,11 +256,11 @@ mod tests {
         backend: FakeBackend,
         demand: LivenessDemand,
         clients: u32,
-        faults: &[PlannedFault],
+        faults: &[Statement],
     ) -> Vec<(u64, u64)> {
-        let mut injector = Injector::new(faults, clients, 0);
-        injector.demand(demand);
-        let (_, records) = execute_with(backend, &mut injector, &[]);
+        let mut interpreter = Interpreter::new(faults, clients, 0);
+        interpreter.demand(demand);
+        let (_, records) = execute_with(backend, &mut interpreter, &[]);
         records.iter().map(times).map(|(from, to)| (from / 1_000, to / 1_000)).collect()
     }
 

@@ -10,15 +10,15 @@ use whitewater_checker::internal::MILLISECOND;
 use super::active_fault::ActiveFault;
 use super::backend::FaultBackend;
 use super::exploration::Exploration;
-use super::pending_fault::PendingFault;
+use super::interpreter::waiting::Waiting;
 use super::roles::Roles;
-use super::trigger::PlannedFault;
+use super::trigger::Statement;
 use crate::engine::workload::Load;
 
 #[derive(Debug, Default)]
 pub(super) struct Sequencer {
     /// The faults of each sequence that has not begun.
-    queued: VecDeque<Vec<PlannedFault>>,
+    queued: VecDeque<Vec<Statement>>,
     running: Option<RunningSequence>,
     pub(super) exploration: Exploration,
 }
@@ -30,7 +30,7 @@ struct RunningSequence {
     /// The current stage, or `None` before the first.
     stage: Option<u32>,
     /// The faults of the later stages.
-    later: Vec<PlannedFault>,
+    later: Vec<Statement>,
     /// The number of faults that have not ended with an effect yet.
     unproven: usize,
     /// The next stage does not begin before this time.
@@ -40,8 +40,8 @@ struct RunningSequence {
 
 impl Sequencer {
     /// Queues the faults that belong to sequences.
-    pub(super) fn add(&mut self, faults: &[PlannedFault]) {
-        let mut sequences: BTreeMap<u32, Vec<PlannedFault>> = BTreeMap::new();
+    pub(super) fn add(&mut self, faults: &[Statement]) {
+        let mut sequences: BTreeMap<u32, Vec<Statement>> = BTreeMap::new();
         for (stage, fault) in faults.iter().filter_map(|it| Some((it.stage.as_ref()?, it))) {
             sequences.entry(stage.sequence).or_default().push(fault.clone());
         }
@@ -53,12 +53,12 @@ impl Sequencer {
     }
 
     /// The first fault of the next sequence, unless one is running.
-    pub(super) fn next(&self) -> Option<&PlannedFault> {
+    pub(super) fn next(&self) -> Option<&Statement> {
         self.queued.front()?.first().filter(|_| self.running.is_none())
     }
 
     /// The faults that are due next: the rest of the running sequence, and the one after it.
-    pub(super) fn upcoming(&self) -> impl Iterator<Item = &PlannedFault> {
+    pub(super) fn upcoming(&self) -> impl Iterator<Item = &Statement> {
         self.running.iter().map(|it| &it.later).chain(self.queued.front()).flatten()
     }
 
@@ -110,7 +110,7 @@ impl Sequencer {
     }
 
     /// Removes and returns the matching faults of the sequences that have not begun.
-    pub(super) fn cancel_queued(&mut self, is_it: fn(&PlannedFault) -> bool) -> Vec<PlannedFault> {
+    pub(super) fn cancel_queued(&mut self, is_it: fn(&Statement) -> bool) -> Vec<Statement> {
         let faults = self.queued.iter_mut().flat_map(|all| all.extract_if(.., |it| is_it(it)));
         let cancelled = faults.collect();
         self.queued.retain(|faults| !faults.is_empty());
@@ -118,7 +118,7 @@ impl Sequencer {
     }
 
     /// Removes and returns all matching faults whose stage has not begun.
-    pub(super) fn cancel(&mut self, is_it: fn(&PlannedFault) -> bool) -> Vec<PlannedFault> {
+    pub(super) fn cancel(&mut self, is_it: fn(&Statement) -> bool) -> Vec<Statement> {
         let later = self.running.iter_mut().flat_map(|it| it.later.extract_if(.., |it| is_it(it)));
         [later.collect(), self.cancel_queued(is_it)].concat()
     }
@@ -127,15 +127,14 @@ impl Sequencer {
     /// `waiting`. Returns whether anything changed.
     pub(super) fn advance(
         &mut self,
-        waiting: &mut Vec<PendingFault>,
+        waiting: &mut Vec<Waiting>,
         live: &mut [ActiveFault],
         backend: &dyn FaultBackend,
     ) -> bool {
         let Some(running) = &mut self.running else { return false };
         let mut own: Vec<_> = live.iter_mut().filter(|it| it.planned.stage.is_some()).collect();
         // New faults take effect before old ones end, so that the cluster cannot recover in between.
-        if waiting.iter().any(PendingFault::opens_stage) || own.iter().any(|it| it.is_installing())
-        {
+        if waiting.iter().any(Waiting::opens_stage) || own.iter().any(|it| it.is_installing()) {
             return false;
         }
         let mut has_released = false;
@@ -148,14 +147,14 @@ impl Sequencer {
         if has_released || is_busy {
             return has_released;
         }
-        let number = |fault: &PlannedFault| fault.stage.as_ref().map(|stage| stage.number);
+        let number = |fault: &Statement| fault.stage.as_ref().map(|stage| stage.number);
         let kept = own.iter().filter_map(|it| it.kept_until);
         if let Some(next) = running.later.iter().filter_map(number).chain(kept).min() {
             running.stage = Some(next);
             for planned in running.later.extract_if(.., |it| number(it) == Some(next)) {
                 running.load =
                     planned.stage.as_ref().and_then(|it| it.load).unwrap_or(running.load);
-                waiting.push(PendingFault::in_stage(planned, backend.now_ns()));
+                waiting.push(Waiting::in_stage(planned, backend.now_ns()));
             }
             return true;
         }
@@ -174,16 +173,11 @@ mod tests {
     use super::*;
     use crate::engine::cluster::durability::{CrashPoint, Side};
     use crate::engine::nemesis::tests::execute_with;
-    use crate::engine::nemesis::{Injector, LivenessDemand, Trigger, WAIT};
+    use crate::engine::nemesis::{Interpreter, LivenessDemand, Trigger, WAIT};
 
-    fn staged(
-        id: u32,
-        fault: &str,
-        role: Role,
-        (number, until): (u32, Option<u32>),
-    ) -> PlannedFault {
+    fn staged(id: u32, fault: &str, role: Role, (number, until): (u32, Option<u32>)) -> Statement {
         let stage = Stage { number, until, roles: vec![role], ..Stage::default() };
-        PlannedFault { stage: Some(stage), ..planned(id, fault, (0, 100)) }
+        Statement { stage: Some(stage), ..planned(id, fault, (0, 100)) }
     }
 
     /// A cluster in which n1 acknowledges writes from this time on.
@@ -193,7 +187,7 @@ mod tests {
         backend
     }
 
-    fn spans(backend: FakeBackend, faults: &[PlannedFault]) -> Vec<(u64, u64)> {
+    fn spans(backend: FakeBackend, faults: &[Statement]) -> Vec<(u64, u64)> {
         let (_, mut records) = execute_on(backend, faults, &[]);
         records.sort_by_key(|record| record.id);
         records.iter().map(times).collect()
@@ -204,10 +198,7 @@ mod tests {
         let until_failover =
             Some(UntilFailover { is_required: false, writes: None, after_ms: 0, within_ms: 5_000 });
         let faults = [
-            PlannedFault {
-                until_failover,
-                ..staged(1, "partition-hold", Role::Leader, (0, Some(2)))
-            },
+            Statement { until_failover, ..staged(1, "partition-hold", Role::Leader, (0, Some(2))) },
             staged(2, "kill-random", Role::Chosen, (1, Some(2))),
             staged(3, "pause-random", Role::Minority, (2, None)),
         ];
@@ -254,12 +245,9 @@ mod tests {
     #[test]
     fn a_crash_hits_the_halted_node_and_the_next_sequence_can_choose_that_node() {
         let trigger = Some(waits_for(TriggerKind::Step, 1_000));
-        let crash =
-            PlannedFault { trigger, ..staged(1, "kill-random", Role::Followers, (0, None)) };
-        let mut next = PlannedFault {
-            hits_same_node: true,
-            ..staged(2, "kill-random", Role::Chosen, (0, None))
-        };
+        let crash = Statement { trigger, ..staged(1, "kill-random", Role::Followers, (0, None)) };
+        let mut next =
+            Statement { hits_same_node: true, ..staged(2, "kill-random", Role::Chosen, (0, None)) };
         next.stage.as_mut().unwrap().sequence = 1;
         let point = CrashPoint { step: Default::default(), side: Side::Before };
         let halted = |node| TriggerEvent::new(0, node, TriggerEventKind::Halted(point.clone()));
@@ -276,7 +264,7 @@ mod tests {
             let trigger =
                 Some(Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::Vote, 100) });
             let until_failover = Some(UntilFailover::usual(50, 0));
-            let mut fault = PlannedFault {
+            let mut fault = Statement {
                 trigger,
                 until_failover,
                 ..staged(1, "kill-random", Role::Chosen, (0, None))
@@ -285,10 +273,10 @@ mod tests {
             let mut backend = serving_from(0);
             backend.outage_ms = 1..if has_write { 1 } else { 9_000 };
             let vote = has_event.then(|| (10, TriggerEvent::new(0, 2, TriggerEventKind::Voted)));
-            let mut injector = Injector::new(&[fault], 4, 0);
-            execute_with(backend, &mut injector, vote.as_slice());
+            let mut interpreter = Interpreter::new(&[fault], 4, 0);
+            execute_with(backend, &mut interpreter, vote.as_slice());
             assert_eq!(
-                injector.take_exploration().sequences["it"],
+                interpreter.take_exploration().sequences["it"],
                 u64::from(has_event && has_write)
             );
         }
@@ -296,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_wait_takes_an_event_of_its_own_nodes_and_passes_that_node_on() {
-        let wait = PlannedFault {
+        let wait = Statement {
             trigger: Some(waits_for(TriggerKind::Vote, 1_000)),
             ..staged(1, WAIT, Role::Followers, (0, None))
         };
@@ -314,7 +302,7 @@ mod tests {
         let trigger =
             Some(Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::CaughtUp, 5_000) });
         let faults = [
-            PlannedFault { trigger, duration_ms: 0, ..staged(1, WAIT, Role::All, (0, None)) },
+            Statement { trigger, duration_ms: 0, ..staged(1, WAIT, Role::All, (0, None)) },
             staged(2, "pause-random", Role::Chosen, (1, None)),
         ];
         assert!(spans(serving_from(0), &faults)[0].0 < 500);
@@ -324,15 +312,15 @@ mod tests {
     fn an_idle_cluster_is_left_alone_until_it_has_caught_up_or_its_bound_has_passed() {
         let trigger =
             Some(Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::CaughtUp, 100) });
-        let mut fault = PlannedFault { trigger, ..planned(1, "kill-random", (0, 10)) };
+        let mut fault = Statement { trigger, ..planned(1, "kill-random", (0, 10)) };
         fault.stage_mut().load = Some(Load::Stopped);
         // The sequence begins during a pause, because it would not begin on a healthy cluster with a lagging node.
-        let faults = [planned(2, "pause-follower", (0, 50)), PlannedFault { at_ms: 10, ..fault }];
+        let faults = [planned(2, "pause-follower", (0, 50)), Statement { at_ms: 10, ..fault }];
         for (lags_until_ms, expected_ms) in [(3_000, 3_000), (50_000, 51 + 6_500)] {
-            let (mut backend, mut injector) = (serving_from(0), Injector::new(&faults, 4, 0));
+            let (mut backend, mut interpreter) = (serving_from(0), Interpreter::new(&faults, 4, 0));
             backend.lags_until_ms = lags_until_ms;
-            injector.demand(LivenessDemand { bound_ms: Some(5_000), ..Default::default() });
-            assert_eq!(times(&execute_with(backend, &mut injector, &[]).1[1]).0, expected_ms);
+            interpreter.demand(LivenessDemand { bound_ms: Some(5_000), ..Default::default() });
+            assert_eq!(times(&execute_with(backend, &mut interpreter, &[]).1[1]).0, expected_ms);
         }
     }
 }

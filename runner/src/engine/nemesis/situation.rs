@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::active_fault::ActiveFault;
 use super::catalogue::effects::{self, Impact};
 use super::catalogue::find;
-use super::trigger::PlannedFault;
+use super::trigger::Statement;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::observe::ClusterView;
 
@@ -29,7 +29,7 @@ pub(super) struct Moment<'a> {
 impl Moment<'_> {
     /// For example, `kill, follower, at catch-up, own link`. There is one for each overlapping fault, because
     /// nearly every random sequence would be new if whole sets of faults counted.
-    pub(super) fn situations(&self, fault: &PlannedFault, nodes: &[u32]) -> BTreeSet<String> {
+    pub(super) fn situations(&self, fault: &Statement, nodes: &[u32]) -> BTreeSet<String> {
         let Some(kind) = kind_of(fault) else { return BTreeSet::new() };
         let mut parts = vec![kind, self.victim(nodes)];
         parts.extend(self.leader.is_none().then_some("no leader"));
@@ -69,7 +69,7 @@ impl Moment<'_> {
 }
 
 /// The fault's family, unless it holds a window open for other faults. `None` for a wait.
-fn kind_of(fault: &PlannedFault) -> Option<&'static str> {
+fn kind_of(fault: &Statement) -> Option<&'static str> {
     let window = effects::of_slug(&fault.fault).filter(|it| it.impact == Impact::Window);
     window.map(|it| it.word).or(find(&fault.fault).map(|(family, _)| family.name))
 }
@@ -91,20 +91,20 @@ fn event_name(event: &TriggerEventKind) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::super::tests::{FakeBackend, execute_with, planned, waits_for};
-    use super::super::{Injector, Trigger, TriggerKind};
+    use super::super::{Interpreter, Trigger, TriggerKind};
     use super::*;
 
-    fn reached(faults: &[PlannedFault], events: &[(u64, TriggerEvent)]) -> Vec<String> {
-        let mut injector = Injector::new(faults, 4, 0);
-        execute_with(FakeBackend::default(), &mut injector, events);
-        injector.take_exploration().situations.into_keys().collect()
+    fn reached(faults: &[Statement], events: &[(u64, TriggerEvent)]) -> Vec<String> {
+        let mut interpreter = Interpreter::new(faults, 4, 0);
+        execute_with(FakeBackend::default(), &mut interpreter, events);
+        interpreter.take_exploration().situations.into_keys().collect()
     }
 
     #[test]
     fn an_event_counts_only_if_it_was_seen() {
         let trigger =
             Some(Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::Vote, 100) });
-        let faults = [PlannedFault { trigger, ..planned(1, "kill-follower", (0, 50)) }];
+        let faults = [Statement { trigger, ..planned(1, "kill-follower", (0, 50)) }];
         let vote = (10, TriggerEvent::new(0, 2, TriggerEventKind::Voted));
         assert_eq!(reached(&faults, &[vote]), ["kill, follower, at election"]);
         assert_eq!(reached(&faults, &[]), ["kill, follower"]);
@@ -112,8 +112,7 @@ mod tests {
 
     #[test]
     fn an_overlap_says_whether_it_is_on_the_same_node() {
-        let on =
-            |id, slug, node, span| PlannedFault { nodes: vec![node], ..planned(id, slug, span) };
+        let on = |id, slug, node, span| Statement { nodes: vec![node], ..planned(id, slug, span) };
         for (node, expected) in [(1, "kill, leader, own pause"), (2, "kill, follower, other pause")]
         {
             let faults = [on(1, "pause-random", 1, (0, 100)), on(2, "kill-random", node, (20, 10))];

@@ -1,4 +1,4 @@
-//! Tests of the injector against a fake backend, in which commands take effect immediately and the
+//! Tests of the interpreter against a fake backend, in which commands take effect immediately and the
 //! test controls time.
 
 use std::collections::BTreeMap;
@@ -247,9 +247,9 @@ impl FaultBackend for FakeBackend {
     }
 }
 
-pub(super) fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) -> PlannedFault {
+pub(super) fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) -> Statement {
     let fault = fault.into();
-    PlannedFault { id, fault, at_ms, duration_ms, pick: 7, ..PlannedFault::default() }
+    Statement { id, fault, at_ms, duration_ms, pick: 7, ..Statement::default() }
 }
 
 pub(super) fn waits_for(on: TriggerKind, within_ms: u64) -> Trigger {
@@ -258,7 +258,7 @@ pub(super) fn waits_for(on: TriggerKind, within_ms: u64) -> Trigger {
 
 /// Executes a plan and delivers each event at its time.
 fn execute(
-    faults: &[PlannedFault],
+    faults: &[Statement],
     trigger_events: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
     execute_on(FakeBackend::default(), faults, trigger_events)
@@ -266,27 +266,27 @@ fn execute(
 
 pub(super) fn execute_on(
     backend: FakeBackend,
-    faults: &[PlannedFault],
+    faults: &[Statement],
     trigger_events: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
-    execute_with(backend, &mut Injector::new(faults, 4, 0), trigger_events)
+    execute_with(backend, &mut Interpreter::new(faults, 4, 0), trigger_events)
 }
 
 pub(super) fn execute_with(
     mut backend: FakeBackend,
-    injector: &mut Injector,
+    interpreter: &mut Interpreter,
     trigger_events: &[(u64, TriggerEvent)],
 ) -> (FakeBackend, Vec<FaultRecord>) {
     let mut active_acts = ActiveActs::default();
     let mut records = Vec::new();
-    while !injector.is_over() {
+    while !interpreter.is_over() {
         for (_, trigger_event) in
             trigger_events.iter().filter(|(at_ms, _)| at_ms * MS == backend.now_ns)
         {
-            injector.on_event(backend.now_ns, trigger_event);
+            interpreter.on_event(backend.now_ns, trigger_event);
         }
-        injector.step(&mut backend, &mut active_acts);
-        records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
+        interpreter.step(&mut backend, &mut active_acts);
+        records.extend(interpreter.take_updates().into_iter().filter_map(|note| match note {
             FaultUpdate::Over(fault) => Some(fault.record),
             _ => None,
         }));
@@ -335,20 +335,20 @@ fn two_blocks_on_one_way_are_lifted_when_the_last_one_ends() {
         planned(2, "partition-leader-deaf", (100, 300)),
     ];
     let (mut backend, mut active_acts) = (FakeBackend::default(), ActiveActs::default());
-    let mut injector = Injector::new(&faults, 4, 0);
+    let mut interpreter = Interpreter::new(&faults, 4, 0);
     let (to, from) =
         ((Endpoint::Node(2), Endpoint::Node(1)), (Endpoint::Node(1), Endpoint::Node(2)));
     let mut seen = Vec::new();
     for at_ms in 0..=450 {
         backend.now_ns = at_ms * MS;
-        injector.step(&mut backend, &mut active_acts);
+        interpreter.step(&mut backend, &mut active_acts);
         if [50, 150, 250, 450].contains(&at_ms) {
             let rule = |way| *backend.rules.get(&way).unwrap_or(&Rule::Pass) == Rule::Block;
             seen.push((rule(to), rule(from)));
         }
     }
     assert_eq!(seen, [(true, true), (true, true), (true, false), (false, false)]);
-    assert!(injector.is_over());
+    assert!(interpreter.is_over());
 }
 
 #[test]
@@ -367,12 +367,12 @@ fn a_stale_status_does_not_identify_the_leader() {
 fn a_pause_that_was_resumed_externally_had_no_effect() {
     for continued in [false, true] {
         let (mut backend, mut active_acts) = (FakeBackend::default(), ActiveActs::default());
-        let mut injector = Injector::new(&[planned(1, "pause-leader", (0, 200))], 4, 0);
+        let mut interpreter = Interpreter::new(&[planned(1, "pause-leader", (0, 200))], 4, 0);
         let mut records = Vec::new();
         for at_ms in 0..=300 {
             backend.now_ns = at_ms * MS;
-            injector.step(&mut backend, &mut active_acts);
-            records.extend(injector.take_updates().into_iter().filter_map(|note| match note {
+            interpreter.step(&mut backend, &mut active_acts);
+            records.extend(interpreter.take_updates().into_iter().filter_map(|note| match note {
                 FaultUpdate::Over(fault) => Some(fault.record),
                 _ => None,
             }));
@@ -433,7 +433,7 @@ fn the_planned_gap_follows_a_slow_recovery() {
 #[test]
 fn a_server_that_does_not_come_back_is_waited_for_twice() {
     let fault = |id| planned(id, "kill-all", (u64::from(id) * 500, 100));
-    let faults: Vec<PlannedFault> = (1..=5).map(fault).collect();
+    let faults: Vec<Statement> = (1..=5).map(fault).collect();
     let backend = FakeBackend { starts_ms: 40_000, ..FakeBackend::default() };
     let (backend, records) = execute_on(backend, &faults, &[]);
     let reason = "n1, n2, n3 did not recover from earlier faults";
@@ -447,7 +447,7 @@ fn a_server_that_does_not_come_back_is_waited_for_twice() {
 fn a_triggered_fault_hits_the_events_node_after_its_delay() {
     let trigger =
         Some(Trigger { entries: Some(9), after_ms: 5, ..waits_for(TriggerKind::Behind, 900) });
-    let fault = PlannedFault { trigger, ..planned(1, "kill-follower", (100, 50)) };
+    let fault = Statement { trigger, ..planned(1, "kill-follower", (100, 50)) };
     let behind = |node, entries| TriggerEvent::new(0, node, TriggerEventKind::Behind { entries });
     let trigger_events =
         [(50, behind(2, 99)), (150, behind(2, 8)), (200, behind(3, 9)), (210, behind(2, 9))];
@@ -462,7 +462,7 @@ fn a_triggered_fault_hits_the_events_node_after_its_delay() {
 fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
     let trigger = Trigger { injects_on_timeout: true, ..waits_for(TriggerKind::NewLeader, 400) };
     // The first fault overruns, which delays the start of the second one's wait.
-    let fault = PlannedFault { trigger: Some(trigger), ..planned(2, "kill-leader", (200, 50)) };
+    let fault = Statement { trigger: Some(trigger), ..planned(2, "kill-leader", (200, 50)) };
     let faults = [planned(1, "kill-follower", (0, 100)), fault];
     let led = TriggerEvent {
         is_polled: true,
@@ -490,8 +490,8 @@ fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
 #[test]
 fn a_fault_can_hit_the_same_node_as_the_previous_one() {
     let repeats_node = |hits_same_node, pick| {
-        let first = PlannedFault { pick, ..planned(1, "pause-follower", (0, 100)) };
-        let then = PlannedFault { hits_same_node, ..planned(2, "kill-follower", (110, 50)) };
+        let first = Statement { pick, ..planned(1, "pause-follower", (0, 100)) };
+        let then = Statement { hits_same_node, ..planned(2, "kill-follower", (110, 50)) };
         let (_, records) = execute(&[first, then], &[]);
         records[0].nodes == records[1].nodes
     };
@@ -501,7 +501,7 @@ fn a_fault_can_hit_the_same_node_as_the_previous_one() {
 
 #[test]
 fn a_new_leader_event_overrides_older_statuses() {
-    let fault = PlannedFault {
+    let fault = Statement {
         trigger: Some(waits_for(TriggerKind::NewLeader, 400)),
         ..planned(1, "kill-leader", (0, 50))
     };
@@ -515,7 +515,7 @@ fn a_new_leader_event_overrides_older_statuses() {
 #[test]
 fn a_fault_is_skipped_if_its_trigger_never_fires() {
     let trigger = Some(waits_for(TriggerKind::NewLeader, 400));
-    let fault = PlannedFault { trigger, ..planned(1, "kill-leader", (100, 50)) };
+    let fault = Statement { trigger, ..planned(1, "kill-leader", (100, 50)) };
     let (backend, records) = execute(&[fault, planned(2, "pause-leader", (550, 10))], &[]);
     let reason = "the trigger did not fire: no new leader was seen within 0.4 s".to_owned();
     assert_eq!(records[0].status, FaultStatus::Skipped { reason });
@@ -527,14 +527,14 @@ fn a_fault_is_skipped_if_its_trigger_never_fires() {
 fn stopping_heals_and_records_active_faults() {
     let (mut backend, mut active_acts) = (FakeBackend::default(), ActiveActs::default());
     let faults = [planned(1, "pause-leader", (0, 9_000)), planned(2, "kill-leader", (9_500, 10))];
-    let mut injector = Injector::new(&faults, 4, 0);
-    injector.step(&mut backend, &mut active_acts);
+    let mut interpreter = Interpreter::new(&faults, 4, 0);
+    interpreter.step(&mut backend, &mut active_acts);
     assert!(!backend.is_up(1));
-    injector.stop();
-    injector.step(&mut backend, &mut active_acts);
-    assert!(backend.is_up(1) && injector.is_over());
+    interpreter.stop();
+    interpreter.step(&mut backend, &mut active_acts);
+    assert!(backend.is_up(1) && interpreter.is_over());
     let over =
-        injector.take_updates().into_iter().filter(|note| matches!(note, FaultUpdate::Over(_)));
+        interpreter.take_updates().into_iter().filter(|note| matches!(note, FaultUpdate::Over(_)));
     assert_eq!(over.count(), 1);
 }
 
@@ -546,9 +546,9 @@ fn the_healer_undoes_all_active_faults() {
         planned(2, "kill-leader", (0, 9_000)),
         planned(3, "partition-halves", (0, 9_000)),
     ];
-    let mut injector = Injector::new(&faults, 4, 0);
-    injector.step(&mut backend, &mut active_acts);
-    drop(injector);
+    let mut interpreter = Interpreter::new(&faults, 4, 0);
+    interpreter.step(&mut backend, &mut active_acts);
+    drop(interpreter);
     let mut healer = Healer::new(&mut backend, &mut active_acts);
     while healer.step(&mut backend, &mut active_acts).is_some() {
         backend.now_ns += MS;
@@ -562,7 +562,7 @@ fn the_healer_undoes_all_active_faults() {
 fn a_fault_lasts_until_another_node_acknowledges_a_write() {
     let until_failover =
         Some(UntilFailover { is_required: false, writes: None, after_ms: 100, within_ms: 5_000 });
-    let fault = PlannedFault { until_failover, ..planned(1, "pause-leader", (0, 300)) };
+    let fault = Statement { until_failover, ..planned(1, "pause-leader", (0, 300)) };
     for (writer, from_ms, healed_ms) in [(2, 1_000, 1_100), (2, 50, 300), (1, 1_000, 5_000)] {
         let backend =
             FakeBackend { writes_from_ms: [(writer, from_ms)].into(), ..FakeBackend::default() };
@@ -573,7 +573,7 @@ fn a_fault_lasts_until_another_node_acknowledges_a_write() {
 
 #[test]
 fn optional_faults_are_left_out_when_slow_restarts_have_used_up_their_time() {
-    let kill = |id: u32| PlannedFault {
+    let kill = |id: u32| Statement {
         optional: true,
         ..planned(id, "kill-follower", (u64::from(id) * 500, 100))
     };

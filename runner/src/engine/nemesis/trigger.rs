@@ -18,7 +18,7 @@ const FAILOVER_ELECTIONS: u64 = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct PlannedFault {
+pub(crate) struct Statement {
     /// The fault's number, starting at 1.
     pub(crate) id: u32,
     /// The slug in the catalogue, such as `kill-leader`.
@@ -121,7 +121,7 @@ impl UntilFailover {
     }
 }
 
-impl PlannedFault {
+impl Statement {
     /// A fault in the first stage of a sequence. Without roles it selects its own nodes.
     pub(crate) fn staged(slug: &str, roles: &[Role], rng: &mut SeededRng) -> Self {
         let stage = Some(Stage { roles: roles.to_vec(), ..Stage::default() });

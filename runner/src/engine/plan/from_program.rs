@@ -6,7 +6,7 @@ use whitewater_checker::run::strength::RequiredFault;
 
 use super::pools::ClusterTraits;
 use super::{Plan, requirements};
-use crate::engine::nemesis::{AdminSupport, CUSTOM, Family, PlannedFault, find};
+use crate::engine::nemesis::{AdminSupport, CUSTOM, Family, Statement, find};
 use crate::engine::program::{Environment, ProgramError, Timeline, library, parse};
 use crate::engine::rng::Stream;
 
@@ -33,7 +33,7 @@ impl Plan {
             admin: AdminSupport { has_failing_requests: true, ..cluster.admin },
             ..cluster
         };
-        let unusable_reason = &|fault: &PlannedFault| {
+        let unusable_reason = &|fault: &Statement| {
             let family = find(&fault.fault).map(|it| it.0);
             let naming = match (family.is_some_and(|it| it.name == CUSTOM.name), &fault.name) {
                 (false, None) => None,
@@ -57,7 +57,7 @@ impl Plan {
         let program = parse(text, Environment { library, ..environment }, rng)?;
         let mut timeline = Timeline::starting_at(MARGIN_MS);
         program.sequences.into_iter().for_each(|it| timeline.push(it, cluster.timing));
-        let end_ms = program.timed.iter().map(PlannedFault::end_ms).fold(timeline.at_ms, u64::max);
+        let end_ms = program.timed.iter().map(Statement::end_ms).fold(timeline.at_ms, u64::max);
         self.time_ms = self.time_ms.max(end_ms + MARGIN_MS);
         self.faults = timeline.merged(program.timed);
         self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);

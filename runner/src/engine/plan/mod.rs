@@ -39,7 +39,7 @@ use whitewater_history::Newer;
 use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
 
 use crate::engine::nemesis::{
-    AdminSupport, CUSTOM, Family, KILL, LivenessDemand, PlannedFault, Requirement, SWAP, SWAP_NEXT,
+    AdminSupport, CUSTOM, Family, KILL, LivenessDemand, Requirement, SWAP, SWAP_NEXT, Statement,
     TriggerError, TriggerKind, effects, family, find, slugs,
 };
 use crate::engine::program::Timeline;
@@ -85,7 +85,7 @@ pub(crate) struct Plan {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) extras: Vec<String>,
     /// The faults, in time order.
-    pub(crate) faults: Vec<PlannedFault>,
+    pub(crate) faults: Vec<Statement>,
     /// The criteria that the run must meet to pass.
     pub(crate) requirements: PassCriteria,
     /// The number of entries between snapshots, or `None` for the server's default.
@@ -185,7 +185,7 @@ impl Plan {
     pub(crate) fn overrun_ms(&self, timing: Timing) -> u64 {
         let is_down =
             |scope: Scope| matches!(scope, Scope::ProcessDown | Scope::Members | Scope::Disk);
-        let scope = |fault: &PlannedFault| find(&fault.fault).map(|(family, _)| family.scope);
+        let scope = |fault: &Statement| find(&fault.fault).map(|(family, _)| family.scope);
         let restarts = self.faults.iter().filter_map(scope).filter(|scope| is_down(*scope)).count();
         let failovers = self.faults.iter().filter_map(|it| it.until_failover);
         let failovers_ms: u64 = failovers.map(|it| it.within_ms + it.after_ms).sum();
@@ -375,18 +375,13 @@ impl Plan {
     }
 
     /// The faults that do not depend on a measurement: all of them, unless the plan is provisional.
-    pub(crate) fn settled_faults(&self) -> &[PlannedFault] {
+    pub(crate) fn settled_faults(&self) -> &[Statement] {
         &self.faults[..self.provisional.as_ref().map_or(self.faults.len(), |it| it.opening)]
     }
 
     /// Completes a provisional plan. `executed` are the opening faults with their real times, and
     /// `now_ms` is the time into the fault phase.
-    pub(crate) fn completed(
-        mut self,
-        executed: &[PlannedFault],
-        now_ms: u64,
-        timing: Timing,
-    ) -> Self {
+    pub(crate) fn completed(mut self, executed: &[Statement], now_ms: u64, timing: Timing) -> Self {
         let Some(Provisional { opening, features }) = self.provisional.take() else { return self };
         self.faults.truncate(opening);
         let mut earliest_ms = 0;
@@ -423,7 +418,7 @@ impl Plan {
             self.provisional.is_some() && self.may_have(|it| it.scope == Scope::ProcessDown);
         may_get_crashes
             || self.latency.sync_ms > 0
-            || self.faults.iter().any(PlannedFault::awaits_step)
+            || self.faults.iter().any(Statement::awaits_step)
     }
 
     fn cluster(&self) -> ClusterTraits {
@@ -447,8 +442,7 @@ impl Plan {
     /// shrunk plan passes on a correct server.
     pub(crate) fn with_attainable_requirements(mut self) -> Self {
         // A wait for a rare event may time out, which must not prevent a pass.
-        let may_be_skipped =
-            |it: &PlannedFault| it.trigger.is_some_and(|it| !it.injects_on_timeout);
+        let may_be_skipped = |it: &Statement| it.trigger.is_some_and(|it| !it.injects_on_timeout);
         self.faults.iter_mut().for_each(|fault| fault.optional &= may_be_skipped(fault));
         let requirements = requirements::attainable(&self);
         Self { requirements, ..self }
@@ -457,7 +451,7 @@ impl Plan {
     /// Removes the extra families that the target does not support, and their faults.
     pub(crate) fn without_extras(mut self, is_lacking: impl Fn(&str) -> bool) -> Self {
         let dropped: Vec<String> = self.extras.extract_if(.., |name| is_lacking(name)).collect();
-        let is_of = |fault: &PlannedFault, name: &String| {
+        let is_of = |fault: &Statement, name: &String| {
             find(&fault.fault).is_some_and(|(family, _)| family.name == name)
         };
         // A sequence still works with a kill in place of a power loss.
@@ -535,7 +529,7 @@ impl Plan {
         // These only accompany the sequences.
         own.retain(|fault| !fault.is_background());
         let swaps = u64::from(self.nodes * times);
-        let swap = PlannedFault {
+        let swap = Statement {
             fault: SWAP_NEXT.to_owned(),
             duration_ms: SWAP_DOWN_MS,
             ..Default::default()
@@ -551,7 +545,7 @@ impl Plan {
             for fault in next {
                 let id = u32::try_from(self.faults.len() + 1).unwrap_or(u32::MAX);
                 let lasts_ms = fault.duration_ms;
-                self.faults.push(PlannedFault {
+                self.faults.push(Statement {
                     id,
                     at_ms,
                     trigger: None,
@@ -685,7 +679,7 @@ impl Plan {
     pub(crate) fn validate_fault(
         &self,
         index: usize,
-        planned: &PlannedFault,
+        planned: &Statement,
     ) -> Result<(), PlanError> {
         let is_wrong = |node: &&u32| {
             !(1..=self.nodes).contains(node)

@@ -9,7 +9,7 @@ use whitewater_checker::run::strength::RequiredFault;
 
 use super::pools::{CatalogueEntry, ClusterTraits, named, with_role};
 use crate::engine::nemesis::find;
-use crate::engine::nemesis::{PlannedFault, UntilFailover};
+use crate::engine::nemesis::{Statement, UntilFailover};
 use crate::engine::rng::{SeededRng, Stream};
 
 /// The range for the start of the first fault.
@@ -30,7 +30,7 @@ pub(super) fn faults(
     cluster: ClusterTraits,
     pools: &[Vec<CatalogueEntry>],
     within_ms: u64,
-) -> (Vec<PlannedFault>, u64) {
+) -> (Vec<Statement>, u64) {
     let mut rng = Stream::Opening.of(seed);
     let mut entries = by_role(cluster, pools, &mut rng);
     entries.extend(majority_kill(cluster, pools));
@@ -41,13 +41,13 @@ pub(super) fn faults(
     for entry @ (family, fault) in entries {
         let until =
             UntilFailover { is_required: false, writes: None, after_ms: duration_ms, within_ms };
-        planned.push(PlannedFault {
+        planned.push(Statement {
             fault: fault.slug.to_owned(),
             at_ms,
             duration_ms,
             pick: rng.next_u64(),
             until_failover: cluster.may_depose(entry).then_some(until),
-            ..PlannedFault::default()
+            ..Statement::default()
         });
         let needs_election = cluster.may_depose(entry) || !fault.victims.keeps_quorum;
         at_ms += duration_ms + cluster.gap_ms();
@@ -57,12 +57,12 @@ pub(super) fn faults(
     if let Some((_, fault)) = lonely_minority(cluster, pools) {
         // `within_ms` follows from the declared election time, which `timing` may be far below.
         let (fault, duration_ms) = (fault.slug.to_owned(), within_ms / 3);
-        planned.push(PlannedFault {
+        planned.push(Statement {
             fault,
             at_ms,
             duration_ms,
             pick: rng.next_u64(),
-            ..PlannedFault::default()
+            ..Statement::default()
         });
         at_ms += duration_ms + cluster.gap_ms() + timing.election_ms;
     }

@@ -6,7 +6,7 @@ use whitewater_checker::recording::fault::Scope;
 
 use super::error::PlanError;
 use crate::engine::nemesis::{
-    AdminSupport, Family, Fault, PlannedFault, Role, Targeting, family, find,
+    AdminSupport, Family, Fault, Role, Statement, Targeting, family, find,
 };
 use crate::engine::timing::Timing;
 
@@ -56,7 +56,7 @@ impl ClusterTraits {
     }
 
     /// Why a statement cannot be executed on this cluster, even if the run has its family.
-    pub(super) fn unusable_reason(self, planned: &PlannedFault) -> Option<String> {
+    pub(super) fn unusable_reason(self, planned: &Statement) -> Option<String> {
         let nodes = self.nodes;
         let named = planned.nodes.len().max(Role::count(planned.roles(), nodes));
         let distinct: BTreeSet<_> =

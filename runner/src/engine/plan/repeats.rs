@@ -10,7 +10,7 @@ use whitewater_checker::internal::{MILLISECOND, SkipCause, StoredFault};
 use whitewater_checker::recording::fault::Scope;
 
 use super::Plan;
-use crate::engine::nemesis::{PlannedFault, find};
+use crate::engine::nemesis::{Statement, find};
 
 /// How often a fault is repeated at most.
 pub(crate) const REPEATS_MAX: u32 = 3;
@@ -27,7 +27,7 @@ impl Plan {
         outcomes: &[StoredFault],
         round: u32,
         now_ms: u64,
-    ) -> Vec<PlannedFault> {
+    ) -> Vec<Statement> {
         // Another fault could destroy the data of a second node, or repair what the checks must see.
         let is_unhealed = |it: &StoredFault| {
             it.started_at_ns.is_some() && it.healed_at_ns.is_none()
@@ -37,7 +37,7 @@ impl Plan {
             return Vec::new();
         }
         let lacking = self.lacking(outcomes);
-        let sequence = |fault: &PlannedFault| fault.stage.as_ref().map(|stage| stage.sequence);
+        let sequence = |fault: &Statement| fault.stage.as_ref().map(|stage| stage.sequence);
         let sequences: BTreeSet<u32> =
             self.faults.iter().filter(|it| lacking.contains(&it.id)).filter_map(sequence).collect();
         // A stage depends on the earlier ones, so its whole sequence is repeated.
@@ -50,13 +50,13 @@ impl Plan {
             .chain(self.faults.iter().map(|it| it.id))
             .max()
             .unwrap_or(0);
-        let mut repeats: Vec<PlannedFault> = Vec::new();
+        let mut repeats: Vec<Statement> = Vec::new();
         for (fault, id) in chosen.zip(last_id + 1..) {
             let longer_ms = (fault.duration_ms.max(DURATION_MS.0) << round).min(DURATION_MS.1);
-            repeats.push(PlannedFault {
+            repeats.push(Statement {
                 id,
                 repeats: Some(fault.id),
-                at_ms: repeats.last().map_or(now_ms, PlannedFault::end_ms) + GAP_MS,
+                at_ms: repeats.last().map_or(now_ms, Statement::end_ms) + GAP_MS,
                 duration_ms: fault.duration_ms.max(if lacking.contains(&fault.id) {
                     longer_ms
                 } else {
@@ -95,7 +95,7 @@ impl Plan {
                     family == kind && (role.is_none() || role == has_leader)
                 };
                 if !effective().any(|it| fits(&it.kind, it.leader_hit)) {
-                    let could_fit = |it: &&PlannedFault| {
+                    let could_fit = |it: &&Statement| {
                         find(&it.fault).is_some_and(|(family, fault)| {
                             fits(family.name, fault.victims.has_leader)
                         })

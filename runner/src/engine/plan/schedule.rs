@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use super::generator::{Chain, Generator, Source, families};
 use super::pools::CatalogueEntry;
-use crate::engine::nemesis::{CUSTOM, PlannedFault, find};
+use crate::engine::nemesis::{CUSTOM, Statement, find};
 use crate::engine::program::{Timeline, library};
 use crate::engine::rng::Stream;
 use crate::engine::timing::Timing;
@@ -35,7 +35,7 @@ pub(super) struct Schedule<'a> {
 }
 
 impl Schedule<'_> {
-    pub(super) fn fill(mut self, time_ms: u64) -> Vec<PlannedFault> {
+    pub(super) fn fill(mut self, time_ms: u64) -> Vec<Statement> {
         let has_clients = self.generator.has_clients();
         // Without clients, few sequences can show a bug, so even a short run is extended for those.
         let limit_ms = |ms| if has_clients { ms } else { u64::MAX };
@@ -126,10 +126,9 @@ impl Schedule<'_> {
 }
 
 /// Gives the faults of the `custom` family the names from the target file, in turn.
-pub(super) fn name_custom_faults(faults: &mut [PlannedFault], names: &[String], seed: u64) {
-    let is_custom = |it: &&mut PlannedFault| {
-        find(&it.fault).is_some_and(|(family, _)| family.name == CUSTOM.name)
-    };
+pub(super) fn name_custom_faults(faults: &mut [Statement], names: &[String], seed: u64) {
+    let is_custom =
+        |it: &&mut Statement| find(&it.fault).is_some_and(|(family, _)| family.name == CUSTOM.name);
     let first = Stream::CustomFaults.of(seed).index(names.len().max(1));
     let names = names.iter().cycle().skip(first);
     faults

@@ -1,7 +1,7 @@
 //! The plan of a run whose faults a test's script injects. It gets its faults when the script has ended.
 
 use super::Plan;
-use crate::engine::nemesis::{PlannedFault, find};
+use crate::engine::nemesis::{Statement, find};
 
 impl Plan {
     /// Turns a plan without faults into one for a script, which may use `families` for up to `time_ms`.
@@ -17,7 +17,7 @@ impl Plan {
     }
 
     /// The plan of what a script did. Each of its families must have had an effect, but it need not have had any load.
-    pub(crate) fn after_script(self, mut faults: Vec<PlannedFault>, time_ms: u64) -> Self {
+    pub(crate) fn after_script(self, mut faults: Vec<Statement>, time_ms: u64) -> Self {
         faults.sort_by_key(|fault| fault.id);
         let mut families: Vec<String> =
             faults.iter().filter_map(|it| Some(find(&it.fault)?.0.name.to_owned())).collect();

@@ -224,7 +224,7 @@ fn a_workload_too_small_for_what_is_required_is_refused_with_the_numbers() {
 }
 
 /// The planned interval in which a fault is active, in milliseconds.
-fn span(planned: &PlannedFault) -> std::ops::Range<u64> {
+fn span(planned: &Statement) -> std::ops::Range<u64> {
     planned.at_ms..planned.at_ms + planned.duration_ms
 }
 
@@ -294,7 +294,7 @@ fn every_sequence_is_usable_with_its_families() {
 }
 
 /// The faults of each sequence.
-fn sequences_of(plan: &Plan) -> Vec<Vec<&PlannedFault>> {
+fn sequences_of(plan: &Plan) -> Vec<Vec<&Statement>> {
     let staged = plan.faults.iter().filter_map(|it| Some((it.stage.as_ref()?.sequence, it)));
     whitewater_reports::group_by_key(staged).into_iter().map(|(_, faults)| faults).collect()
 }
@@ -367,7 +367,7 @@ fn every_run_opens_with_a_leader_fault_and_requires_three_failovers_and_a_majori
                 .eq(failovers.map(|it| (it, true)).into_iter().chain([("kill-majority", false)]))
         );
         for (slug, failover) in required {
-            let is_it = |it: &PlannedFault| {
+            let is_it = |it: &Statement| {
                 it.fault == slug && !it.optional && it.until_failover.is_some() == failover
             };
             assert!(plan.faults.iter().any(is_it), "seed {seed}: {slug}");
@@ -563,7 +563,7 @@ fn the_built_in_target_plans_are_valid_and_need_no_leader() {
         let plan = Plan::from_json(&std::fs::read(&path).unwrap()).unwrap();
         plan.validate().unwrap();
         let is_unaimed =
-            |it: &PlannedFault| find(&it.fault).unwrap().1.victims.aim != Targeting::ByRole;
+            |it: &Statement| find(&it.fault).unwrap().1.victims.aim != Targeting::ByRole;
         assert!(plan.faults.iter().all(is_unaimed), "{}", path.display());
         assert!(plan.workload.reads_at_every_node && !plan.requirements.fault_kinds.is_empty());
     }
@@ -585,7 +585,7 @@ fn a_rolling_plan_swaps_every_node_between_its_own_faults() {
     let (swaps, others): (Vec<_>, Vec<_>) =
         rolled.faults.iter().partition(|fault| fault.fault == SWAP_NEXT);
     assert_eq!(swaps.len(), 10);
-    let names = |fault: &PlannedFault| (fault.fault.clone(), fault.pick);
+    let names = |fault: &Statement| (fault.fault.clone(), fault.pick);
     let kept: Vec<_> = others.into_iter().map(names).collect();
     assert_eq!(
         kept,
@@ -699,7 +699,7 @@ fn a_long_deadline_raises_the_bound_but_not_the_limit_for_a_pass() {
 #[test]
 fn a_cluster_of_an_even_size_is_split_in_half() {
     for (seed, nodes) in (1..=8).zip([4, 6].into_iter().cycle()) {
-        let is_split = |it: &PlannedFault| {
+        let is_split = |it: &Statement| {
             it.fault == "partition-isolate-random"
                 && 2 * crate::engine::nemesis::Role::count(it.roles(), nodes) == nodes as usize
         };

@@ -7,7 +7,7 @@ use super::error::{Mistake, ProgramError};
 use super::sequence::Sequence;
 use super::statement::StatementParser;
 use super::words::{Times, Words, is_name, one_of};
-use crate::engine::nemesis::{PICK_END, PlannedFault, Stage, WAIT};
+use crate::engine::nemesis::{PICK_END, Stage, Statement, WAIT};
 use crate::engine::rng::SeededRng;
 use crate::engine::workload::Load;
 
@@ -24,7 +24,7 @@ const OPEN: u32 = u32::MAX;
 pub(crate) struct Environment<'a> {
     pub(crate) election_ms: u64,
     /// Why the run cannot have a fault, if so.
-    pub(crate) unusable_reason: &'a dyn Fn(&PlannedFault) -> Option<String>,
+    pub(crate) unusable_reason: &'a dyn Fn(&Statement) -> Option<String>,
     /// Whether such a fault is a mistake. Otherwise the caller has to look for them.
     pub(crate) is_strict: bool,
     /// The sequences that `run` can name, besides the program's own.
@@ -35,7 +35,7 @@ pub(crate) struct Environment<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Program {
     /// The faults of `at`, which run beside the sequences.
-    pub(crate) timed: Vec<PlannedFault>,
+    pub(crate) timed: Vec<Statement>,
     pub(crate) sequences: Vec<Sequence>,
 }
 
@@ -244,7 +244,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn push(&mut self, mut fault: PlannedFault) {
+    fn push(&mut self, mut fault: Statement) {
         fault.stage_mut().number = self.open.stage;
         fault.stage_mut().load = self.open.load.take();
         self.open.sequence.faults.push(fault);
@@ -264,11 +264,11 @@ impl Parser<'_> {
             ));
         }
         self.check(&fault)?;
-        self.program.timed.push(PlannedFault { at_ms, ..fault });
+        self.program.timed.push(Statement { at_ms, ..fault });
         Ok(())
     }
 
-    fn check(&self, fault: &PlannedFault) -> Result<(), Mistake> {
+    fn check(&self, fault: &Statement) -> Result<(), Mistake> {
         let reason = self.environment.is_strict.then(|| (self.environment.unusable_reason)(fault));
         reason.flatten().map_or(Ok(()), |reason| Err(Mistake::Unusable(reason)))
     }
@@ -329,7 +329,7 @@ impl Parser<'_> {
         }
         // A plan stores a load with a statement, so a stage that has none gets an empty wait.
         if self.open.load.is_some() {
-            self.push(PlannedFault { fault: WAIT.into(), ..PlannedFault::default() });
+            self.push(Statement { fault: WAIT.into(), ..Statement::default() });
         }
         self.open.stage += 1;
     }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use whitewater_checker::internal::CrashPoint;
 
 use super::words::{is_name, word_for};
-use crate::engine::nemesis::{PlannedFault, effects};
+use crate::engine::nemesis::{Statement, effects};
 
 /// The program with these faults. Only the estimated times within a sequence are left out.
-pub(crate) fn print(faults: &[PlannedFault]) -> String {
+pub(crate) fn print(faults: &[Statement]) -> String {
     let mut lines = Vec::new();
-    let mut sequences: BTreeMap<u32, Vec<&PlannedFault>> = BTreeMap::new();
+    let mut sequences: BTreeMap<u32, Vec<&Statement>> = BTreeMap::new();
     for fault in faults {
         match &fault.stage {
             Some(stage) => sequences.entry(stage.sequence).or_default().push(fault),
@@ -21,7 +21,7 @@ pub(crate) fn print(faults: &[PlannedFault]) -> String {
     lines.into_iter().map(|line| line + "\n").collect()
 }
 
-fn sequence(faults: &[&PlannedFault]) -> Vec<String> {
+fn sequence(faults: &[&Statement]) -> Vec<String> {
     let last_start = faults.iter().map(|it| it.stage_number()).max();
     // Faults that end with the sequence need no label.
     let end =
@@ -67,7 +67,7 @@ fn block(head: &str, lines: Vec<String>) -> Vec<String> {
     [format!("{head} {{")].into_iter().chain(indented).chain(["}".into()]).collect()
 }
 
-fn statement(fault: &PlannedFault) -> String {
+fn statement(fault: &Statement) -> String {
     let clause = |keyword: &str, ms: u64| (ms > 0).then(|| format!("{keyword} {}", time(ms)));
     let effect = effects::of_slug(&fault.fault).map_or(fault.fault.as_str(), |it| it.word);
     let nodes: Vec<String> = match fault.nodes.is_empty() {

@@ -2,7 +2,7 @@
 
 use whitewater_checker::recording::fault::Scope;
 
-use crate::engine::nemesis::{PlannedFault, Role, find};
+use crate::engine::nemesis::{Role, Statement, find};
 use crate::engine::timing::Timing;
 
 /// The expected time after a sequence until a write and a poll show that the cluster has recovered.
@@ -19,11 +19,11 @@ pub(crate) struct Sequence {
     /// The earliest start, if it is not to follow the previous sequence at once.
     pub(crate) at_ms: Option<u64>,
     /// The statements, in the order of their stages.
-    pub(crate) faults: Vec<PlannedFault>,
+    pub(crate) faults: Vec<Statement>,
 }
 
-impl From<Vec<PlannedFault>> for Sequence {
-    fn from(faults: Vec<PlannedFault>) -> Self {
+impl From<Vec<Statement>> for Sequence {
+    fn from(faults: Vec<Statement>) -> Self {
         Self { faults, ..Self::default() }
     }
 }
@@ -53,7 +53,7 @@ impl Sequence {
 /// Sequences that follow each other, as the faults of a plan.
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
-    pub(crate) faults: Vec<PlannedFault>,
+    pub(crate) faults: Vec<Statement>,
     /// The expected start of the next sequence.
     pub(crate) at_ms: u64,
     sequences: u32,
@@ -81,7 +81,7 @@ impl Timeline {
     }
 
     /// All faults in time order, with these timed ones among them.
-    pub(crate) fn merged(mut self, timed: Vec<PlannedFault>) -> Vec<PlannedFault> {
+    pub(crate) fn merged(mut self, timed: Vec<Statement>) -> Vec<Statement> {
         self.faults.extend(timed);
         self.faults.sort_by_key(|fault| fault.at_ms);
         self.faults
@@ -90,7 +90,7 @@ impl Timeline {
 
 /// How long a fault delays the next stage. The estimate is low, because a sequence never starts
 /// before its planned time, while those that no longer fit are simply left out.
-fn expected_ms(planned: &PlannedFault, timing: Timing) -> u64 {
+fn expected_ms(planned: &Statement, timing: Timing) -> u64 {
     let (family, fault) = find(&planned.fault).unzip();
     let hits_leader =
         planned.roles().iter().any(|it| matches!(it, Role::Leader | Role::CurrentLeader))

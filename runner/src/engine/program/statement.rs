@@ -6,7 +6,7 @@ use super::error::Mistake;
 use super::words::{Times, Words, one_of};
 use crate::engine::nemesis::effects::{self, CRASH, EFFECTS};
 use crate::engine::nemesis::{
-    PlannedFault, Role, Stage, Trigger, TriggerKind, UntilFailover, WAIT, find,
+    Role, Stage, Statement, Trigger, TriggerKind, UntilFailover, WAIT, find,
 };
 use crate::engine::rng::SeededRng;
 
@@ -36,7 +36,7 @@ pub(super) struct StatementParser<'a> {
     /// Whether the program is a user's. The library's waits for writes may all time out.
     pub(super) is_strict: bool,
     pub(super) rng: &'a mut SeededRng,
-    pub(super) unusable_reason: &'a dyn Fn(&PlannedFault) -> Option<String>,
+    pub(super) unusable_reason: &'a dyn Fn(&Statement) -> Option<String>,
 }
 
 impl StatementParser<'_> {
@@ -44,9 +44,9 @@ impl StatementParser<'_> {
     pub(super) fn statement<'t>(
         &mut self,
         words: &mut Words<'t>,
-    ) -> Result<(PlannedFault, Option<&'t str>), Mistake> {
+    ) -> Result<(Statement, Option<&'t str>), Mistake> {
         let slugs = alternatives(words)?;
-        let mut fault = PlannedFault::staged(slugs[0], &[], self.rng);
+        let mut fault = Statement::staged(slugs[0], &[], self.rng);
         match words.next_if(|word| !CLAUSES.contains(&word)) {
             Some(word) if word.starts_with(|it: char| it.is_ascii_digit()) => {
                 return Err(Mistake::expected(
@@ -69,7 +69,7 @@ impl StatementParser<'_> {
             }
         }
         // If the run can have none of the alternatives, the first one explains why.
-        let with = |slug: &&str| PlannedFault { fault: (*slug).into(), ..fault.clone() };
+        let with = |slug: &&str| Statement { fault: (*slug).into(), ..fault.clone() };
         let usable = slugs
             .iter()
             .filter(|_| slugs.len() > 1)
@@ -82,7 +82,7 @@ impl StatementParser<'_> {
         &mut self,
         clause: &str,
         words: &mut Words<'_>,
-        fault: &mut PlannedFault,
+        fault: &mut Statement,
     ) -> Result<(), Mistake> {
         match clause {
             "for" => fault.duration_ms = self.draw_ms(words)?,
@@ -194,7 +194,7 @@ fn unknown_statement(word: &str) -> Mistake {
 }
 
 /// Reads `n1+n3` or `leader+others`.
-fn set_nodes(fault: &mut PlannedFault, word: &str) -> Result<(), Mistake> {
+fn set_nodes(fault: &mut Statement, word: &str) -> Result<(), Mistake> {
     for part in word.split('+') {
         match part.strip_prefix('n').and_then(|number| number.parse().ok()) {
             Some(node) => fault.nodes.push(node),

@@ -2,15 +2,15 @@
 
 use super::error::Mistake;
 use super::*;
-use crate::engine::nemesis::{PlannedFault, Role, effects, find};
+use crate::engine::nemesis::{Role, Statement, effects, find};
 use crate::engine::rng::SeededRng;
 use crate::engine::timing::Timing;
 use crate::engine::workload::Load;
 
 /// Reads a program for a run without power losses.
-fn read(text: &str) -> Result<Vec<PlannedFault>, ProgramError> {
+fn read(text: &str) -> Result<Vec<Statement>, ProgramError> {
     let unusable_reason =
-        &|it: &PlannedFault| it.fault.starts_with("power").then(|| "no power".into());
+        &|it: &Statement| it.fault.starts_with("power").then(|| "no power".into());
     let environment =
         Environment { election_ms: 500, unusable_reason, is_strict: true, library: &[] };
     let rng = &mut SeededRng::new(1, 0);

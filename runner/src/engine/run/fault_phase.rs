@@ -13,7 +13,7 @@ use whitewater_processes::monotonic_ns;
 use whitewater_target::Target;
 
 use super::setup::{Measured, RunContext};
-use crate::engine::nemesis::{FaultUpdate, Injector, LivenessDemand, PlannedFault, RealBackend};
+use crate::engine::nemesis::{FaultUpdate, Interpreter, LivenessDemand, RealBackend, Statement};
 use crate::engine::plan::{Plan, REPEATS_MAX};
 use crate::engine::proxy::DialStats;
 use crate::engine::record::Recorder;
@@ -52,11 +52,11 @@ impl FaultPhase {
     }
 
     pub(super) async fn run(mut self) {
-        let mut injector = Injector::new(&[], self.plan.workload.clients, self.origin_ns);
+        let mut interpreter = Interpreter::new(&[], self.plan.workload.clients, self.origin_ns);
         let settled = self.plan.settled_faults().len();
-        self.inject(&mut injector, &self.plan.faults[..settled]).await;
-        if self.plan.provisional.is_some() && !injector.is_stopped() {
-            let measured = self.complete_plan(&injector);
+        self.inject(&mut interpreter, &self.plan.faults[..settled]).await;
+        if self.plan.provisional.is_some() && !interpreter.is_stopped() {
+            let measured = self.complete_plan(&interpreter);
             if let Err(error) = write_json(&self.folder.join(PLAN), &measured.plan) {
                 let reason = format!("could not save the plan for the measured timing: {error}");
                 self.recorder.event(Fact::Incomplete { reason }.event());
@@ -65,25 +65,27 @@ impl FaultPhase {
             self.backend.set_timing(measured.limits);
             self.plan = measured.plan.clone();
             self.measured.get_or_init(|| measured);
-            self.inject(&mut injector, &self.plan.faults[settled..]).await;
+            self.inject(&mut interpreter, &self.plan.faults[settled..]).await;
         }
-        self.repeat_what_is_lacking(&mut injector).await;
+        self.repeat_what_is_lacking(&mut interpreter).await;
     }
 
     /// Returns when all these faults are over.
-    async fn inject(&self, injector: &mut Injector, faults: &[PlannedFault]) {
-        injector.demand(self.demand());
-        injector.add(faults);
-        self.backend.run(injector, &self.recorder, &self.folder.join(TRACES), &self.updates).await;
+    async fn inject(&self, interpreter: &mut Interpreter, faults: &[Statement]) {
+        interpreter.demand(self.demand());
+        interpreter.add(faults);
+        self.backend
+            .run(interpreter, &self.recorder, &self.folder.join(TRACES), &self.updates)
+            .await;
     }
 
-    async fn repeat_what_is_lacking(&self, injector: &mut Injector) {
+    async fn repeat_what_is_lacking(&self, interpreter: &mut Interpreter) {
         let end_ms = self.elapsed_ms() + self.plan.extension_ms();
         for round in 1..=REPEATS_MAX {
             let now_ms = self.elapsed_ms();
-            let repeats = self.plan.repeats(&injector.outcomes, round, now_ms);
+            let repeats = self.plan.repeats(&interpreter.outcomes, round, now_ms);
             // After an outage beyond the bound, the run cannot pass whatever follows.
-            let is_decided = injector.is_stopped() || injector.has_exceeded_bound();
+            let is_decided = interpreter.is_stopped() || interpreter.has_exceeded_bound();
             if repeats.is_empty() || is_decided || now_ms >= end_ms {
                 return;
             }
@@ -97,7 +99,7 @@ impl FaultPhase {
             self.recorder.event(Fact::Note { text: text.clone() }.event());
             // The receiver may be gone.
             let _ = self.updates.send(FaultUpdate::Info(text));
-            self.inject(injector, &repeats).await;
+            self.inject(interpreter, &repeats).await;
         }
     }
 
@@ -115,20 +117,20 @@ impl FaultPhase {
         demand
     }
 
-    fn complete_plan(&self, injector: &Injector) -> Measured {
+    fn complete_plan(&self, interpreter: &Interpreter) -> Measured {
         let declared = Timing::for_target(&*self.target);
-        let timing = declared.measured(&injector.samples);
+        let timing = declared.measured(&interpreter.samples);
         let limits = timing.at_least(declared);
         let now_ms = self.elapsed_ms();
-        let mut plan = self.plan.clone().completed(&injector.executed, now_ms, timing);
+        let mut plan = self.plan.clone().completed(&interpreter.executed, now_ms, timing);
         // An outage that was kept until its bound had passed must be checked against that bound.
-        if plan.target.is_some() && !injector.has_exceeded_bound() {
+        if plan.target.is_some() && !interpreter.has_exceeded_bound() {
             plan = plan.with_bounds(Some(limits.liveness_bounds(self.target.liveness_limit())));
             plan.allow_for_stalls();
         }
         // More time would not help a cluster that was stuck.
-        let needed_ms = if injector.has_exceeded_bound() { 0 } else { now_ms };
-        let summary = describe(&injector.samples, timing, needed_ms, plan.time_ms);
+        let needed_ms = if interpreter.has_exceeded_bound() { 0 } else { now_ms };
+        let summary = describe(&interpreter.samples, timing, needed_ms, plan.time_ms);
         Measured { plan, limits, summary }
     }
 }

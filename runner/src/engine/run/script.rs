@@ -6,7 +6,7 @@ use std::sync::mpsc::Sender;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_target::ClientError;
 
-use crate::engine::nemesis::PlannedFault;
+use crate::engine::nemesis::Statement;
 use crate::engine::observe::ClusterView;
 use crate::engine::plan::Plan;
 use crate::engine::workload::Reply;
@@ -18,7 +18,7 @@ pub(crate) type Script = Arc<dyn Fn(&Plan, Sender<Command>) + Send + Sync>;
 #[expect(clippy::large_enum_variant, reason = "a script sends one command at a time")]
 pub(crate) enum Command {
     /// The reply comes when the fault is in effect or was skipped. Its id and times are filled in.
-    Inject(PlannedFault, Sender<FaultRecord>),
+    Inject(Statement, Sender<FaultRecord>),
     /// Heals the fault with this id, or all. The reply comes when they are over.
     Heal(Option<u32>, Sender<()>),
     Call(ScriptedCall, Sender<Result<Reply, ClientError>>),

@@ -18,7 +18,7 @@ use whitewater_target::ClientError;
 
 use super::script::{Command, Script};
 use super::setup::{Measured, RunContext};
-use crate::engine::nemesis::{FaultUpdate, Injector, PlannedFault};
+use crate::engine::nemesis::{FaultUpdate, Interpreter, Statement};
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
 use crate::engine::timing::Timing;
@@ -35,7 +35,7 @@ pub(super) struct ScriptDriver<'a> {
     commands: Option<Receiver<Command>>,
     origin_ns: u64,
     awaited: String,
-    injector: Injector,
+    interpreter: Interpreter,
     faults: u32,
     active: BTreeSet<u32>,
     injecting: Vec<(u32, Sender<FaultRecord>)>,
@@ -55,7 +55,7 @@ impl<'a> ScriptDriver<'a> {
             commands: Some(commands),
             origin_ns,
             awaited: String::new(),
-            injector: Injector::new(&[], plan.workload.clients, origin_ns),
+            interpreter: Interpreter::new(&[], plan.workload.clients, origin_ns),
             faults: 0,
             active: BTreeSet::new(),
             injecting: Vec::new(),
@@ -79,8 +79,8 @@ impl<'a> ScriptDriver<'a> {
             };
             self.give_up(format!("the scenario was still {awaited} at its time limit of {} s, which `ChaosTest::time` sets", self.plan.time_ms as f64 / 1e3));
         }
-        self.context.backend.step(&mut self.injector);
-        for update in self.injector.take_updates() {
+        self.context.backend.step(&mut self.interpreter);
+        for update in self.interpreter.take_updates() {
             update.record(&self.context.recorder);
             self.context.progress.fault(&update);
             if let FaultUpdate::Over(record) = &update {
@@ -103,19 +103,19 @@ impl<'a> ScriptDriver<'a> {
             let _ = reply.send(());
         }
         while self.open_calls.try_join_next().is_some() {}
-        self.commands.is_none() && self.injector.is_over() && self.open_calls.is_empty()
+        self.commands.is_none() && self.interpreter.is_over() && self.open_calls.is_empty()
     }
 
     /// Ends the script, and starts to heal its faults.
     pub(super) fn stop(&mut self) {
         self.commands = None;
-        self.injector.stop();
+        self.interpreter.stop();
     }
 
     /// Stores the plan of what the script did.
     pub(super) fn finish(mut self) {
         self.record_load("usual");
-        let faults = std::mem::take(&mut self.injector.executed);
+        let faults = std::mem::take(&mut self.interpreter.executed);
         let plan = self.plan.clone().after_script(faults, self.elapsed_ms().max(1));
         if let Err(error) = self.context.folder.write_json(PLAN, &plan) {
             self.give_up(format!("the plan of the scenario could not be saved: {error:#}"));
@@ -145,7 +145,7 @@ impl<'a> ScriptDriver<'a> {
                 self.faults += 1;
                 let (id, pick) =
                     (self.faults, self.plan.seed.wrapping_add(self.faults.into()) % 1_000_000);
-                self.injector.add(&[PlannedFault {
+                self.interpreter.add(&[Statement {
                     id,
                     pick,
                     at_ms: self.elapsed_ms(),
@@ -156,7 +156,7 @@ impl<'a> ScriptDriver<'a> {
                 self.injecting.push((id, reply));
             }
             Command::Heal(id, reply) => {
-                self.injector.end(|it| id.is_none_or(|id| id == it));
+                self.interpreter.end(|it| id.is_none_or(|id| id == it));
                 self.healing.push((id, reply));
             }
             Command::Call(call, reply) => {

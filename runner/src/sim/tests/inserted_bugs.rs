@@ -15,7 +15,7 @@ use whitewater_history::analysis::CheckState;
 use whitewater_history::event::{Event, EventType, Process};
 
 use super::batch;
-use crate::engine::nemesis::{FAMILIES, PlannedFault, Requirement};
+use crate::engine::nemesis::{FAMILIES, Requirement, Statement};
 use crate::engine::plan::Plan;
 use crate::sim::record::Recording;
 use crate::sim::rng::SimRng;
@@ -47,13 +47,13 @@ impl Run {
     fn new(slug: &'static str, seed: u64, nodes: u32) -> Option<Run> {
         let mut batch = batch(None, "register", 20_000);
         (batch.nodes, batch.is_calm) = (Some(nodes), true);
-        let fault = PlannedFault {
+        let fault = Statement {
             id: 1,
             fault: slug.into(),
             at_ms: 500,
             duration_ms: 5_000,
             pick: seed,
-            ..PlannedFault::default()
+            ..Statement::default()
         };
         let mut plan = Plan {
             faults: vec![fault],

@@ -188,7 +188,7 @@ impl<'a> World<'a> {
             // A server that exits by itself is always restarted.
             has_lost_majority: false,
             is_idle: self.is_idle(),
-            are_faults_over: self.nemesis.faults.injector.is_over(),
+            are_faults_over: self.nemesis.faults.interpreter.is_over(),
             unhealed: mem::take(&mut self.nemesis.unhealed),
             // A simulated run is too fast for checking it while it runs to be useful.
             certain: None,

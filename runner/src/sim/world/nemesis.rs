@@ -1,4 +1,4 @@
-//! The nemesis of a simulated run. The same [`Injector`] as in real runs decides which faults to
+//! The nemesis of a simulated run. The same [`Interpreter`] as in real runs decides which faults to
 //! inject and when they have taken effect. The simulated world is its fault backend.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use crate::engine::cluster::{DiskEffect, NoDiskEffect};
 use crate::engine::cluster::{DiskFault, ProcessState};
 use crate::engine::nemesis::{
     ActiveActs, AdminError, AdminResponse, BackendError, BurstDetector, DesiredState, DirectedLink,
-    FaultBackend, FaultUpdate, Healer, Injector, TriggerEvent, TriggerEventKind,
+    FaultBackend, FaultUpdate, Healer, Interpreter, TriggerEvent, TriggerEventKind,
 };
 use crate::engine::observe::{ClusterView, LeaderChange};
 use crate::engine::plan::Plan;
@@ -54,11 +54,11 @@ pub(super) struct Nemesis {
     is_active: bool,
 }
 
-/// The injector and its active faults. They are moved out of the world during a step, because the
+/// The interpreter and its active faults. They are moved out of the world during a step, because the
 /// step borrows the world mutably.
 #[derive(Default)]
 pub(super) struct Faults {
-    pub(super) injector: Injector,
+    pub(super) interpreter: Interpreter,
     active_acts: ActiveActs,
     healer: Option<Healer>,
 }
@@ -85,8 +85,9 @@ impl World<'_> {
     pub(super) fn start_faults(&mut self) {
         let plan = self.build.plan;
         let now_ns = self.now_ns;
-        self.nemesis.faults.injector = Injector::new(&plan.faults, plan.workload.clients, now_ns);
-        self.nemesis.faults.injector.demand(plan.liveness_demand());
+        self.nemesis.faults.interpreter =
+            Interpreter::new(&plan.faults, plan.workload.clients, now_ns);
+        self.nemesis.faults.interpreter.demand(plan.liveness_demand());
         self.nemesis.is_active = true;
         self.step_nemesis();
     }
@@ -94,7 +95,7 @@ impl World<'_> {
     /// Ends the fault phase: heals all faults and stops the background faults.
     pub(super) fn heal_everything(&mut self) {
         self.nemesis.is_active = false;
-        self.nemesis.faults.injector.stop();
+        self.nemesis.faults.interpreter.stop();
         self.network.stop_random_faults();
         for machine in &self.hosts {
             machine.volume.stop_random_faults();
@@ -109,7 +110,7 @@ impl World<'_> {
     /// Runs one step of the nemesis, and schedules the next one.
     pub(super) fn step_nemesis(&mut self) {
         let mut faults = mem::take(&mut self.nemesis.faults);
-        let mut again_ns = faults.injector.step(self, &mut faults.active_acts);
+        let mut again_ns = faults.interpreter.step(self, &mut faults.active_acts);
         if let Some(mut healer) = faults.healer.take() {
             let then_ns = healer.step(self, &mut faults.active_acts);
             again_ns = again_ns.into_iter().chain(then_ns).min();
@@ -118,7 +119,7 @@ impl World<'_> {
                 None => self.nemesis.unhealed = Some(healer.failures),
             }
         }
-        let notes = faults.injector.take_updates();
+        let notes = faults.interpreter.take_updates();
         self.nemesis.faults = faults;
         for note in notes {
             if let Some(event) = note.event() {
@@ -168,11 +169,11 @@ impl World<'_> {
         }
     }
 
-    /// Passes an event to the injector, because a planned fault may be waiting for it as its
+    /// Passes an event to the interpreter, because a planned fault may be waiting for it as its
     /// trigger.
     pub(super) fn on_trigger(&mut self, trigger_event: &TriggerEvent) {
         if self.nemesis.has_triggers
-            && self.nemesis.faults.injector.on_event(self.now_ns, trigger_event)
+            && self.nemesis.faults.interpreter.on_event(self.now_ns, trigger_event)
         {
             self.step_nemesis();
         }

@@ -5,7 +5,7 @@ use whitewater_target::CustomFaultNodes;
 
 use super::*;
 use crate::engine::nemesis::act::AdminOperation;
-use crate::engine::nemesis::trigger::PlannedFault;
+use crate::engine::nemesis::trigger::Statement;
 
 /// The slug of the fault that wipes a node although it could rejoin with its data.
 pub(crate) const REPLACE: &str = "membership-replace-follower";
@@ -247,7 +247,7 @@ pub(crate) fn replacement_omitted_reason(target: &dyn Target) -> Option<&'static
 }
 
 /// Turns each replacement of a stored plan into a removal that keeps the node's data.
-pub(crate) fn without_replacements(faults: &mut [PlannedFault]) {
+pub(crate) fn without_replacements(faults: &mut [Statement]) {
     faults.iter_mut().filter(|it| it.fault == REPLACE).for_each(|it| it.fault = REMOVE.to_owned());
 }
 

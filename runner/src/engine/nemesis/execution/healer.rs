@@ -6,7 +6,7 @@ use crate::engine::cluster::ProcessState;
 use crate::engine::nemesis::act::{Act, ActiveActs};
 use crate::engine::nemesis::backend::FaultBackend;
 
-/// Heals everything, even if the injector has died: undoes the active acts, starts nodes that are
+/// Heals everything, even if the interpreter has died: undoes the active acts, starts nodes that are
 /// down, and makes every node whose membership changed a voter again.
 #[derive(Debug)]
 pub(crate) struct Healer {

@@ -1,5 +1,5 @@
 //! The nemesis for real runs: the backend that uses signals, proxies and admin requests, and the
-//! loop that drives the injector.
+//! loop that drives the interpreter.
 
 mod sources;
 
@@ -20,7 +20,7 @@ use super::active_fault::FaultUpdate;
 use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
 use super::execution::Healer;
 use super::exploration::Exploration;
-use super::injector::Injector;
+use super::interpreter::Interpreter;
 use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
@@ -129,7 +129,7 @@ impl RealBackend {
     /// [`RealBackend::heal`] is called or the value is dropped.
     pub(crate) async fn run(
         &self,
-        injector: &mut Injector,
+        interpreter: &mut Interpreter,
         recorder: &Recorder,
         traces: &Path,
         updates: &mpsc::UnboundedSender<FaultUpdate>,
@@ -137,7 +137,7 @@ impl RealBackend {
         let mut sources: Option<TriggerSources<'_>> = None;
         let mut files: Option<mpsc::UnboundedReceiver<FileEvent>> = None;
         let mut file_event: Option<TriggerEvent> = None;
-        while !injector.is_over() {
+        while !interpreter.is_over() {
             // Handle a file event immediately, without polling the other sources first.
             let trigger_events = match file_event.take() {
                 Some(trigger_event) => vec![trigger_event],
@@ -147,12 +147,12 @@ impl RealBackend {
                 TriggerEvent::new(monotonic_ns(), node, TriggerEventKind::Halted(point))
             });
             for trigger_event in halted.into_iter().chain(trigger_events) {
-                injector.on_event(monotonic_ns(), &trigger_event);
+                interpreter.on_event(monotonic_ns(), &trigger_event);
             }
-            let step_ns = self.step(injector);
-            self.cluster.file_calls.wait_for(injector.awaited_step());
+            let step_ns = self.step(interpreter);
+            self.cluster.file_calls.wait_for(interpreter.awaited_step());
             let mut again_ns = IDLE_NS + monotonic_ns();
-            let awaited: Vec<TriggerKind> = injector.awaited().collect();
+            let awaited: Vec<TriggerKind> = interpreter.awaited().collect();
             if awaited.is_empty() {
                 (sources, files) = (None, None);
             } else {
@@ -164,27 +164,27 @@ impl RealBackend {
                 }
                 again_ns = monotonic_ns() + WATCH_NS;
             }
-            self.exploration().add(injector.take_exploration());
-            for note in injector.take_updates() {
+            self.exploration().add(interpreter.take_exploration());
+            for note in interpreter.take_updates() {
                 note.record(recorder);
                 // The receiver may be gone.
                 let _ = updates.send(note);
             }
-            if injector.is_over() {
+            if interpreter.is_over() {
                 return;
             }
             again_ns = step_ns.map_or(again_ns, |step_ns| step_ns.min(again_ns));
             tokio::select! {
                 () = sleep_until(again_ns) => {}
-                () = self.stop_requested.notified() => injector.stop(),
+                () = self.stop_requested.notified() => interpreter.stop(),
                 trigger_event = next_file_event(&mut files) => file_event = Some(trigger_event),
             }
         }
     }
 
-    /// Lets an injector do the work that is due. Returns the time of its next step.
-    pub(crate) fn step(&self, injector: &mut Injector) -> Option<u64> {
-        injector.step(&mut { self }, &mut self.active_acts())
+    /// Lets an interpreter do the work that is due. Returns the time of its next step.
+    pub(crate) fn step(&self, interpreter: &mut Interpreter) -> Option<u64> {
+        interpreter.step(&mut { self }, &mut self.active_acts())
     }
 
     /// Makes [`RealBackend::run`] heal and record its active faults, and return.

@@ -13,7 +13,7 @@ use whitewater_target::{
     Target, by_name,
 };
 
-use super::super::PlannedFault;
+use super::super::Statement;
 use super::sources::TraceTail;
 use super::*;
 use crate::engine::cluster::ProcessState;
@@ -114,22 +114,22 @@ impl Fixture {
 
     /// Injects these faults all at once, each for the given duration.
     fn inject(&self, field: &Arc<RealBackend>, faults: &[(&str, u64)]) -> JoinHandle<()> {
-        let planned = faults.iter().zip(1..).map(|((fault, duration_ms), id)| PlannedFault {
+        let planned = faults.iter().zip(1..).map(|((fault, duration_ms), id)| Statement {
             id,
             fault: (*fault).to_owned(),
             duration_ms: *duration_ms,
             pick: 1,
-            ..PlannedFault::default()
+            ..Statement::default()
         });
         self.execute(field, &planned.collect::<Vec<_>>())
     }
 
-    fn execute(&self, field: &Arc<RealBackend>, planned: &[PlannedFault]) -> JoinHandle<()> {
-        let mut injector = Injector::new(planned, 1, monotonic_ns());
+    fn execute(&self, field: &Arc<RealBackend>, planned: &[Statement]) -> JoinHandle<()> {
+        let mut interpreter = Interpreter::new(planned, 1, monotonic_ns());
         let (field, recorder) = (field.clone(), self.recorder.clone());
         let traces = self.folder.path().to_owned();
         let (updates, _) = mpsc::unbounded_channel();
-        tokio::spawn(async move { field.run(&mut injector, &recorder, &traces, &updates).await })
+        tokio::spawn(async move { field.run(&mut interpreter, &recorder, &traces, &updates).await })
     }
 
     fn rule(&self) -> Rule {

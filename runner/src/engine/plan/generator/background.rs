@@ -6,13 +6,13 @@ use whitewater_target::Rejoin;
 
 use super::Generator;
 use crate::engine::nemesis::effects::{CRASH, Impact};
-use crate::engine::nemesis::{PlannedFault, Trigger, TriggerKind, slugs};
+use crate::engine::nemesis::{Statement, Trigger, TriggerKind, slugs};
 
 /// How often a style with noise has each kind of it.
 const NOISE_PERCENT: u64 = 67;
 
 impl Generator<'_> {
-    pub(in crate::engine::plan) fn background(&mut self, span_ms: Range<u64>) -> Vec<PlannedFault> {
+    pub(in crate::engine::plan) fn background(&mut self, span_ms: Range<u64>) -> Vec<Statement> {
         let mut faults = self.at_new_steps(&span_ms);
         // The others spoil the exact states of the library's sequences, so they get only the last third.
         let span_ms = (span_ms.start + 2 * span_ms.end) / 3..span_ms.end;
@@ -22,12 +22,12 @@ impl Generator<'_> {
         if self.mix.style.has_noise && self.chance(NOISE_PERCENT) {
             faults.extend(self.at_events(&span_ms));
         }
-        faults.into_iter().map(|it| PlannedFault { stage: None, optional: true, ..it }).collect()
+        faults.into_iter().map(|it| Statement { stage: None, optional: true, ..it }).collect()
     }
 
     /// Crashes that stay armed for the rest of the run. Some steps, such as those of a log rotation,
     /// come once a minute, and no sequence can wait for them.
-    fn at_new_steps(&mut self, span_ms: &Range<u64>) -> Vec<PlannedFault> {
+    fn at_new_steps(&mut self, span_ms: &Range<u64>) -> Vec<Statement> {
         let slugs: Vec<_> = CRASH.into_iter().filter(|it| self.available.has(it)).collect();
         // A server has dozens of steps. Their restarts must not take more than a tenth of the time.
         let restart_ms = self.available.cluster.timing.boot_ms + 100;
@@ -45,11 +45,11 @@ impl Generator<'_> {
                 within_ms,
                 injects_on_timeout: false,
             });
-            Some(PlannedFault {
+            Some(Statement {
                 at_ms,
                 duration_ms,
                 trigger,
-                ..PlannedFault::staged(self.rng.choose(&slugs), &[], &mut self.rng)
+                ..Statement::staged(self.rng.choose(&slugs), &[], &mut self.rng)
             })
         };
         (0..count).filter_map(crash).collect()
@@ -57,21 +57,21 @@ impl Generator<'_> {
 
     /// Five nodes become four, which can be partitioned evenly and can split votes. The member returns to
     /// snapshots and configurations that it has never seen.
-    fn long_removal(&mut self, span_ms: &Range<u64>) -> Option<PlannedFault> {
+    fn long_removal(&mut self, span_ms: &Range<u64>) -> Option<Statement> {
         let cluster = self.available.cluster;
         let is_possible = cluster.nodes >= 5
             && cluster.admin.rejoin == Rejoin::WithData
             && self.available.has(slugs::REMOVE);
         let duration_ms = span_ms.end.checked_sub(span_ms.start).filter(|_| is_possible)?;
-        Some(PlannedFault {
+        Some(Statement {
             at_ms: span_ms.start,
             duration_ms,
-            ..PlannedFault::staged(slugs::REMOVE, &[], &mut self.rng)
+            ..Statement::staged(slugs::REMOVE, &[], &mut self.rng)
         })
     }
 
     /// Short faults on the node of an event, such as a vote, that a sequence happens to cause.
-    pub(in crate::engine::plan) fn at_events(&mut self, span_ms: &Range<u64>) -> Vec<PlannedFault> {
+    pub(in crate::engine::plan) fn at_events(&mut self, span_ms: &Range<u64>) -> Vec<Statement> {
         use TriggerKind::*;
         let (mut faults, mut at_ms) = (Vec::new(), span_ms.start);
         while let Some(mut fault) = self.statement(&[Impact::Crash, Impact::Absence], 0) {
@@ -91,7 +91,7 @@ impl Generator<'_> {
                 within_ms,
             );
             let fault =
-                PlannedFault { at_ms, stage: None, until_failover: None, optional: true, ..fault };
+                Statement { at_ms, stage: None, until_failover: None, optional: true, ..fault };
             if fault.end_ms() > span_ms.end {
                 break;
             }

@@ -7,9 +7,7 @@ use super::mix::{Ending, MINORITIES, Occasion};
 use super::soundness::{impact, leaves_majority};
 use super::{Chain, Generator};
 use crate::engine::nemesis::effects::{HALT, ISOLATE_EACH, Impact, STALL};
-use crate::engine::nemesis::{
-    PlannedFault, Role, Stage, Trigger, TriggerKind, UntilFailover, WAIT,
-};
+use crate::engine::nemesis::{Role, Stage, Statement, Trigger, TriggerKind, UntilFailover, WAIT};
 use crate::engine::program::library;
 use crate::engine::workload::Load;
 
@@ -23,7 +21,7 @@ const SOON_MS: u64 = 600;
 const FLOOD_WITHIN_MS: u64 = 12_000;
 
 /// The stage after the last statement.
-pub(super) fn next_stage(faults: &[PlannedFault]) -> u32 {
+pub(super) fn next_stage(faults: &[Statement]) -> u32 {
     faults.iter().map(|it| it.stage_number() + 1).max().unwrap_or(0)
 }
 
@@ -46,13 +44,13 @@ impl Generator<'_> {
         self.sound(draw, |_| true).unwrap_or_default()
     }
 
-    pub(super) fn add_occasion(&mut self, faults: &mut Vec<PlannedFault>) -> Option<()> {
+    pub(super) fn add_occasion(&mut self, faults: &mut Vec<Statement>) -> Option<()> {
         let occasion = self.mix.occasions.draw(&mut self.rng);
         self.add(occasion, faults)
     }
 
     /// Adds a cause, and faults at the events that follow from it.
-    fn add(&mut self, occasion: Occasion, faults: &mut Vec<PlannedFault>) -> Option<()> {
+    fn add(&mut self, occasion: Occasion, faults: &mut Vec<Statement>) -> Option<()> {
         let stage = next_stage(faults);
         let mut cause = self.cause(occasion, stage)?;
         let count = match occasion {
@@ -82,9 +80,9 @@ impl Generator<'_> {
     fn add_at_event(
         &mut self,
         occasion: Occasion,
-        cause: &PlannedFault,
+        cause: &Statement,
         must_recur: bool,
-        faults: &mut Vec<PlannedFault>,
+        faults: &mut Vec<Statement>,
     ) -> Option<()> {
         use TriggerKind::*;
         // A leader backs off from a follower that was down, for up to about an election.
@@ -136,7 +134,7 @@ impl Generator<'_> {
         Some(())
     }
 
-    fn cause(&mut self, occasion: Occasion, stage: u32) -> Option<PlannedFault> {
+    fn cause(&mut self, occasion: Occasion, stage: u32) -> Option<Statement> {
         let impacts = match occasion {
             Occasion::Any => ANY,
             Occasion::Election | Occasion::CatchUp => AWAY,
@@ -188,7 +186,7 @@ impl Generator<'_> {
     }
 
     /// A random effect with one of these impacts, on random nodes, for a random time.
-    pub(super) fn statement(&mut self, impacts: &[Impact], stage: u32) -> Option<PlannedFault> {
+    pub(super) fn statement(&mut self, impacts: &[Impact], stage: u32) -> Option<Statement> {
         let available = self.available;
         let effect = self
             .mix
@@ -200,7 +198,7 @@ impl Generator<'_> {
             }
             _ => self.mix.victims.draw(&mut self.rng),
         };
-        let mut fault = PlannedFault::staged(effect.slug, roles, &mut self.rng);
+        let mut fault = Statement::staged(effect.slug, roles, &mut self.rng);
         fault.stage_mut().number = stage;
         // A slow disk or link only matters for what else happens meanwhile.
         if matches!(effect.impact, Impact::Degradation | Impact::Window)
@@ -224,7 +222,7 @@ impl Generator<'_> {
     /// Makes a fault wait for one of the events, of which at least one must suit its effect.
     pub(super) fn add_trigger(
         &mut self,
-        fault: &mut PlannedFault,
+        fault: &mut Statement,
         events: &[TriggerKind],
         within_ms: u64,
     ) {
@@ -247,8 +245,8 @@ impl Generator<'_> {
     }
 
     /// Completes a list of statements.
-    pub(super) fn ended(&mut self, mut faults: Vec<PlannedFault>, ending: Ending) -> Chain {
-        faults.sort_by_key(PlannedFault::stage_number);
+    pub(super) fn ended(&mut self, mut faults: Vec<Statement>, ending: Ending) -> Chain {
+        faults.sort_by_key(Statement::stage_number);
         let end = next_stage(&faults);
         for fault in &mut faults {
             // A removed node returns last, when the cluster can add it again.
@@ -258,7 +256,7 @@ impl Generator<'_> {
         self.drop_futile_waits(&mut faults);
         if ending == Ending::NoRescue && self.available.has(ISOLATE_EACH) {
             let mut cut =
-                PlannedFault::staged(ISOLATE_EACH, self.rng.choose(&MINORITIES), &mut self.rng);
+                Statement::staged(ISOLATE_EACH, self.rng.choose(&MINORITIES), &mut self.rng);
             cut.until_failover = Some(self.until_write());
             cut.stage_mut().number = end;
             cut.stage_mut().load = Some(Load::Usual);
@@ -273,16 +271,16 @@ impl Generator<'_> {
     }
 
     /// Lets the open operations finish while the last faults are still active, and then heals those.
-    fn go_idle(&mut self, faults: &mut Vec<PlannedFault>, end: u32) {
+    fn go_idle(&mut self, faults: &mut Vec<Statement>, end: u32) {
         for fault in
             faults.iter_mut().filter(|it| it.kept_until().unwrap_or(it.stage_number() + 1) == end)
         {
             fault.stage_mut().until = Some(end + 1);
         }
-        let wait = |number, load| PlannedFault {
+        let wait = |number, load| Statement {
             fault: WAIT.into(),
             stage: Some(Stage { number, load, ..Stage::default() }),
-            ..PlannedFault::default()
+            ..Statement::default()
         };
         let within_ms =
             SOON_MS + self.available.cluster.timing.boot_ms + self.elections_ms(3.0, 3.0);
@@ -293,15 +291,15 @@ impl Generator<'_> {
             within_ms,
             injects_on_timeout: true,
         });
-        faults.push(PlannedFault {
+        faults.push(Statement {
             duration_ms: self.rng.between(200, 400),
             ..wait(end, Some(Load::Stopped))
         });
-        faults.push(PlannedFault { trigger, ..wait(end + 1, None) });
+        faults.push(Statement { trigger, ..wait(end + 1, None) });
     }
 
     /// Replaces each wait for a write that cannot come with a fixed time.
-    fn drop_futile_waits(&mut self, faults: &mut [PlannedFault]) {
+    fn drop_futile_waits(&mut self, faults: &mut [Statement]) {
         let mut load = Load::Usual;
         for at in 0..faults.len() {
             load = faults[at].load().unwrap_or(load);

@@ -16,7 +16,7 @@ use whitewater_checker::recording::fault::Scope;
 
 use super::pools::{CatalogueEntry, ClusterTraits};
 use crate::engine::nemesis::slugs::PLAIN_PARTITION;
-use crate::engine::nemesis::{PlannedFault, Role, UntilFailover, find};
+use crate::engine::nemesis::{Role, Statement, UntilFailover, find};
 use crate::engine::program::{Environment, Sequence, library};
 use crate::engine::rng::{SeededRng, Stream};
 pub(super) use mix::Source;
@@ -38,7 +38,7 @@ struct Available<'a> {
 }
 
 impl Available<'_> {
-    fn unusable_reason(self, fault: &PlannedFault) -> Option<String> {
+    fn unusable_reason(self, fault: &Statement) -> Option<String> {
         let family = find(&fault.fault).map(|it| it.0.name);
         let lacking = family.filter(|name| self.pools.iter().all(|pool| pool[0].0.name != *name));
         lacking
@@ -47,8 +47,7 @@ impl Available<'_> {
     }
 
     fn has(self, slug: &str) -> bool {
-        self.unusable_reason(&PlannedFault { fault: slug.into(), ..PlannedFault::default() })
-            .is_none()
+        self.unusable_reason(&Statement { fault: slug.into(), ..Statement::default() }).is_none()
     }
 
     fn allows(self, sequence: &Sequence) -> bool {
@@ -198,14 +197,12 @@ impl<'a> Generator<'a> {
         let nodes = self.available.cluster.nodes;
         (nodes >= NODES_MIN && nodes.is_multiple_of(2) && self.available.has(PLAIN_PARTITION)).then(
             || {
-                let split = PlannedFault::staged(
+                let split = Statement::staged(
                     PLAIN_PARTITION,
                     &[Role::Leader, Role::Minority],
                     &mut self.rng,
                 );
-                vec![
-                    vec![PlannedFault { duration_ms: self.elections_ms(2.5, 3.0), ..split }].into(),
-                ]
+                vec![vec![Statement { duration_ms: self.elections_ms(2.5, 3.0), ..split }].into()]
             },
         )
     }
@@ -217,9 +214,9 @@ impl<'a> Generator<'a> {
             entry.1.victims.keeps_quorum && !self.available.cluster.may_depose(*entry)
         });
         let slug = self.rng.choose(if mild.is_empty() { pool } else { &mild }).1.slug;
-        let fault = PlannedFault {
+        let fault = Statement {
             duration_ms: self.rng.between(300, 400),
-            ..PlannedFault::staged(slug, &[], &mut self.rng)
+            ..Statement::staged(slug, &[], &mut self.rng)
         };
         vec![vec![fault].into()]
     }
@@ -232,7 +229,7 @@ impl<'a> Generator<'a> {
         let entry = self
             .rng
             .choose(pools.iter().find(|pool| Some(pool[0].0.name) == family).unwrap_or(any));
-        let mut fault = PlannedFault::staged(entry.1.slug, &[], &mut self.rng);
+        let mut fault = Statement::staged(entry.1.slug, &[], &mut self.rng);
         fault.duration_ms = match (self.rng.below(3), cluster.may_depose(entry)) {
             (0, _) if entry.0.scope == Scope::ProcessDown => self.rng.between(100, 200),
             (0, true) => self.elections_ms(0.3, 0.9),

@@ -6,7 +6,7 @@ use super::mix::Ending;
 use super::soundness::impact;
 use super::{Chain, Generator};
 use crate::engine::nemesis::effects::{self, Impact};
-use crate::engine::nemesis::{PlannedFault, TriggerKind};
+use crate::engine::nemesis::{Statement, TriggerKind};
 
 #[derive(Clone, Copy, Debug)]
 enum Edit {
@@ -36,7 +36,7 @@ impl Generator<'_> {
     }
 
     /// Returns `None` if the edit that was drawn does not apply.
-    fn edit(&mut self, faults: &mut Vec<PlannedFault>, ending: &mut Ending) -> Option<()> {
+    fn edit(&mut self, faults: &mut Vec<Statement>, ending: &mut Ending) -> Option<()> {
         use Edit::*;
         let at = self.rng.index(faults.len());
         let stage = faults[at].stage_number();

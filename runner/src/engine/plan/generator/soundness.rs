@@ -4,7 +4,7 @@ use whitewater_checker::recording::fault::Scope;
 use whitewater_target::Rejoin;
 
 use crate::engine::nemesis::effects::{self, Impact};
-use crate::engine::nemesis::{PlannedFault, Requirement, Role, find};
+use crate::engine::nemesis::{Requirement, Role, Statement, find};
 use crate::engine::plan::pools::ClusterTraits;
 use crate::engine::program::Sequence;
 use crate::engine::workload::Load;
@@ -13,7 +13,7 @@ use crate::engine::workload::Load;
 const STATEMENTS_MAX: usize = 12;
 
 /// A fault that selects its own nodes is assumed to have the worst impact of its family.
-pub(super) fn impact(fault: &PlannedFault) -> Impact {
+pub(super) fn impact(fault: &Statement) -> Impact {
     match (effects::of_slug(&fault.fault), find(&fault.fault)) {
         (Some(effect), _) => effect.impact,
         (None, Some((family, _))) if family.needs == Requirement::Requests => Impact::Request,
@@ -22,29 +22,29 @@ pub(super) fn impact(fault: &PlannedFault) -> Impact {
     }
 }
 
-fn has_scope(fault: &PlannedFault, scope: Scope) -> bool {
+fn has_scope(fault: &Statement, scope: Scope) -> bool {
     find(&fault.fault).is_some_and(|(family, _)| family.scope == scope)
 }
 
 /// The stage in which a fault is undone.
-fn last_stage(fault: &PlannedFault) -> u32 {
+fn last_stage(fault: &Statement) -> u32 {
     fault.kept_until().unwrap_or(fault.stage_number())
 }
 
 /// Whether a majority is likely to work during a stage.
-pub(super) fn leaves_majority(faults: &[PlannedFault], stage: u32, nodes: u32) -> bool {
-    let is_active = |it: &&PlannedFault| {
+pub(super) fn leaves_majority(faults: &[Statement], stage: u32, nodes: u32) -> bool {
+    let is_active = |it: &&Statement| {
         it.stage_number() == stage || (it.stage_number()..last_stage(it)).contains(&stage)
     };
     let harmful = faults.iter().filter(is_active).filter(|it| impact(it) != Impact::Degradation);
-    let roles: Vec<Role> = harmful.flat_map(PlannedFault::roles).copied().collect();
+    let roles: Vec<Role> = harmful.flat_map(Statement::roles).copied().collect();
     2 * Role::count(&roles, nodes) < nodes as usize
 }
 
 /// Whether another fault may be active while a member is added. A node that joins with an empty
 /// disk may give up if its peers are unreachable.
 pub(super) fn endangers_rejoin(sequence: &Sequence, cluster: ClusterTraits) -> bool {
-    let is_not_last = |change: &PlannedFault| {
+    let is_not_last = |change: &Statement| {
         sequence.faults.iter().filter(|it| last_stage(it) >= last_stage(change)).count() > 1
     };
     cluster.admin.rejoin != Rejoin::WithData
@@ -62,13 +62,13 @@ pub(super) fn needs_odd_size(sequence: &Sequence) -> bool {
 }
 
 /// Whether a fault waits for a durability step of nodes that an earlier fault keeps down or paused.
-fn awaits_absent_nodes(faults: &[PlannedFault], at: usize, nodes: u32) -> bool {
+fn awaits_absent_nodes(faults: &[Statement], at: usize, nodes: u32) -> bool {
     let roles_of = |at: usize| {
-        let mut earlier = faults[..=at].iter().rev().map(PlannedFault::roles);
+        let mut earlier = faults[..=at].iter().rev().map(Statement::roles);
         earlier.find(|it| *it != [Role::Previous]).unwrap_or_default()
     };
     let (stage, own) = (faults[at].stage_number(), roles_of(at));
-    let is_away = |other: &PlannedFault| {
+    let is_away = |other: &Statement| {
         (has_scope(other, Scope::ProcessDown) || has_scope(other, Scope::ProcessPaused))
             && last_stage(other) > stage
     };
@@ -88,11 +88,11 @@ pub(super) fn is_sound(sequence: &Sequence, cluster: ClusterTraits) -> bool {
         faults
             .iter()
             .filter(|it| it.stage_number() <= stage)
-            .filter_map(PlannedFault::load)
+            .filter_map(Statement::load)
             .next_back()
             .is_none_or(Load::has_writes)
     };
-    let is_possible = |fault: &PlannedFault| match impact(fault) {
+    let is_possible = |fault: &Statement| match impact(fault) {
         Impact::Exclusive => faults.len() == 1,
         // Only a write shows that a leader works again after a request.
         Impact::Request => {
@@ -112,7 +112,7 @@ pub(super) fn is_sound(sequence: &Sequence, cluster: ClusterTraits) -> bool {
 }
 
 /// Whether a fault could prevent a request, or its undoing, while it is kept until that is complete.
-fn blocks_request(fault: &PlannedFault, request: &PlannedFault) -> bool {
+fn blocks_request(fault: &Statement, request: &Statement) -> bool {
     let Some(until) = fault
         .kept_until()
         .filter(|_| !matches!(impact(fault), Impact::Degradation | Impact::Request))

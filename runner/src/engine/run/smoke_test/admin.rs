@@ -9,7 +9,7 @@ use super::SmokeTest;
 use super::waiting::Wait;
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis::{
-    AdminSupport, FaultUpdate, Injector, PlannedFault, families_by_default, find, slugs,
+    AdminSupport, FaultUpdate, Interpreter, Statement, families_by_default, find, slugs,
 };
 
 const FAULT_MS: u64 = 200;
@@ -63,17 +63,17 @@ impl SmokeTest<'_> {
         if !is_used || !self.facts.passed() {
             return;
         }
-        let fault = PlannedFault {
+        let fault = Statement {
             id: 1,
             fault: slug.into(),
             name,
             duration_ms: FAULT_MS,
-            ..PlannedFault::default()
+            ..Statement::default()
         };
         let (updates, mut inbox) = mpsc::unbounded_channel();
-        let mut injector = Injector::new(&[fault], 1, monotonic_ns());
+        let mut interpreter = Interpreter::new(&[fault], 1, monotonic_ns());
         let traces = context.folder.join(TRACES);
-        let injected = context.backend.run(&mut injector, &context.recorder, &traces, &updates);
+        let injected = context.backend.run(&mut interpreter, &context.recorder, &traces, &updates);
         Wait::new(context, what.to_owned(), 2 * self.patience()).during(injected).await;
         while let Ok(update) = inbox.try_recv() {
             let FaultUpdate::Over(fault) = update else { continue };

@@ -2,48 +2,48 @@
 
 use whitewater_checker::internal::MILLISECOND;
 
-use super::trigger::PlannedFault;
-use super::trigger_event::TriggerEvent;
+use crate::engine::nemesis::trigger::Statement;
+use crate::engine::nemesis::trigger_event::TriggerEvent;
 
 #[derive(Debug)]
-pub(super) struct PendingFault {
-    pub(super) planned: PlannedFault,
+pub(crate) struct Waiting {
+    pub(crate) planned: Statement,
     /// The earliest time of the injection.
-    pub(super) due_ns: u64,
+    pub(crate) due_ns: u64,
     /// When the wait for the trigger began.
-    pub(super) armed_ns: Option<u64>,
+    pub(crate) armed_ns: Option<u64>,
     /// When the trigger fired, and the event that fired it.
-    pub(super) fired: Option<(u64, TriggerEvent)>,
-    pub(super) leaderless_since_ns: Option<u64>,
+    pub(crate) fired: Option<(u64, TriggerEvent)>,
+    pub(crate) leaderless_since_ns: Option<u64>,
 }
 
-impl PendingFault {
+impl Waiting {
     /// A fault whose `at_ms` is relative to `origin_ns`.
-    pub(super) fn timed(planned: PlannedFault, origin_ns: u64) -> Self {
+    pub(crate) fn timed(planned: Statement, origin_ns: u64) -> Self {
         let due_ns = origin_ns + planned.at_ms * MILLISECOND;
         Self { planned, due_ns, armed_ns: None, fired: None, leaderless_since_ns: None }
     }
 
     /// A fault whose stage begins now.
-    pub(super) fn in_stage(planned: PlannedFault, now_ns: u64) -> Self {
+    pub(crate) fn in_stage(planned: Statement, now_ns: u64) -> Self {
         let due_ns = now_ns + planned.stage.as_ref().map_or(0, |it| it.after_ms) * MILLISECOND;
         Self { due_ns, ..Self::timed(planned, 0) }
     }
 
     /// Whether the fault is to be injected or armed at the very start of its stage.
-    pub(super) fn opens_stage(&self) -> bool {
+    pub(crate) fn opens_stage(&self) -> bool {
         let is_waiting = self.armed_ns.is_some() || self.leaderless_since_ns.is_some();
         self.planned.stage.as_ref().is_some_and(|stage| stage.after_ms == 0) && !is_waiting
     }
 
     /// Whether the fault is currently waiting for its trigger.
-    pub(super) fn is_armed(&self) -> bool {
+    pub(crate) fn is_armed(&self) -> bool {
         self.armed_ns.is_some() && self.fired.is_none()
     }
 
     /// For a triggered fault that is being injected, describes the delay since the trigger, or says
     /// that it did not fire.
-    pub(super) fn trigger_description(&self, now_ns: u64) -> Option<String> {
+    pub(crate) fn trigger_description(&self, now_ns: u64) -> Option<String> {
         let trigger = self.planned.trigger?;
         Some(match &self.fired {
             None => format!("injected without its trigger: {}", trigger.timeout_message()),

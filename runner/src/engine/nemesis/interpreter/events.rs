@@ -2,14 +2,14 @@
 
 use whitewater_checker::internal::MILLISECOND;
 
-use super::Injector;
+use super::Interpreter;
 use crate::engine::cluster::durability::{StepChoice, StepWait};
 use crate::engine::nemesis::catalogue::effects;
-use crate::engine::nemesis::pending_fault::PendingFault;
-use crate::engine::nemesis::trigger::{PlannedFault, TriggerKind};
+use crate::engine::nemesis::interpreter::waiting::Waiting;
+use crate::engine::nemesis::trigger::{Statement, TriggerKind};
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
 
-impl Injector {
+impl Interpreter {
     /// The triggers that are currently armed.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = TriggerKind> {
         let armed = self.waiting.iter().filter(|it| it.is_armed());
@@ -46,7 +46,7 @@ impl Injector {
     }
 
     /// Whether a background fault has to let its event pass, because it could rescue or harm a correct cluster.
-    fn must_give_way(&self, planned: &PlannedFault) -> bool {
+    fn must_give_way(&self, planned: &Statement) -> bool {
         planned.is_background()
             && (self.outage.is_waiting()
                 || self.lags_since_ns.is_some()
@@ -58,7 +58,7 @@ impl Injector {
     /// due.
     pub(crate) fn on_event(&mut self, now_ns: u64, trigger_event: &TriggerEvent) -> bool {
         let over_ns = self.over_ns;
-        let is_met = |it: &PendingFault| {
+        let is_met = |it: &Waiting| {
             let trigger =
                 it.planned.trigger.filter(|_| it.is_armed() && !self.must_give_way(&it.planned));
             // Clients succeed all the time. Only the first success after a fault that ended during

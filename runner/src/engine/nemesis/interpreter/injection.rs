@@ -4,21 +4,21 @@ use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 
-use super::Injector;
+use super::Interpreter;
 use crate::engine::cluster::ProcessState;
 use crate::engine::nemesis::active_fault::{ActiveFault, FaultUpdate};
 use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::catalogue::{ResolvedFault, Roster, SkipReason, find};
-use crate::engine::nemesis::pending_fault::PendingFault;
+use crate::engine::nemesis::interpreter::waiting::Waiting;
 use crate::engine::nemesis::roles::Role;
 use crate::engine::nemesis::situation::Moment;
-use crate::engine::nemesis::trigger::PlannedFault;
+use crate::engine::nemesis::trigger::Statement;
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::node::node_name;
 use crate::engine::rng::SeededRng;
 
-impl Injector {
-    pub(super) fn inject(&mut self, waiting: &PendingFault, backend: &dyn FaultBackend) {
+impl Interpreter {
+    pub(super) fn inject(&mut self, waiting: &Waiting, backend: &dyn FaultBackend) {
         let planned = &waiting.planned;
         let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
         let mut roster = self.roster(trigger_event, backend);
@@ -82,7 +82,7 @@ impl Injector {
     /// Chooses the nodes and the acts of a fault.
     fn resolve(
         &self,
-        waiting: &PendingFault,
+        waiting: &Waiting,
         roster: &Roster,
         backend: &dyn FaultBackend,
     ) -> Result<ResolvedFault, SkipReason> {
@@ -108,7 +108,7 @@ impl Injector {
     }
 
     /// The nodes that a fault names, by number or by role. `None` if it selects them itself.
-    pub(super) fn named_nodes(&self, planned: &PlannedFault) -> Option<Vec<u32>> {
+    pub(super) fn named_nodes(&self, planned: &Statement) -> Option<Vec<u32>> {
         if !planned.nodes.is_empty() {
             return Some(planned.nodes.clone());
         }
@@ -173,7 +173,7 @@ impl Injector {
         }
     }
 
-    fn record(&self, waiting: &PendingFault) -> FaultRecord {
+    fn record(&self, waiting: &Waiting) -> FaultRecord {
         let (family, fault) = find(&waiting.planned.fault).unzip();
         let label = match waiting.planned.roles() {
             _ if waiting.planned.nodes.len() == 1 => "a node",
@@ -194,7 +194,7 @@ impl Injector {
         }
     }
 
-    pub(super) fn skip(&mut self, waiting: &PendingFault, reason: &SkipReason) {
+    pub(super) fn skip(&mut self, waiting: &Waiting, reason: &SkipReason) {
         if waiting.planned.is_wait() {
             if let (SkipReason::NoTrigger(missed), false) = (reason, waiting.planned.optional) {
                 self.notes.push(FaultUpdate::Incomplete(format!(

@@ -5,10 +5,10 @@
 
 use whitewater_checker::internal::MILLISECOND;
 
-use super::Injector;
+use super::Interpreter;
 use crate::engine::nemesis::FaultUpdate;
 use crate::engine::nemesis::backend::FaultBackend;
-use crate::engine::nemesis::pending_fault::PendingFault;
+use crate::engine::nemesis::interpreter::waiting::Waiting;
 use crate::engine::nemesis::recovery::{Progress, progress_since};
 use crate::engine::nemesis::trigger::TriggerKind;
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
@@ -17,7 +17,7 @@ use crate::engine::workload::Load;
 /// An ordinary catch-up is over before this, and needs no message.
 const ANNOUNCE_AFTER_NS: u64 = 3_000 * MILLISECOND;
 
-impl Injector {
+impl Interpreter {
     /// Explains a long wait once, because a run without operations or faults looks stuck.
     pub(super) fn announce_lag(&mut self, now_ns: u64) {
         let since_ns = self.idle_since_ns.or(self.lags_since_ns);
@@ -34,7 +34,7 @@ impl Injector {
     /// Fires `caught-up`, or returns true if the schedule must stand still.
     pub(super) fn waits_for_laggard(&mut self, backend: &dyn FaultBackend) -> bool {
         let (since_ns, now_ns) = (self.lags_since_ns.take(), backend.now_ns());
-        let is_due = |it: &PendingFault| it.fired.is_some();
+        let is_due = |it: &Waiting| it.fired.is_some();
         if !self.awaited().any(|it| it == TriggerKind::CaughtUp)
             || !self.live.is_empty()
             || self.waiting.iter().any(is_due)
@@ -96,18 +96,19 @@ mod tests {
     fn loads(lags_until_ms: u64, idles_for_laggards: bool) -> (Vec<(u64, Load)>, bool, u32) {
         let mut fault = planned(1, "pause-random", (0, 10));
         fault.stage_mut().roles = vec![Role::Chosen];
-        let (mut backend, mut injector) = (FakeBackend::default(), Injector::new(&[fault], 4, 0));
+        let (mut backend, mut interpreter) =
+            (FakeBackend::default(), Interpreter::new(&[fault], 4, 0));
         backend.writes_from_ms.insert(1, 0);
         backend.lags_until_ms = lags_until_ms;
-        injector.demand(LivenessDemand {
+        interpreter.demand(LivenessDemand {
             bound_ms: Some(5_000),
             idles_for_laggards,
             ..Default::default()
         });
         let (mut acts, mut loads, mut messages) = (ActiveActs::default(), Vec::new(), 0);
-        while !injector.is_over() {
-            injector.step(&mut backend, &mut acts);
-            for update in injector.take_updates() {
+        while !interpreter.is_over() {
+            interpreter.step(&mut backend, &mut acts);
+            for update in interpreter.take_updates() {
                 match update {
                     FaultUpdate::Load(load) => loads.push((backend.now_ns / MILLISECOND, load)),
                     FaultUpdate::Info(text) if text.contains("not caught up") => messages += 1,
@@ -116,7 +117,7 @@ mod tests {
             }
             backend.now_ns += MILLISECOND;
         }
-        (loads, injector.injected > 0, messages)
+        (loads, interpreter.injected > 0, messages)
     }
 
     #[test]

@@ -4,6 +4,7 @@
 mod events;
 mod injection;
 mod laggards;
+pub(super) mod waiting;
 
 use std::mem;
 
@@ -14,12 +15,12 @@ use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
 use super::catalogue::{SkipReason, Targeting, find};
 use super::exploration::Exploration;
+use super::interpreter::waiting::Waiting;
 use super::outage_wait::{LivenessDemand, OutageWait, Situation};
-use super::pending_fault::PendingFault;
 use super::recovery::{Readiness, RecoveryWait};
 use super::roles::Roles;
 use super::sequencer::Sequencer;
-use super::trigger::PlannedFault;
+use super::trigger::Statement;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::rng::SeededRng;
 use crate::engine::timing::Samples;
@@ -34,10 +35,10 @@ const OVERTIME_SHARE: u64 = 30;
 const ROLES_PURPOSE: u64 = 1;
 
 #[derive(Debug, Default)]
-pub(crate) struct Injector {
+pub(crate) struct Interpreter {
     origin_ns: u64,
     clients: u32,
-    waiting: Vec<PendingFault>,
+    waiting: Vec<Waiting>,
     live: Vec<ActiveFault>,
     sequencer: Sequencer,
     /// The load that the clients were last asked for.
@@ -69,26 +70,26 @@ pub(crate) struct Injector {
     /// The typical election time according to the samples.
     election_ms: Option<u64>,
     /// The finished faults, with the start times and durations that they really had.
-    pub(crate) executed: Vec<PlannedFault>,
+    pub(crate) executed: Vec<Statement>,
     /// The finished and skipped faults whose updates have been taken.
     pub(crate) outcomes: Vec<StoredFault>,
 }
 
-impl Injector {
-    /// Creates an injector for faults whose times are relative to `origin_ns`.
-    pub(crate) fn new(faults: &[PlannedFault], clients: u32, origin_ns: u64) -> Self {
-        let mut injector = Self { origin_ns, clients, ..Self::default() };
-        injector.add(faults);
-        injector
+impl Interpreter {
+    /// Creates an interpreter for faults whose times are relative to `origin_ns`.
+    pub(crate) fn new(faults: &[Statement], clients: u32, origin_ns: u64) -> Self {
+        let mut interpreter = Self { origin_ns, clients, ..Self::default() };
+        interpreter.add(faults);
+        interpreter
     }
 
     /// Adds faults that follow the finished ones. Does nothing after [`Self::stop`].
-    pub(crate) fn add(&mut self, faults: &[PlannedFault]) {
+    pub(crate) fn add(&mut self, faults: &[Statement]) {
         if self.is_stopped {
             return;
         }
         let timed = faults.iter().filter(|it| it.stage.is_none()).cloned();
-        self.waiting.extend(timed.map(|it| PendingFault::timed(it, self.origin_ns)));
+        self.waiting.extend(timed.map(|it| Waiting::timed(it, self.origin_ns)));
         self.sequencer.add(faults);
         self.over_by_plan_ms = None;
         self.optional_end_ms = faults.iter().filter(|it| it.optional).map(|it| it.end_ms()).max();
@@ -175,15 +176,15 @@ impl Injector {
     }
 
     /// Skips the matching faults that have not been injected.
-    fn skip_pending(&mut self, is_it: fn(&PlannedFault) -> bool, reason: &SkipReason) {
+    fn skip_pending(&mut self, is_it: fn(&Statement) -> bool, reason: &SkipReason) {
         let waiting = self.waiting.extract_if(.., |it| is_it(&it.planned)).map(|it| it.planned);
         let cancelled = waiting.chain(self.sequencer.cancel(is_it)).collect();
         self.note_skipped(cancelled, reason);
     }
 
-    fn note_skipped(&mut self, cancelled: Vec<PlannedFault>, reason: &SkipReason) {
+    fn note_skipped(&mut self, cancelled: Vec<Statement>, reason: &SkipReason) {
         for planned in cancelled {
-            let waiting = PendingFault::timed(planned, self.origin_ns);
+            let waiting = Waiting::timed(planned, self.origin_ns);
             self.skip(&waiting, reason);
         }
     }
@@ -339,7 +340,7 @@ impl Injector {
             }
             self.sequencer.note_end(&over, backend.now_ns());
             let started_ns = over.record.started_at_ns.unwrap_or(self.origin_ns);
-            self.executed.push(PlannedFault {
+            self.executed.push(Statement {
                 at_ms: (started_ns - self.origin_ns) / MILLISECOND,
                 duration_ms: over.until_ns.saturating_sub(started_ns) / MILLISECOND,
                 ..over.planned
@@ -382,7 +383,7 @@ impl Injector {
     }
 
     /// Decides when a planned fault can be injected.
-    fn when(&self, it: &PendingFault, backend: &dyn FaultBackend) -> When {
+    fn when(&self, it: &Waiting, backend: &dyn FaultBackend) -> When {
         let now_ns = backend.now_ns();
         let planned = &it.planned;
         let mut at_ns = it.due_ns;
@@ -433,12 +434,11 @@ impl Injector {
     }
 
     /// Whether a fault that was planned to end before this one starts is still pending or active.
-    fn is_blocked(&self, planned: &PlannedFault) -> bool {
+    fn is_blocked(&self, planned: &Statement) -> bool {
         let begins_ms = planned.at_ms;
         let others = self.waiting.iter().map(|it| &it.planned);
-        let mut waiting = others
-            .filter(|it| !it.is_background() || it.trigger.is_none())
-            .map(PlannedFault::end_ms);
+        let mut waiting =
+            others.filter(|it| !it.is_background() || it.trigger.is_none()).map(Statement::end_ms);
         let mut live = self.live.iter().map(|live| live.plan_end_ms);
         waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
     }
