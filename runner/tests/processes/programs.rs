@@ -90,6 +90,22 @@ fn a_program_that_did_not_happen_as_written_does_not_pass() {
 }
 
 #[test]
+fn the_verdict_and_the_report_name_the_line_that_had_no_effect() {
+    let Some(bench) = deterministic::bench() else { return };
+    let program = "parallel {\npause chosen for 300ms\nsequence {\nstart kill leader for 100ms\npause leader for 50ms # <b>\n}\n}";
+    run(&bench, program, "--deterministic").expect(3);
+    let printed = bench.call("show latest").stdout;
+    assert!(
+        Vec::from_iter(printed.split_whitespace()).join(" ").contains("line 5 of the program"),
+        "{printed}"
+    );
+    let report = bench.read("report.html");
+    let row = |source| report.split("<tr").find(|it| it.contains(source)).expect(source);
+    assert!(row("pause chosen for").contains(">happened<"));
+    assert!(row("for 50ms # &lt;b&gt;").contains(">had no effect<"));
+}
+
+#[test]
 fn a_search_learns_from_stored_runs_and_its_command_names_what_it_has_learned() {
     let bench = Bench::new();
     let read = |name| -> serde_json::Value {

@@ -3,9 +3,9 @@
 use whitewater_checker::internal::StoredFault;
 use whitewater_target::choices::Chosen;
 
-use crate::engine::nemesis::Statement;
+use crate::engine::nemesis::Block;
 use crate::engine::plan::Plan;
-use crate::engine::program::{Sequence, Timeline};
+use crate::engine::program::Timeline;
 use crate::engine::rng::SeededRng;
 use crate::engine::timing::Timing;
 
@@ -15,7 +15,7 @@ pub(super) struct Focus {
     pub(super) nodes: u32,
     pub(super) choices: Chosen,
     /// Sequences, and the faults outside them as sequences of one statement.
-    sequences: Vec<Sequence>,
+    sequences: Vec<Block>,
     /// The sum of its lines, each divided by the number of runs that had reached it.
     pub(super) worth: f64,
 }
@@ -28,15 +28,10 @@ impl Focus {
             let id = begun.max_by_key(|it| it.started_at_ns)?.planned_id();
             plan.faults.iter().find(|it| it.id == id)
         };
-        let mut sequences: Vec<Sequence> = Vec::new();
+        let (blocks, mut sequences) = (plan.blocks(), Vec::new());
         for fault in reached.iter().filter_map(|it| last_before(it.0)) {
-            let number = |it: &Statement| it.stage.as_ref().map(|stage| stage.sequence);
-            let own = plan.faults.iter().filter(|it| {
-                it.id == fault.id || number(it).is_some() && number(it) == number(fault)
-            });
-            let mut faults: Vec<_> = own.cloned().collect();
-            faults.sort_by_key(Statement::stage_number);
-            let sequence = Sequence::from(faults);
+            let own = blocks.iter().find(|it| it.has(fault.id)).cloned();
+            let sequence = own.unwrap_or_else(|| Block::single(fault.clone()));
             if !sequences.contains(&sequence) {
                 sequences.push(sequence);
             }
@@ -52,19 +47,11 @@ impl Focus {
 
     /// Puts one of its sequences before each of the plan's own, with new random choices, as far as the time allows.
     pub(super) fn weave_into(&self, mut plan: Plan) -> Plan {
-        let (staged, timed): (Vec<_>, Vec<_>) =
-            plan.faults.iter().cloned().partition(|it| it.stage.is_some());
+        let (own, timed) =
+            (plan.blocks(), plan.faults.iter().filter(|it| !it.in_program).cloned().collect());
         let mut timeline =
-            Timeline::starting_at(staged.first().map_or(plan.time_ms / 2, |it| it.at_ms));
-        let mut own: Vec<Sequence> = Vec::new();
-        for fault in staged {
-            let number = fault.stage.as_ref().map_or(0, |it| it.sequence) as usize;
-            own.resize_with(own.len().max(number + 1), Sequence::default);
-            own[number].faults.push(fault);
-        }
-        own.retain(|it| !it.faults.is_empty());
-        own.iter_mut().for_each(|it| it.faults.sort_by_key(Statement::stage_number));
-        let (rng, mut chains) = (&mut SeededRng::new(plan.seed, 0), Sequence::chains(&own));
+            Timeline::starting_at(own.first().map_or(plan.time_ms / 2, |it| it.faults[0].at_ms));
+        let (rng, mut chains) = (&mut SeededRng::new(plan.seed, 0), Block::chains(&own));
         while timeline.at_ms < plan.time_ms {
             let mut focus = self.sequences[rng.index(self.sequences.len())].clone();
             for fault in &mut focus.faults {
@@ -77,8 +64,8 @@ impl Focus {
                 .flatten()
                 .for_each(|it| timeline.push(it.clone(), Timing::default()));
         }
-        let before = std::mem::replace(&mut plan.faults, timeline.merged(timed));
-        plan.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+        let before = (plan.faults, plan.program);
+        (plan.faults, plan.program) = timeline.merged(timed);
         let families = plan
             .faults
             .iter()
@@ -89,7 +76,7 @@ impl Focus {
             }
         }
         if plan.validate().is_err() {
-            plan.faults = before;
+            (plan.faults, plan.program) = before;
         }
         plan
     }

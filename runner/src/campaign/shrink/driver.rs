@@ -300,7 +300,7 @@ async fn first_finished(running: &mut [Running<'_>]) -> (usize, anyhow::Result<O
 /// The plan as it is executed and stored, with its faults numbered from 1.
 pub(super) fn numbered(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
-    plan.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+    plan.number_faults();
     plan
 }
 

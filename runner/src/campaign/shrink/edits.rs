@@ -8,7 +8,7 @@ use whitewater_checker::recording::target::BUNDLED;
 use whitewater_history::analysis::Witness;
 use whitewater_target::choices::{SNAPSHOT_ENTRIES, VALUE_BYTES, number};
 
-use crate::engine::nemesis::{Statement, WAIT, effects, find, slugs};
+use crate::engine::nemesis::{Block, Statement, Step, WAIT, effects, find, slugs};
 use crate::engine::plan::Plan;
 use crate::engine::workload::Load;
 use crate::engine::workload::catalogue::specs;
@@ -97,20 +97,20 @@ impl Edit {
         let (mut new, (lead_ms, tail_ms)) = (plan.clone(), margins_ms(plan));
         match self {
             Edit::Remove { ids, closes_gaps } => {
-                new.faults = without(&plan.faults, |it| ids.contains(&it.id));
+                new.faults = without(&plan.faults, &plan.program, |it| ids.contains(&it.id));
                 if *closes_gaps {
-                    pack(&mut new.faults, lead_ms);
+                    pack(&mut new.faults, &plan.program, lead_ms);
                 }
                 new.time_ms = end_ms(&new.faults).unwrap_or(plan.time_ms - tail_ms) + tail_ms;
             }
-            Edit::Mute(id) => mute(&mut new.faults, *id)?,
+            Edit::Mute(id) => mute(&mut new.faults, &plan.program, *id)?,
             Edit::Simplify(id, clause) => {
                 clause.simplify(new.faults.iter_mut().find(|it| it.id == *id)?)
             }
             Edit::Shorten { is_halved } => {
                 let shorter =
                     |ms: u64, least| if *is_halved { ms / 2 } else { 0 }.max(least).min(ms);
-                pack(&mut new.faults, shorter(lead_ms, LEAD_MS));
+                pack(&mut new.faults, &plan.program, shorter(lead_ms, LEAD_MS));
                 new.time_ms = end_ms(&new.faults).unwrap_or(0) + shorter(tail_ms, TAIL_MS);
             }
             Edit::Nodes(nodes) => {
@@ -140,18 +140,16 @@ impl Edit {
 
 impl Clause {
     fn simplify(self, fault: &mut Statement) {
-        match (self, &mut fault.stage) {
-            (Clause::Load, Some(stage)) => stage.load = None,
-            (Clause::Burst, _) => fault.burst = false,
-            (Clause::Trigger, _) => (fault.trigger, fault.step) = (None, None),
-            (Clause::UntilWrite, _) => fault.until_failover = None,
-            (Clause::Pauses, Some(stage)) => (stage.after_ms, stage.wait_ms) = (0, 0),
-            (Clause::Power, _) if fault.fault == effects::POWER_LOSS => {
+        match self {
+            Clause::Load => fault.load = None,
+            Clause::Burst => fault.burst = false,
+            Clause::Trigger => (fault.trigger, fault.step) = (None, None),
+            Clause::UntilWrite => fault.until_failover = None,
+            Clause::Pauses => (fault.after_ms, fault.then_ms, fault.rest_ms) = (0, 0, 0),
+            Clause::Power if fault.fault == effects::POWER_LOSS => {
                 fault.fault = slugs::PLAIN_KILL.into()
             }
-            (Clause::Duration, _) if fault.duration_ms >= 2 * DURATION_MIN_MS => {
-                fault.duration_ms /= 2
-            }
+            Clause::Duration if fault.duration_ms >= 2 * DURATION_MIN_MS => fault.duration_ms /= 2,
             _ => {}
         }
     }
@@ -160,8 +158,10 @@ impl Clause {
 /// Removes all sequences, their halves, their quarters and so on, as in delta debugging (Zeller and Hildebrandt,
 /// 2002), and then single statements.
 fn removals(plan: &Plan) -> Vec<(Edit, f64)> {
-    let units: Vec<Vec<u32>> =
-        units(&plan.faults).iter().map(|it| it.iter().map(|it| it.id).collect()).collect();
+    let units: Vec<Vec<u32>> = units(&plan.faults, &plan.program)
+        .iter()
+        .map(|it| it.iter().map(|it| it.id).collect())
+        .collect();
     let sizes =
         std::iter::successors(Some(units.len().max(1)), |it| (*it > 1).then(|| it.div_ceil(2)));
     let mut sets: BTreeSet<Vec<u32>> =
@@ -184,16 +184,22 @@ fn fewer(count: u32) -> impl Iterator<Item = u32> {
     BTreeSet::from([1, count / 4, count / 2]).into_iter().filter(move |it| (1..count).contains(it))
 }
 
-pub(super) fn sequence_of(fault: &Statement) -> Option<u32> {
-    fault.stage.as_ref().map(|stage| stage.sequence)
+/// For each statement of a program: the number of its outermost block, and its place in that.
+pub(super) fn positions(program: &[Step]) -> BTreeMap<u32, (usize, usize)> {
+    let blocks = program.iter().enumerate();
+    blocks
+        .flat_map(|(block, step)| step.ids().zip(0..).map(move |(id, at)| (id, (block, at))))
+        .collect()
 }
 
 /// The sequences and the faults outside them, in the order in which they begin.
-pub(super) fn units(faults: &[Statement]) -> Vec<Vec<&Statement>> {
+pub(super) fn units<'a>(faults: &'a [Statement], program: &[Step]) -> Vec<Vec<&'a Statement>> {
+    let positions = positions(program);
     let (mut units, mut places) = (Vec::<Vec<_>>::new(), BTreeMap::new());
     for fault in faults {
-        let at =
-            sequence_of(fault).map_or(units.len(), |it| *places.entry(it).or_insert(units.len()));
+        let at = positions
+            .get(&fault.id)
+            .map_or(units.len(), |it| *places.entry(it.0).or_insert(units.len()));
         units.resize_with(units.len().max(at + 1), Vec::new);
         units[at].push(fault);
     }
@@ -203,23 +209,22 @@ pub(super) fn units(faults: &[Statement]) -> Vec<Vec<&Statement>> {
 /// Removes faults. The other statements of their sequences keep their load and their node.
 pub(super) fn without(
     faults: &[Statement],
+    program: &[Step],
     is_removed: impl Fn(&Statement) -> bool,
 ) -> Vec<Statement> {
-    let mut kept = Vec::new();
-    for mut unit in units(faults) {
+    let (mut kept, positions) = (Vec::new(), positions(program));
+    for mut unit in units(faults, program) {
         if !unit.iter().any(|it| is_removed(it)) {
             kept.extend(unit.into_iter().cloned());
             continue;
         }
-        unit.sort_by_key(|it| it.stage_number());
+        let place = |it: &Statement| positions.get(&it.id);
+        unit.sort_by_key(|it| place(it));
         let (mut previous, mut is_same_node) = (Load::Usual, unit[0].hits_same_node);
         for mut fault in unit.iter().filter(|it| !is_removed(it)).map(|it| (*it).clone()) {
-            let earlier = unit.iter().filter(|it| it.stage_number() <= fault.stage_number());
-            let load = earlier.filter_map(|it| it.load()).next_back().unwrap_or_default();
-            fault.stage_mut().load =
-                (std::mem::replace(&mut previous, load) != load).then_some(load);
-            // The rest may not reach the state that the name stands for.
-            fault.stage_mut().name = None;
+            let earlier = unit.iter().filter(|it| place(it) <= place(&fault));
+            let load = earlier.filter_map(|it| it.load).next_back().unwrap_or_default();
+            fault.load = (std::mem::replace(&mut previous, load) != load).then_some(load);
             fault.hits_same_node |= std::mem::take(&mut is_same_node);
             kept.push(fault);
         }
@@ -229,15 +234,15 @@ pub(super) fn without(
 }
 
 /// Returns `None` if no other fault depends on the length of this one.
-fn mute(faults: &mut [Statement], id: u32) -> Option<()> {
+fn mute(faults: &mut [Statement], program: &[Step], id: u32) -> Option<()> {
     let at = faults.iter().position(|it| it.id == id && !it.is_wait())?;
     let own = faults[at].clone();
-    let is_active = |it: &Statement| {
-        sequence_of(it) == sequence_of(&own)
-            && it.id != id
-            && (it.stage_number()..it.kept_until().unwrap_or(0)).contains(&own.stage_number())
-    };
-    faults.iter().any(is_active).then_some(())?;
+    let block = program.iter().find(|it| it.ids().any(|it| it == id))?;
+    let has_passed =
+        |step: Step| block.walk().take_while(|it| **it != Step::Do(id)).any(|it| *it == step);
+    faults.iter().find(|it| {
+        it.is_started && has_passed(Step::Do(it.id)) && !has_passed(Step::Stop(it.id))
+    })?;
     faults[at] = Statement {
         fault: WAIT.into(),
         trigger: own.trigger.filter(|it| !it.on.is_step()),
@@ -245,9 +250,9 @@ fn mute(faults: &mut [Statement], id: u32) -> Option<()> {
         name: None,
         burst: false,
         at_once: false,
+        is_started: false,
         ..own
     };
-    faults[at].stage_mut().until = None;
     Some(())
 }
 
@@ -262,11 +267,15 @@ fn margins_ms(plan: &Plan) -> (u64, u64) {
 }
 
 /// Moves the first fault to `lead_ms`, and shortens long gaps. Faults that overlap keep their distance.
-pub(super) fn pack(faults: &mut [Statement], lead_ms: u64) {
+pub(super) fn pack(faults: &mut [Statement], program: &[Step], lead_ms: u64) {
+    // An `at` would stay behind.
+    if Block::all(faults, program).iter().any(|it| it.step.has_time()) {
+        return;
+    }
     let mut shifts = BTreeMap::new();
     // The shift of the current group of faults, and its end before the shift.
     let mut group: Option<(i64, u64)> = None;
-    for unit in units(faults) {
+    for unit in units(faults, program) {
         let start_ms = unit[0].at_ms;
         let (shift_ms, free_ms) = group.unwrap_or((lead_ms as i64 - start_ms as i64, start_ms));
         let shift_ms = shift_ms - start_ms.saturating_sub(free_ms + GAP_MS) as i64;
@@ -282,6 +291,14 @@ pub(super) fn fitted(mut plan: Plan) -> Plan {
     let families = plan.faults.iter().filter_map(|fault| Some(find(&fault.fault)?.0.name));
     let families = BTreeSet::from_iter(families).into_iter().map(str::to_owned).collect();
     plan.covered.sequences.clear();
+    let ids = BTreeSet::from_iter(plan.faults.iter().map(|it| it.id));
+    // The rest of a sequence may not reach the state that its name stands for.
+    for step in plan.program.iter_mut().filter(|it| it.ids().any(|id| !ids.contains(&id))) {
+        if let Step::Sequence { name, .. } = step {
+            *name = None;
+        }
+    }
+    plan.prune_program();
     plan = Plan { families, extras: Vec::new(), objectives: Vec::new(), ..plan }
         .with_attainable_requirements();
     for minimum in plan.requirements.operations_ok_min.values_mut() {

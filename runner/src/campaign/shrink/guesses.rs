@@ -9,8 +9,8 @@ use whitewater_checker::internal::{CrashPoint, MILLISECOND, StoredFault, is_cove
 use whitewater_checker::run::ranking::{full_signature, ranked};
 use whitewater_checker::store::run_folder::RunRecord;
 
-use super::edits::{LEAD_MS, TAIL_MS, end_ms, fitted, pack, sequence_of, units, without};
-use crate::engine::nemesis::{Statement, Trigger, TriggerKind};
+use super::edits::{LEAD_MS, TAIL_MS, end_ms, fitted, pack, positions, units, without};
+use crate::engine::nemesis::{Block, Statement, Step, Trigger, TriggerKind};
 use crate::engine::plan::Plan;
 use crate::engine::workload::Load;
 
@@ -102,43 +102,55 @@ impl Clues {
 }
 
 pub(super) fn guesses(plan: &Plan, clues: &Clues) -> Vec<Guess> {
-    let executed = as_executed(&plan.faults, clues);
+    let program = &plan.program;
+    let executed = as_executed(&plan.faults, program, clues);
     let mut all = Vec::new();
-    let mut add = |mut faults: Vec<Statement>, worth: f64| {
+    let mut add = |mut faults: Vec<Statement>, program: &[Step], worth: f64| {
         for (lead_ms, tail_ms, worth) in
             [(LEAD_MS, TAIL_MS, worth), (LONG_MARGIN_MS, LONG_MARGIN_MS / 2, worth / 2.0)]
         {
-            pack(&mut faults, lead_ms);
+            pack(&mut faults, program, lead_ms);
             let time_ms = end_ms(&faults).unwrap_or(3 * lead_ms) + tail_ms;
             all.push(Guess {
-                plan: Plan { faults: faults.clone(), time_ms, ..plan.clone() },
+                plan: Plan {
+                    faults: faults.clone(),
+                    program: program.to_vec(),
+                    time_ms,
+                    ..plan.clone()
+                },
                 worth,
             });
         }
     };
-    add(Vec::new(), if executed.is_empty() { 1.0 } else { 0.2 });
-    let chains = chains(&executed);
+    add(Vec::new(), &[], if executed.is_empty() { 1.0 } else { 0.2 });
+    let chains = chains(&executed, program);
     for (age, ids) in chains.iter().rev().take(ALONE_MAX).enumerate() {
-        let own = without(&executed, |it| !ids.contains(&it.id));
+        let own = without(&executed, program, |it| !ids.contains(&it.id));
         let fit = if own.iter().any(|it| clues.has_hit_node(it)) { 1.0 } else { 0.5 };
         let worth = fit / (age + 1) as f64;
         let span_ms = own[0].at_ms.saturating_sub(REACH_MS)..=end_ms(&own).unwrap_or(0) + REACH_MS;
-        let is_near = |it: &Statement| it.stage.is_none() && span_ms.contains(&it.at_ms);
-        add(own, worth);
-        add(without(&executed, |it| !ids.contains(&it.id) && !is_near(it)), 0.7 * worth);
+        let is_near = |it: &Statement| !it.in_program && span_ms.contains(&it.at_ms);
+        add(own, program, worth);
+        add(
+            without(&executed, program, |it| !ids.contains(&it.id) && !is_near(it)),
+            program,
+            0.7 * worth,
+        );
     }
     let mut suspects: Vec<_> =
         executed.iter().filter(|it| clues.has_hit_node(it) && !it.is_wait()).collect();
     suspects.sort_by_key(|it| clues.of(it).map(|it| it.span_ms.start));
     for (age, fault) in suspects.into_iter().rev().take(ALONE_MAX).enumerate() {
-        add(alone(&executed, fault, clues), 0.6 / (age + 1).pow(2) as f64);
+        let Block { faults, step } =
+            Block::single(alone(&executed, program, fault, clues).remove(0));
+        add(faults, &[step], 0.6 / (age + 1).pow(2) as f64);
     }
     for count in
         std::iter::successors(Some(2), |it| Some(2 * it)).take_while(|it| it / 2 < chains.len())
     {
         let first = chains[chains.len().saturating_sub(count)][0];
         let from_ms = executed.iter().find(|it| it.id == first).map_or(0, |it| it.at_ms);
-        add(without(&executed, |it| it.at_ms < from_ms), 0.7);
+        add(without(&executed, program, |it| it.at_ms < from_ms), program, 0.7);
     }
     all.push(Guess { plan: prefix(plan, clues), worth: 1.0 });
     let fit = |it: Guess| {
@@ -149,6 +161,8 @@ pub(super) fn guesses(plan: &Plan, clues: &Clues) -> Vec<Guess> {
 
 /// The plan up to the violation, and otherwise unchanged. It is the closest to the failed run.
 fn prefix(plan: &Plan, clues: &Clues) -> Plan {
+    let (program, positions) = (&plan.program, positions(&plan.program));
+    let sequence_of = |it: &Statement| positions.get(&it.id).map(|it| it.0);
     let begun = || plan.faults.iter().filter(|it| clues.of(it).is_some());
     let (sequence, at_ms) =
         (begun().filter_map(sequence_of).max(), begun().map(|it| it.at_ms).max());
@@ -158,32 +172,32 @@ fn prefix(plan: &Plan, clues: &Clues) -> Plan {
     };
     let time_ms =
         clues.violation_ms.map_or(plan.time_ms, |it| plan.time_ms.min(it + OUTAGE_DELAY_MS));
-    Plan { faults: without(&plan.faults, is_later), time_ms, ..plan.clone() }
+    Plan { faults: without(&plan.faults, program, is_later), time_ms, ..plan.clone() }
 }
 
 /// The faults that were injected, with the times and the durability steps that they had. Sequences run later
 /// than planned, and the step that a fault chooses depends on all the faults before it.
-fn as_executed(faults: &[Statement], clues: &Clues) -> Vec<Statement> {
+fn as_executed(faults: &[Statement], program: &[Step], clues: &Clues) -> Vec<Statement> {
     let mut all = Vec::new();
-    for unit in units(faults) {
+    for unit in units(faults, program) {
         let Some(mut at_ms) = unit.iter().find_map(|it| Some(clues.of(it)?.span_ms.start)) else {
             continue;
         };
         let unit: Vec<_> = unit.into_iter().cloned().collect();
         // Waits are not recorded.
-        let mut kept = without(&unit, |it| !it.is_wait() && clues.of(it).is_none());
+        let mut kept = without(&unit, program, |it| !it.is_wait() && clues.of(it).is_none());
         let is_cut_short = kept.last().map(|it| it.id) != unit.last().map(|it| it.id);
         for fault in &mut kept {
             at_ms = clues.of(fault).map_or(at_ms, |it| it.span_ms.start.max(at_ms));
             fault.at_ms = at_ms;
             name_step(fault, clues.of(fault).and_then(|it| it.step.as_ref()));
-            if let Some(trigger) = fault.trigger.as_mut().filter(|_| fault.stage.is_none()) {
+            if let Some(trigger) = fault.trigger.as_mut().filter(|_| !fault.in_program) {
                 fault.at_ms = at_ms.saturating_sub(EARLY_MS);
                 trigger.within_ms = trigger.within_ms.min(STEP_WAIT_MS);
             }
         }
         // The statement that would have ended the last fault is gone.
-        if let Some(last) = kept.last_mut().filter(|it| is_cut_short && it.kept_until().is_some()) {
+        if let Some(last) = kept.last_mut().filter(|it| is_cut_short && it.is_started) {
             last.duration_ms = last.duration_ms.max(clues.of(last).map_or(0, lasted_ms));
         }
         all.extend(kept);
@@ -217,23 +231,28 @@ fn name_step(fault: &mut Statement, point: Option<&CrashPoint>) {
 
 /// The ids of each sequence together with those that continue on its last node. In a plan without sequences, each
 /// fault stands for one.
-fn chains(faults: &[Statement]) -> Vec<Vec<u32>> {
-    let mut units = units(faults);
+fn chains(faults: &[Statement], program: &[Step]) -> Vec<Vec<u32>> {
+    let mut units = units(faults, program);
     units.retain(|it| {
-        it[0].stage.is_some()
+        it[0].in_program
             || it[0].trigger.is_none() && !it[0].optional
-            || faults.iter().all(|it| it.stage.is_none())
+            || faults.iter().all(|it| !it.in_program)
     });
-    let chains = units.chunk_by(|_, next| next[0].stage.is_some() && next[0].hits_same_node);
+    let chains = units.chunk_by(|_, next| next[0].in_program && next[0].hits_same_node);
     chains.map(|it| it.iter().flatten().map(|it| it.id).collect()).collect()
 }
 
 /// One fault as a sequence of its own.
-fn alone(executed: &[Statement], fault: &Statement, clues: &Clues) -> Vec<Statement> {
-    let mut faults = without(executed, |it| it.id != fault.id);
+fn alone(
+    executed: &[Statement],
+    program: &[Step],
+    fault: &Statement,
+    clues: &Clues,
+) -> Vec<Statement> {
+    let mut faults = without(executed, program, |it| it.id != fault.id);
     for it in &mut faults {
         // Other faults gave it its length and its event.
-        if it.stage_mut().until.take().is_some() {
+        if std::mem::take(&mut it.is_started) {
             it.duration_ms = it.duration_ms.max(clues.of(fault).map_or(0, lasted_ms));
         }
         let is_file_event = |on| {
@@ -243,7 +262,7 @@ fn alone(executed: &[Statement], fault: &Statement, clues: &Clues) -> Vec<Statem
         if let Some(trigger) = &mut it.trigger {
             trigger.injects_on_timeout = true;
             // Rare steps belong to snapshots and new log segments.
-            it.stage_mut().load = Some(Load::Heavy);
+            it.load = Some(Load::Heavy);
         }
         it.hits_same_node = false;
     }

@@ -241,7 +241,7 @@ fn program_file(plan: &Plan) -> String {
     );
     format!(
         "# Settings: {flags}\n# Only the plan repeats the run exactly. Check that this program fails before you rely on it.\n{}",
-        program::print(&plan.faults)
+        program::print(&plan.faults, &plan.program)
     )
 }
 

@@ -3,7 +3,7 @@
 use whitewater_checker::internal::{CrashPoint, DurabilityStep, Side};
 use whitewater_checker::recording::target::BUNDLED;
 
-use super::edits::{Edit, sequence_of};
+use super::edits::{Edit, positions};
 use super::guesses::{Guess, Injected};
 use super::search::{Attempt, Decided};
 use super::*;
@@ -203,21 +203,23 @@ fn guesses_name_the_step_at_which_a_node_was_crashed() {
     let all = guesses(&plan, &clues);
     let alone = &all.iter().find(|it| ids(&it.plan) == [armed.id]).unwrap().plan.faults[0];
     assert_eq!(
-        (alone.trigger.unwrap().on, &alone.step, alone.load()),
+        (alone.trigger.unwrap().on, &alone.step, alone.load),
         (TriggerKind::Step, &Some(point), Some(Load::Heavy))
     );
 }
 
 #[test]
 fn the_rest_of_a_sequence_keeps_the_load_of_a_removed_statement() {
-    let sets_load = |it: &&Statement| it.load() == Some(Load::Heavy) && it.stage_number() == 0;
     let plan = generated(1);
+    let positions = positions(&plan.program);
+    let sequence_of = |it: &Statement| positions.get(&it.id).map(|it| it.0);
+    let sets_load = |it: &&Statement| it.load == Some(Load::Heavy) && positions[&it.id].1 == 0;
     let first = plan.faults.iter().find(sets_load).unwrap();
     let rest = Edit::Remove { ids: vec![first.id], closes_gaps: true }.apply(&plan).unwrap();
     let load_of = |plan: &Plan, id| {
         let own =
             plan.faults.iter().filter(|it| sequence_of(it) == sequence_of(first) && it.id <= id);
-        own.filter_map(Statement::load).next_back()
+        own.filter_map(|it| it.load).next_back()
     };
     let others: Vec<_> =
         rest.faults.iter().filter(|it| sequence_of(it) == sequence_of(first)).collect();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use whitewater_checker::internal::timeline::{ClusterFact, Footprint};
-use whitewater_checker::internal::{CrashPoint, MILLISECOND, StoredFault};
+use whitewater_checker::internal::{CrashPoint, MILLISECOND, StatementRecord, StoredFault};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
@@ -16,7 +16,7 @@ use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
 use super::footprint::footprint;
-use super::trigger::{Statement, UntilFailover};
+use super::{Statement, UntilFailover};
 use crate::engine::cluster::{DiskFault, ProcessState};
 use crate::engine::record::Recorder;
 use crate::engine::timing::Samples;
@@ -28,8 +28,8 @@ const EFFECT_POLL_NS: u64 = 5 * MILLISECOND;
 /// apart, so it normally has one much sooner.
 const EFFECT_DEADLINE_NS: u64 = 800 * MILLISECOND;
 const SYNC_PATIENCE_NS: u64 = 500 * MILLISECOND;
-/// A stage waits for a restarted node for this long, plus twice its usual start-up time. Some servers
-/// only answer once they reach their peers, which a later stage may have to allow first.
+/// The next line waits for a restarted node for this long, plus twice its usual start-up time. Some servers
+/// only answer once they reach their peers, which a later line may have to allow first.
 const RESTART_PATIENCE_MS: u64 = 1_000;
 /// The clients of a burst wait for this many elections after the fault's planned end.
 const BURST_ELECTIONS: u64 = 5;
@@ -65,8 +65,8 @@ pub(super) struct ActiveFault {
     pub(super) plan_end_ms: u64,
     /// Kill immediately, instead of at the node's next disk write.
     pub(super) at_once: bool,
-    /// The stage of its sequence that must begin before the fault ends.
-    pub(super) kept_until: Option<u32>,
+    /// Set until a started fault is stopped.
+    pub(super) is_kept: bool,
     /// Set while the schedule waits for the end of an outage.
     pub(super) is_prolonged: bool,
     pub(super) footprint: Arc<Footprint>,
@@ -114,9 +114,14 @@ impl ActiveFault {
             has_timed_out: false,
             step: None,
             situations: BTreeSet::new(),
-            plan_end_ms: planned.end_ms(),
+            // A script's fault has no planned end.
+            plan_end_ms: if planned.is_started && !planned.in_program {
+                u64::MAX
+            } else {
+                planned.end_ms()
+            },
             at_once: planned.at_once,
-            kept_until: planned.kept_until(),
+            is_kept: planned.is_started,
             is_prolonged: false,
             installed_ns: 0,
             is_noted: planned.is_wait(),
@@ -141,6 +146,20 @@ impl ActiveFault {
             Act::Custom(..) => true,
             _ => act.member().is_some() && !self.planned.is_background(),
         };
+        // Two statements must not both get the credit for one kill.
+        let is_same_kill = |act: &Act| match act {
+            Act::Kill(node) | Act::CutPower(node, ..) => {
+                self.record.scope() == Scope::ProcessDown && self.nodes.contains(node)
+            }
+            _ => false,
+        };
+        if planned.is_written()
+            && self.is_installing()
+            && !acts.is_empty()
+            && acts.iter().all(is_same_kill)
+        {
+            return true;
+        }
         self.acts.iter().any(|own| {
             planned.is_background() && is_delicate(own)
                 || acts.iter().any(|act| act.conflicts_with(own))
@@ -156,14 +175,12 @@ impl ActiveFault {
         self.state == State::Active && self.record.effective_at_ns.is_some_and(|it| it <= time_ns)
     }
 
-    /// Whether the next stage of the sequence still has to wait for this fault.
-    pub(super) fn delays_next_stage(&self, backend: &dyn FaultBackend) -> bool {
+    /// Whether the next line still has to wait for this fault.
+    pub(super) fn delays_next_line(&self, backend: &dyn FaultBackend) -> bool {
         let now_ns = backend.now_ns();
         match self.state {
             State::Installing => true,
-            State::Active => {
-                self.kept_until.is_none() || self.awaited.is_some() || now_ns < self.until_ns
-            }
+            State::Active => !self.is_kept || self.awaited.is_some() || now_ns < self.until_ns,
             State::Healing => {
                 let patience_ms = RESTART_PATIENCE_MS + 2 * backend.timing().boot_ms;
                 self.record.scope() == Scope::Members
@@ -173,18 +190,18 @@ impl ActiveFault {
         }
     }
 
-    /// Whether a write that the plan requires has not come in time.
-    pub(super) fn has_missed_required_write(&self) -> bool {
-        let is_required =
-            self.planned.until_failover.is_some_and(|it| it.is_required) && !self.planned.optional;
-        is_required && self.has_waited && self.failover_ns.is_none()
+    /// Whether the write of an `until` without `anyway` has not come in time.
+    pub(super) fn has_missed_write(&self) -> bool {
+        self.planned.until_failover.is_some_and(|it| it.is_required)
+            && self.has_waited
+            && self.failover_ns.is_none()
     }
 
     /// Ends the fault as soon as it has been injected.
     pub(super) fn end_soon(&mut self) {
         if matches!(self.state, State::Installing | State::Active) {
             self.has_timed_out |= self.awaited.is_some();
-            (self.until_ns, self.awaited, self.kept_until) = (0, None, None);
+            (self.until_ns, self.awaited, self.is_kept) = (0, None, false);
         }
     }
 
@@ -276,8 +293,8 @@ impl ActiveFault {
         }
         self.note_effects();
         let at_ns = context.backend.now_ns();
-        if self.planned.stage.is_some() && self.until_ns > 0 {
-            // The next stage relies on this one having lasted, however long the injection took.
+        if self.planned.in_program && self.until_ns > 0 {
+            // The next line relies on this one having lasted, however long the injection took.
             self.until_ns = at_ns + self.planned.duration_ms * MILLISECOND;
         }
         if self.planned.burst {
@@ -328,7 +345,7 @@ impl ActiveFault {
             self.is_noted = true;
             notes.push(FaultUpdate::Injected(self.record.clone()));
         }
-        let is_kept = (self.kept_until.is_some() || self.is_prolonged) && now_ns >= self.until_ns;
+        let is_kept = (self.is_kept || self.is_prolonged) && now_ns >= self.until_ns;
         if self.is_awaiting_failover(context.backend) || is_kept {
             return Some(now_ns + EFFECT_POLL_NS);
         }
@@ -461,8 +478,8 @@ impl ActiveFault {
         if self.planned.is_wait() {
             return;
         }
-        // In a sequence, the wait only paces the stages, and no majority may be left.
-        let is_test = self.has_waited && self.planned.stage.is_none() && !self.counts_writes();
+        // In a sequence, the wait only paces the lines, and no majority may be left.
+        let is_test = self.has_waited && !self.planned.in_program && !self.counts_writes();
         let failed_over = is_test.then_some(self.failover_ns.is_some());
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,
@@ -513,7 +530,9 @@ pub(crate) enum FaultUpdate {
     Outage(Option<OutageWatch>),
     /// A progress message that explains why the schedule departs from the plan.
     Info(String),
-    /// A wait has missed its event, so the run is not the test that was asked for.
+    /// A statement of a user's program is over.
+    Statement(StatementRecord),
+    /// A statement has not happened, so the run is not the test that was asked for.
     Incomplete(String),
 }
 
@@ -529,6 +548,7 @@ impl FaultUpdate {
             FaultUpdate::Over(fault) => recorder.fault(fault),
             FaultUpdate::Burst(_)
             | FaultUpdate::Fact(_)
+            | FaultUpdate::Statement(_)
             | FaultUpdate::Load(_)
             | FaultUpdate::Outage(_)
             | FaultUpdate::Incomplete(_)
@@ -543,6 +563,14 @@ impl FaultUpdate {
             }
             FaultUpdate::Incomplete(reason) => {
                 return Some(Fact::Incomplete { reason: reason.clone() }.event());
+            }
+            FaultUpdate::Statement(record) => {
+                return Some(Event::new(
+                    Process::Nemesis,
+                    EventType::Info,
+                    StatementRecord::EVENT,
+                    json!(record),
+                ));
             }
             FaultUpdate::Fact(fact) => return Some(fact.event()),
             FaultUpdate::Begins(record) => ("start", record),

@@ -21,11 +21,12 @@ mod outage_wait;
 mod real;
 mod recovery;
 mod roles;
-mod sequencer;
 mod situation;
+mod statement;
 mod supervisor;
 #[cfg(test)]
 mod tests;
+mod tree;
 mod trigger;
 mod trigger_event;
 
@@ -45,7 +46,7 @@ pub(crate) use interpreter::Interpreter;
 pub(crate) use outage_wait::LivenessDemand;
 pub(crate) use real::RealBackend;
 pub(crate) use roles::Role;
-pub(crate) use trigger::{
-    PICK_END, Stage, Statement, Trigger, TriggerError, TriggerKind, UntilFailover, WAIT,
-};
+pub(crate) use statement::{PICK_END, Statement, UntilFailover, WAIT};
+pub(crate) use tree::{Block, Step, renumber};
+pub(crate) use trigger::{Trigger, TriggerError, TriggerKind};
 pub(crate) use trigger_event::{BurstDetector, TriggerEvent, TriggerEventKind};

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use super::Statement;
 use super::active_fault::ActiveFault;
 use super::catalogue::effects::{self, Impact};
 use super::catalogue::find;
-use super::trigger::Statement;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::observe::ClusterView;
 

@@ -252,6 +252,14 @@ pub(super) fn planned(id: u32, fault: &str, (at_ms, duration_ms): (u64, u64)) ->
     Statement { id, fault, at_ms, duration_ms, pick: 7, ..Statement::default() }
 }
 
+/// An interpreter whose first sequence may begin at once.
+pub(super) fn interpreting(program: &str) -> Interpreter {
+    let (faults, steps) = crate::engine::program::tests::read(program).unwrap();
+    let mut interpreter = Interpreter::new(&[], 4, 0);
+    interpreter.add(&faults, &steps);
+    interpreter
+}
+
 pub(super) fn waits_for(on: TriggerKind, within_ms: u64) -> Trigger {
     Trigger { on, entries: None, after_ms: 0, within_ms, injects_on_timeout: false }
 }

@@ -32,10 +32,8 @@ pub(crate) enum PlanFormatError {
 /// A plan cannot be executed, or could never pass. An `index` is a position in `faults`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PlanError {
-    #[error(
-        "faults[{index}].stage.until must be greater than its `number`; name a later stage, or remove it"
-    )]
-    StageEndsEarly { index: usize },
+    #[error("the fault with id {id} {problem}")]
+    Program { id: u32, problem: &'static str },
     #[error("{field} is {value}, but must be from {least} to {most}")]
     OutOfRange { field: &'static str, value: u64, least: u64, most: u64 },
     #[error("server_settings.{field} is {value}, but must be at least {least}")]

@@ -56,16 +56,16 @@ impl Plan {
         let library = &library::all(environment, rng);
         let program = parse(text, Environment { library, ..environment }, rng)?;
         let mut timeline = Timeline::starting_at(MARGIN_MS);
-        program.sequences.into_iter().for_each(|it| timeline.push(it, cluster.timing));
+        program.blocks.into_iter().for_each(|it| timeline.push(it, cluster.timing));
         let end_ms = program.timed.iter().map(Statement::end_ms).fold(timeline.at_ms, u64::max);
         self.time_ms = self.time_ms.max(end_ms + MARGIN_MS);
-        self.faults = timeline.merged(program.timed);
-        self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+        (self.faults, self.program) = timeline.merged(program.timed);
+        self.source = text.lines().map(Into::into).collect();
         (self.provisional, self.covered) = Default::default();
         Ok(self.requiring_its_faults())
     }
 
-    /// A pass must mean that the program has run, so each kind of fault in it must have an effect.
+    /// The interpreter requires each statement. These criteria also hold if the run's records are incomplete.
     fn requiring_its_faults(mut self) -> Self {
         let entries = |optional| {
             self.faults

@@ -14,6 +14,7 @@ pub(crate) mod for_target;
 mod from_program;
 mod generator;
 mod latency;
+mod old_format;
 mod opening;
 mod pools;
 mod repeats;
@@ -21,8 +22,10 @@ pub(crate) mod requirements;
 mod schedule;
 mod scripted;
 mod server_settings;
+mod stages;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 use std::fmt;
 
@@ -40,7 +43,7 @@ use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
 
 use crate::engine::nemesis::{
     AdminSupport, CUSTOM, Family, KILL, LivenessDemand, Requirement, SWAP, SWAP_NEXT, Statement,
-    TriggerError, TriggerKind, effects, family, find, slugs,
+    Step, TriggerError, TriggerKind, effects, family, find, slugs,
 };
 use crate::engine::program::Timeline;
 use crate::engine::timing::Timing;
@@ -68,7 +71,7 @@ const USUAL_DEADLINE_MS: u64 = 1_000;
 
 /// The complete specification of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(remote = "Self", deny_unknown_fields)]
 pub(crate) struct Plan {
     /// [`SCHEMA_VERSION`], or 0 for a plan that predates versioning.
     #[serde(default)]
@@ -86,6 +89,12 @@ pub(crate) struct Plan {
     pub(crate) extras: Vec<String>,
     /// The faults, in time order.
     pub(crate) faults: Vec<Statement>,
+    /// The order of the faults that have `in_program`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) program: Vec<Step>,
+    /// The lines of a user's program, for the report.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) source: Vec<String>,
     /// The criteria that the run must meet to pass.
     pub(crate) requirements: PassCriteria,
     /// The number of entries between snapshots, or `None` for the server's default.
@@ -236,13 +245,14 @@ impl Plan {
         self.choices.retain(|name, _| name != COLD_KEYS && name != VALUE_BYTES);
         self.keep_load_steady();
         self.faults.iter_mut().for_each(|fault| fault.at_ms += calm_ms);
+        self.program.iter_mut().for_each(|step| step.delay(calm_ms));
         self
     }
 
     /// Removes the sequences' changes of the load, because a speed is measured at the requested rate.
     fn keep_load_steady(&mut self) {
         (self.has_steady_load, self.idles_for_laggards) = (true, false);
-        self.faults.iter_mut().filter_map(|it| it.stage.as_mut()).for_each(|it| it.load = None);
+        self.faults.iter_mut().for_each(|it| it.load = None);
     }
 
     /// Generates a plan. Fails if the run could never pass: the time is too short for the requested
@@ -286,6 +296,8 @@ impl Plan {
             families,
             extras: settings.extras,
             faults,
+            program: Vec::new(),
+            source: Vec::new(),
             requirements,
             snapshot_entries: settings.snapshot_entries,
             choices: Chosen::new(),
@@ -342,7 +354,9 @@ impl Plan {
                 missing: new_families,
                 shared_ms,
             };
-            self.faults.extend(schedule.fill(self.time_ms));
+            let (faults, program) = schedule.fill(self.time_ms);
+            self.faults.extend(faults);
+            self.program = program;
         }
         let count =
             |name: String| (name.clone(), self.covered.sequences.get(&name).copied().unwrap_or(0));
@@ -350,7 +364,7 @@ impl Plan {
         self.covered.situations.clear();
         // The counts of a long campaign could exceed what a plan file allows.
         self.covered.steps.iter_mut().for_each(|step| step.seen = 0);
-        self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+        self.number_faults();
         schedule::name_custom_faults(&mut self.faults, custom_faults, self.seed);
         if self.has_steady_load {
             self.keep_load_steady();
@@ -366,7 +380,7 @@ impl Plan {
         let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
         self.faults.extend(generator.at_events(&(cluster.gap_ms()..self.time_ms)));
         self.faults.sort_by_key(|fault| fault.at_ms);
-        self.faults.iter_mut().zip(1..).for_each(|(fault, id)| fault.id = id);
+        self.number_faults();
     }
 
     fn drop_unused_extras(&mut self) {
@@ -444,6 +458,9 @@ impl Plan {
         // A wait for a rare event may time out, which must not prevent a pass.
         let may_be_skipped = |it: &Statement| it.trigger.is_some_and(|it| !it.injects_on_timeout);
         self.faults.iter_mut().for_each(|fault| fault.optional &= may_be_skipped(fault));
+        // It is no longer the program that a user has written.
+        self.source.clear();
+        self.faults.iter_mut().for_each(|fault| fault.line = 0);
         let requirements = requirements::attainable(&self);
         Self { requirements, ..self }
     }
@@ -456,16 +473,15 @@ impl Plan {
         };
         // A sequence still works with a kill in place of a power loss.
         let has_kills = self.families.iter().any(|name| name == KILL.name);
-        for fault in self
-            .faults
-            .iter_mut()
-            .filter(|it| it.stage.is_some() && it.fault == effects::POWER_LOSS)
+        for fault in
+            self.faults.iter_mut().filter(|it| it.in_program && it.fault == effects::POWER_LOSS)
         {
             if has_kills && dropped.iter().any(|name| is_of(fault, name)) {
                 fault.fault = slugs::PLAIN_KILL.into();
             }
         }
         self.faults.retain(|fault| !dropped.iter().any(|name| is_of(fault, name)));
+        self.prune_program();
         self
     }
 
@@ -550,14 +566,14 @@ impl Plan {
                     at_ms,
                     trigger: None,
                     step: None,
-                    stage: None,
                     hits_same_node: false,
-                    ..fault
+                    ..fault.timed()
                 });
                 at_ms += lasts_ms + SWAPS_APART_MS;
             }
         }
         self.time_ms = at_ms;
+        self.prune_program();
         self.families.push(SWAP.name.to_owned());
         self.with_attainable_requirements()
     }
@@ -673,6 +689,7 @@ impl Plan {
         }
         self.workload.validate().map_err(PlanError::Workload)?;
         self.server_settings.map_or(Ok(()), ServerSettings::validate)?;
+        self.validate_program()?;
         self.faults.iter().enumerate().try_for_each(|(index, it)| self.validate_fault(index, it))
     }
 
@@ -693,10 +710,6 @@ impl Plan {
         }
         if planned.step.is_some() && planned.trigger.is_none_or(|it| it.on != TriggerKind::Step) {
             return Err(PlanError::Trigger { index, error: TriggerError::UnexpectedStep });
-        }
-        if planned.stage.as_ref().is_some_and(|it| it.until.is_some_and(|until| until <= it.number))
-        {
-            return Err(PlanError::StageEndsEarly { index });
         }
         if planned.is_wait() {
             return Ok(());

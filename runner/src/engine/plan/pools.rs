@@ -58,14 +58,14 @@ impl ClusterTraits {
     /// Why a statement cannot be executed on this cluster, even if the run has its family.
     pub(super) fn unusable_reason(self, planned: &Statement) -> Option<String> {
         let nodes = self.nodes;
-        let named = planned.nodes.len().max(Role::count(planned.roles(), nodes));
+        let named = planned.nodes.len() + Role::count(&planned.roles, nodes);
         let distinct: BTreeSet<_> =
             planned.nodes.iter().filter(|it| (1..=nodes).contains(it)).collect();
         if distinct.len() < planned.nodes.len() {
             return Some(format!(
                 "expected different nodes from n1 to n{nodes}; change them, or the number of nodes"
             ));
-        } else if named == 0 && !planned.roles().is_empty() {
+        } else if named == 0 && !planned.roles.is_empty() {
             return Some(format!("no node has this role in a cluster of {nodes}; use more nodes"));
         }
         let (_, fault) = find(&planned.fault)?;

@@ -10,7 +10,7 @@ use whitewater_checker::internal::{MILLISECOND, SkipCause, StoredFault};
 use whitewater_checker::recording::fault::Scope;
 
 use super::Plan;
-use crate::engine::nemesis::{Statement, find};
+use crate::engine::nemesis::{Statement, Step, find};
 
 /// How often a fault is repeated at most.
 pub(crate) const REPEATS_MAX: u32 = 3;
@@ -36,14 +36,18 @@ impl Plan {
         if outcomes.iter().any(is_unhealed) {
             return Vec::new();
         }
+        // The interpreter has already tried a user's sequences again.
+        if self.faults.iter().any(Statement::is_written) {
+            return Vec::new();
+        }
         let lacking = self.lacking(outcomes);
-        let sequence = |fault: &Statement| fault.stage.as_ref().map(|stage| stage.sequence);
-        let sequences: BTreeSet<u32> =
-            self.faults.iter().filter(|it| lacking.contains(&it.id)).filter_map(sequence).collect();
-        // A stage depends on the earlier ones, so its whole sequence is repeated.
-        let chosen = self.faults.iter().filter(|it| {
-            lacking.contains(&it.id) || sequence(it).is_some_and(|own| sequences.contains(&own))
-        });
+        // A statement depends on the earlier ones, so its whole sequence is repeated.
+        let whole = self.program.iter().filter(|it| it.ids().any(|id| lacking.contains(&id)));
+        let whole = BTreeSet::from_iter(whole.flat_map(Step::ids));
+        let chosen = self
+            .faults
+            .iter()
+            .filter(|it| lacking.contains(&it.id) || it.in_program && whole.contains(&it.id));
         let last_id = outcomes
             .iter()
             .map(|it| it.id)

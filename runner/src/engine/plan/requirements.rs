@@ -99,7 +99,7 @@ pub(super) fn attainable(plan: &Plan) -> PassCriteria {
     let kinds = workload::kinds(workload).into_iter();
     let mut families: BTreeMap<String, FamilyMinimum> = BTreeMap::new();
     let injected = plan.faults.iter().filter(|planned| !planned.optional).filter_map(|planned| {
-        Some((find(&planned.fault)?, planned.nodes.is_empty() && planned.roles().is_empty()))
+        Some((find(&planned.fault)?, planned.nodes.is_empty() && planned.roles.is_empty()))
     });
     let is_extra = |name: &str| plan.extras.iter().any(|extra| extra == name);
     for ((family, fault), selects) in injected.filter(|((family, _), _)| !is_extra(family.name)) {

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use super::generator::{Chain, Generator, Source, families};
 use super::pools::CatalogueEntry;
-use crate::engine::nemesis::{CUSTOM, Statement, find};
-use crate::engine::program::{Timeline, library};
+use crate::engine::nemesis::{CUSTOM, Statement, Step, find};
+use crate::engine::program::{Timeline, estimate, library};
 use crate::engine::rng::Stream;
 use crate::engine::timing::Timing;
 
@@ -35,14 +35,14 @@ pub(super) struct Schedule<'a> {
 }
 
 impl Schedule<'_> {
-    pub(super) fn fill(mut self, time_ms: u64) -> Vec<Statement> {
+    pub(super) fn fill(mut self, time_ms: u64) -> (Vec<Statement>, Vec<Step>) {
         let has_clients = self.generator.has_clients();
         // Without clients, few sequences can show a bug, so even a short run is extended for those.
         let limit_ms = |ms| if has_clients { ms } else { u64::MAX };
         let file = if has_clients { library::CLOSING } else { library::ELECTIONS };
-        let mut closing = self.generator.library(file).concat();
+        let closing = self.generator.library(file).concat();
         let (from_ms, end_ms) =
-            (self.timeline.at_ms, time_ms.saturating_sub(self.length_ms(&mut closing)));
+            (self.timeline.at_ms, time_ms.saturating_sub(self.length_ms(&closing)));
         let extended_ms = if time_ms >= FULL_RUN_MS { u64::MAX } else { end_ms };
         for restart in self.generator.library(library::RESTARTS) {
             self.add(restart, extended_ms, time_ms < FULL_RUN_MS);
@@ -97,13 +97,16 @@ impl Schedule<'_> {
         }
     }
 
-    fn length_ms(&self, chain: &mut Chain) -> u64 {
-        chain.iter_mut().map(|it| it.estimate(self.timing)).sum()
+    fn length_ms(&self, chain: &Chain) -> u64 {
+        chain
+            .iter()
+            .map(|it| estimate(&mut it.clone().numbered().into_block(), 0, self.timing))
+            .sum()
     }
 
     /// Appends a chain if it ends before `end_ms`.
-    fn add(&mut self, mut chain: Chain, end_ms: u64, optional: bool) -> bool {
-        if self.timeline.at_ms + self.length_ms(&mut chain) > end_ms {
+    fn add(&mut self, chain: Chain, end_ms: u64, optional: bool) -> bool {
+        if self.timeline.at_ms + self.length_ms(&chain) > end_ms {
             return false;
         }
         for mut sequence in chain {
@@ -119,7 +122,7 @@ impl Schedule<'_> {
                 .faults
                 .iter_mut()
                 .for_each(|it| it.optional = optional && self.missing.len() == missing);
-            self.timeline.push(sequence, self.timing);
+            self.timeline.push(sequence.numbered().into_block(), self.timing);
         }
         true
     }

@@ -16,10 +16,11 @@ fn plan(seed: u64, nodes: u32, time_ms: u64) -> Plan {
 
 #[test]
 fn a_seed_gives_the_same_plan_on_every_machine() {
-    let program = crate::engine::program::print(&plan(1, 5, 18_000).faults);
+    let plan = plan(1, 5, 18_000);
+    let program = crate::engine::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        969292296,
+        63355466,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -295,8 +296,9 @@ fn every_sequence_is_usable_with_its_families() {
 
 /// The faults of each sequence.
 fn sequences_of(plan: &Plan) -> Vec<Vec<&Statement>> {
-    let staged = plan.faults.iter().filter_map(|it| Some((it.stage.as_ref()?.sequence, it)));
-    whitewater_reports::group_by_key(staged).into_iter().map(|(_, faults)| faults).collect()
+    let own =
+        |step: &Step| plan.faults.iter().filter(|it| step.ids().any(|id| id == it.id)).collect();
+    plan.program.iter().map(own).collect()
 }
 
 #[test]
@@ -345,8 +347,8 @@ fn runs_that_know_their_coverage_soon_have_every_sequence() {
         })
         .unwrap();
         features.covered = plan.covered.clone();
-        for name in sequences_of(&plan).iter().filter_map(|it| it[0].stage.clone()?.name) {
-            *features.covered.sequences.get_mut(&name).unwrap() += 1;
+        for name in plan.blocks().iter().filter_map(|it| it.name()) {
+            *features.covered.sequences.get_mut(name).unwrap() += 1;
         }
     }
     let counts = features.covered.sequences;
@@ -404,15 +406,14 @@ fn no_fault_overlaps_the_return_of_a_node_that_rejoins_empty() {
     for seed in 0..100 {
         let plan = measured(seed, 5, (300, 50));
         let faults = &plan.faults;
-        for change in faults.iter().filter(|it| it.fault.starts_with("membership")) {
-            let own = change.stage.as_ref().unwrap();
-            let stages =
-                faults.iter().filter(|it| it.id != change.id).filter_map(|it| it.stage.as_ref());
-            for other in stages.filter(|it| it.sequence == own.sequence) {
-                assert!(
-                    Some(other.until.unwrap_or(other.number)) < own.until,
-                    "seed {seed}: {change:?}"
-                );
+        for sequence in plan.blocks().iter().map(stages::Sequence::from_block) {
+            for change in sequence.faults.iter().filter(|it| it.fault.starts_with("membership")) {
+                for other in sequence.faults.iter().filter(|it| it.id != change.id) {
+                    assert!(
+                        Some(other.until.unwrap_or(other.number)) < change.until,
+                        "seed {seed}: {change:?}"
+                    );
+                }
             }
         }
         let names: BTreeSet<_> = faults.iter().filter_map(|it| it.name.as_deref()).collect();
@@ -535,9 +536,6 @@ fn invalid_plans_are_rejected_with_the_field() {
     let mut small = plan(1, 5, 60_000);
     small.nodes = 1;
     assert!(small.validate().unwrap_err().to_string().contains("the plan has 1"));
-    let mut early = plan(1, 5, 20_000);
-    early.faults[7].stage.as_mut().unwrap().until = Some(0);
-    assert!(early.validate().unwrap_err().to_string().contains("faults[7].stage.until"));
     let mut none = plan(1, 5, 20_000);
     none.nodes = 0;
     assert!(none.validate().unwrap_err().to_string().contains("nodes is 0"));
@@ -619,7 +617,7 @@ fn seeds_differ_and_together_use_every_effect() {
     let combinations = |seeds: std::ops::Range<u64>| -> BTreeSet<_> {
         let faults = seeds.flat_map(|seed| measured(seed, 5, (300, 50)).faults);
         faults
-            .map(|it| (it.fault.clone(), format!("{:?}", (it.roles(), it.trigger.map(|it| it.on)))))
+            .map(|it| (it.fault.clone(), format!("{:?}", (&it.roles, it.trigger.map(|it| it.on)))))
             .collect()
     };
     let eight = combinations(0..8).len();
@@ -640,9 +638,8 @@ fn most_seeds_have_time_for_the_core_of_the_library_and_the_others_go_elsewhere(
         .filter_map(|line| line.strip_prefix("sequence ")?.split(' ').next())
         .collect();
     let percent_of_core = |seed| {
-        let faults = measured(seed, 3, (300, 50)).faults;
-        let names: BTreeSet<_> =
-            faults.iter().filter_map(|it| it.stage.as_ref()?.name.as_deref()).collect();
+        let blocks = measured(seed, 3, (300, 50)).blocks();
+        let names: BTreeSet<_> = blocks.iter().filter_map(|it| it.name()).collect();
         100 * core.iter().filter(|it| names.contains(*it)).count() / core.len()
     };
     let mut all = Vec::from_iter((1..=16).map(percent_of_core));
@@ -654,8 +651,10 @@ fn most_seeds_have_time_for_the_core_of_the_library_and_the_others_go_elsewhere(
 fn a_generated_schedule_can_be_printed_and_read_again() {
     for (seed, nodes) in (0..40).zip([3, 4, 5, 6].into_iter().cycle()) {
         let plan = measured(seed, nodes, (300, 50));
-        let (text, custom) =
-            (crate::engine::program::print(&plan.faults), ["compact".into(), "defragment".into()]);
+        let (text, custom) = (
+            crate::engine::program::print(&plan.faults, &plan.program),
+            ["compact".into(), "defragment".into()],
+        );
         let cluster = ClusterTraits {
             timing: Timing { election_ms: 300, ..Timing::default() },
             ..known(nodes)
@@ -665,7 +664,8 @@ fn a_generated_schedule_can_be_printed_and_read_again() {
             .with_program(&text, cluster, &custom, |_| None)
             .unwrap_or_else(|it| panic!("{}", it.describe("", &text)));
         assert_eq!((read.validate(), read.faults.len()), (Ok(()), plan.faults.len()));
-        for (again, first) in crate::engine::program::print(&read.faults).lines().zip(text.lines())
+        for (again, first) in
+            crate::engine::program::print(&read.faults, &read.program).lines().zip(text.lines())
         {
             assert_eq!(again, first, "seed {seed}");
         }
@@ -674,9 +674,7 @@ fn a_generated_schedule_can_be_printed_and_read_again() {
 
 #[test]
 fn a_plan_that_measures_speed_has_a_steady_load() {
-    let changes_load = |plan: &Plan| {
-        plan.faults.iter().filter_map(|it| it.stage.as_ref()).any(|it| it.load.is_some())
-    };
+    let changes_load = |plan: &Plan| plan.faults.iter().any(|it| it.load.is_some());
     let usual = plan(1, 5, 60_000);
     assert!(changes_load(&usual) && !changes_load(&usual.with_quiet_start(5_000)));
 }
@@ -701,8 +699,65 @@ fn a_cluster_of_an_even_size_is_split_in_half() {
     for (seed, nodes) in (1..=8).zip([4, 6].into_iter().cycle()) {
         let is_split = |it: &Statement| {
             it.fault == "partition-isolate-random"
-                && 2 * crate::engine::nemesis::Role::count(it.roles(), nodes) == nodes as usize
+                && 2 * crate::engine::nemesis::Role::count(&it.roles, nodes) == nodes as usize
         };
         assert!(plan(seed, nodes, 30_000).faults.iter().any(is_split), "seed {seed}");
+    }
+}
+
+/// Loads a plan whose faults are pauses with these further fields.
+fn loaded(fields: &[&str], program: &str) -> Result<Plan, String> {
+    let mut json = serde_json::to_value(plan(1, 5, 20_000)).unwrap();
+    let parsed = |text: String| serde_json::from_str::<Value>(&text.replace('\'', "\"")).unwrap();
+    let fault = |(fields, id)| {
+        parsed(format!(
+            "{{'id':{id},'fault':'pause-random','at_ms':0,'duration_ms':0,'pick':0,{fields}}}"
+        ))
+    };
+    (json["faults"], json["program"]) =
+        (fields.iter().zip(1..).map(fault).collect(), parsed(program.into()));
+    let plan = Plan::from_json(json.to_string().as_bytes()).map_err(|it| it.to_string())?;
+    plan.validate().map(|()| plan).map_err(|it| it.to_string())
+}
+
+#[test]
+fn the_stages_of_format_2_become_a_tree() {
+    let faults = [
+        "'stage':{'sequence':7,'number':0,'until':4,'wait_ms':5,'roles':['chosen'],'load':'heavy'}",
+        "'nodes':[2],'stage':{'sequence':7,'name':'it','number':4,'until':9,'roles':['all']}",
+        "'nodes':[1]",
+        "'stage':{'sequence':2,'number':0,'after_ms':3,'wait_ms':6}",
+    ];
+    let plan = loaded(&faults, "[]").unwrap();
+    let expected = "\
+at 0ms in-turn pause n1
+sequence at 0ms {
+  pause after 3ms then 6ms
+}
+sequence it at 0ms {
+  load heavy
+  start f1: pause chosen rest 5ms
+  start pause n2 replacing f1
+}
+";
+    assert_eq!(
+        crate::engine::program::print(&plan.faults, &plan.program).replace(" pick 0", ""),
+        expected
+    );
+}
+
+#[test]
+fn a_program_that_would_hang_or_drop_a_fault_is_refused() {
+    let started = "'in_program':true,'is_started':true";
+    for (fields, program, message) in [
+        ("'stage':{'sequence':1,'number':1,'until':1}", "[]", "faults[0].stage.until"),
+        ("'stage':{'sequence':1}", "[]", "faults[0].stage: missing field"),
+        (started, "[]", "no `do` step"),
+        (started, "[{'do':1},{'do':1}]", "two `do` steps"),
+        (started, "[{'series':[{'stop':1},{'do':1}]}]", "before its `do`"),
+        ("'is_started':true", "[]", "add `in_program`"),
+    ] {
+        let error = loaded(&[fields], program).unwrap_err();
+        assert!(error.contains(message), "{error}");
     }
 }

@@ -1,23 +1,22 @@
-//! Parses the lines and blocks of a program, and gives each statement its stage.
+//! Parses a program into its statements and their tree. `repeat` and `run` are unrolled, so that each round draws its own
+//! times and has its own outcomes.
 
 use std::collections::BTreeMap;
 use std::mem;
 
+use whitewater_checker::recording::fault::Scope;
+
 use super::error::{Mistake, ProgramError};
-use super::sequence::Sequence;
+use super::lines::{DEPTH_MAX, Line, nest};
 use super::statement::StatementParser;
 use super::words::{Times, Words, is_name, one_of};
-use crate::engine::nemesis::{PICK_END, Stage, Statement, WAIT};
+use crate::engine::nemesis::{Block, PICK_END, Statement, Step, find};
 use crate::engine::rng::SeededRng;
 use crate::engine::workload::Load;
 
-pub(crate) const BYTES_MAX: usize = 1 << 20;
-const LINE_BYTES_MAX: usize = 1_000;
-const DEPTH_MAX: usize = 8;
 /// Each round of a `repeat` and each fault of a `run` counts again.
 const LINES_MAX: usize = 10_000;
-/// The `until` of a started fault that nothing has stopped yet.
-const OPEN: u32 = u32::MAX;
+const BLOCKS: [&str; 3] = ["sequence", "parallel", "repeat"];
 
 /// The run for which a program is read.
 #[derive(Clone, Copy)]
@@ -28,22 +27,16 @@ pub(crate) struct Environment<'a> {
     /// Whether such a fault is a mistake. Otherwise the caller has to look for them.
     pub(crate) is_strict: bool,
     /// The sequences that `run` can name, besides the program's own.
-    pub(crate) library: &'a [Sequence],
+    pub(crate) library: &'a [Block],
 }
 
 /// A program whose ranges of times have been drawn.
 #[derive(Debug, Default)]
 pub(crate) struct Program {
-    /// The faults of `at`, which run beside the sequences.
+    /// The faults of `in-turn`.
     pub(crate) timed: Vec<Statement>,
-    pub(crate) sequences: Vec<Sequence>,
-}
-
-/// A line without its comment, and the block that it opens.
-struct Line<'t> {
-    number: usize,
-    text: &'t str,
-    block: Option<Vec<Line<'t>>>,
+    /// The sequences, and then one block with the outermost `at` lines.
+    pub(crate) blocks: Vec<Block>,
 }
 
 pub(crate) fn parse(
@@ -51,93 +44,79 @@ pub(crate) fn parse(
     environment: Environment<'_>,
     rng: &mut SeededRng,
 ) -> Result<Program, ProgramError> {
-    let times = Times { election_ms: environment.election_ms, ..Times::default() };
+    let Environment { election_ms, is_strict, unusable_reason, .. } = environment;
+    let times = Times { election_ms, ..Times::default() };
     let mut parser = Parser {
-        statements: StatementParser {
-            times,
-            rng,
-            is_strict: environment.is_strict,
-            unusable_reason: environment.unusable_reason,
-        },
+        statements: StatementParser { times, rng, is_strict, unusable_reason },
         environment,
         program: Program::default(),
-        open: OpenSequence::default(),
-        is_in_sequence: false,
-        is_parallel: false,
+        faults: Vec::new(),
+        open: OpenBlock::default(),
+        beside: OpenBlock::default(),
+        is_repeated: false,
+        earliest_ms: 0,
         line: 1,
         lines_read: 0,
     };
-    parser.block(&nest(text)?).map_err(|mistake| ProgramError { line: parser.line, mistake })?;
+    parser
+        .lines(&nest(text)?, Place::Top)
+        .map_err(|mistake| ProgramError { line: parser.line, mistake })?;
     parser.close();
+    let beside = mem::take(&mut parser.beside.steps);
+    parser.add_block(Step::Parallel(beside));
     Ok(parser.program)
 }
 
-/// Matches the braces.
-fn nest(text: &str) -> Result<Vec<Line<'_>>, ProgramError> {
-    let too_large =
-        |line, limit, unit| Err(ProgramError { line, mistake: Mistake::TooLarge { limit, unit } });
-    if text.len() > BYTES_MAX {
-        return too_large(1, BYTES_MAX, "bytes");
-    }
-    let (mut lines, mut outer) = (Vec::new(), Vec::new());
-    for (text, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
-        match text.split('#').next().unwrap_or_default().trim() {
-            "" => {}
-            text if text.len() > LINE_BYTES_MAX => {
-                return too_large(number, LINE_BYTES_MAX, "bytes in a line");
-            }
-            "}" => {
-                let mistake = Mistake::Misplaced("no block is open here; remove this `}`");
-                let (before, number, text) =
-                    outer.pop().ok_or(ProgramError { line: number, mistake })?;
-                let block = Some(mem::replace(&mut lines, before));
-                lines.push(Line { number, text, block });
-            }
-            text => match text.strip_suffix('{') {
-                Some(_) if outer.len() == DEPTH_MAX => {
-                    return too_large(number, DEPTH_MAX, "nested blocks");
-                }
-                Some(head) => outer.push((mem::take(&mut lines), number, head)),
-                None => lines.push(Line { number, text, block: None }),
-            },
-        }
-    }
-    outer
-        .pop()
-        .map_or(Ok(lines), |(_, line, _)| Err(ProgramError { line, mistake: Mistake::Unclosed }))
+/// What a line is directly inside of. A `repeat` counts only as a branch of a `parallel`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Top,
+    OutermostSequence,
+    Series,
+    Parallel,
 }
 
-/// The sequence that is being read.
+/// The outermost block that is being read.
 #[derive(Default)]
-struct OpenSequence {
-    sequence: Sequence,
-    stage: u32,
-    /// The position of each active fault that has a label.
-    labels: BTreeMap<String, usize>,
-    /// A load that takes effect with the next stage.
-    load: Option<Load>,
+struct OpenBlock {
+    name: Option<String>,
+    at_ms: Option<u64>,
+    /// Those of the innermost block.
+    steps: Vec<Step>,
+    /// The id of each active fault that has a label.
+    labels: BTreeMap<String, u32>,
+    /// A load that the next statement sets, and its line.
+    load: Option<(Load, usize)>,
+    /// Whether the clients are certain to be stopped.
+    is_idle: bool,
 }
 
 struct Parser<'a> {
     statements: StatementParser<'a>,
     environment: Environment<'a>,
     program: Program,
-    open: OpenSequence,
-    is_in_sequence: bool,
-    is_parallel: bool,
+    /// A statement's id is its position here.
+    faults: Vec<Statement>,
+    open: OpenBlock,
+    /// The outermost `at` lines.
+    beside: OpenBlock,
+    is_repeated: bool,
+    /// The latest time among the blocks around this line.
+    earliest_ms: u64,
     line: usize,
     lines_read: usize,
 }
 
 impl Parser<'_> {
-    fn block(&mut self, lines: &[Line<'_>]) -> Result<(), Mistake> {
+    fn lines(&mut self, lines: &[Line<'_>], place: Place) -> Result<(), Mistake> {
         for line in lines {
             self.line = line.number;
             self.count_line()?;
-            let words = &mut Words::new(line.text);
-            match &line.block {
-                Some(block) => self.compound(words, block)?,
-                None => self.simple(words).and_then(|()| words.end())?,
+            let (words, block) = (&mut Words::new(line.text), line.block.as_deref());
+            if words.skip("at") {
+                self.at(words, block, place)?
+            } else {
+                self.step(words, block, place)?
             }
         }
         Ok(())
@@ -151,121 +130,195 @@ impl Parser<'_> {
             .ok_or(Mistake::TooLarge { limit: LINES_MAX, unit })
     }
 
-    fn compound(&mut self, words: &mut Words<'_>, block: &[Line<'_>]) -> Result<(), Mistake> {
-        match words.next() {
-            _ if self.is_parallel => {
-                return Err(Mistake::Misplaced(
-                    "`parallel` cannot contain a block; order its statements with `after` or `on`, or use `start` and `stop`",
-                ));
-            }
-            _ if block.is_empty() => {
-                return Err(Mistake::Misplaced("this block is empty; remove it"));
-            }
-            Some("sequence") if self.is_in_sequence => {
-                return Err(Mistake::Misplaced(
-                    "sequences cannot be nested; end the other one first",
-                ));
-            }
-            Some("sequence") => {
-                self.close();
-                self.open.sequence.name =
-                    words.next_if(|it| it != "at" && is_name(it)).map(Into::into);
-                self.open.sequence.at_ms =
-                    words.skip("at").then(|| self.statements.draw_ms(words)).transpose()?;
+    fn step(
+        &mut self,
+        words: &mut Words<'_>,
+        block: Option<&[Line<'_>]>,
+        place: Place,
+    ) -> Result<(), Mistake> {
+        match (words.next_if(|it| BLOCKS.contains(&it)), block) {
+            (None, None) => self.simple(words, place).and_then(|()| words.end()),
+            (_, Some([])) => Err(Mistake::Misplaced("this block is empty; remove it")),
+            (None, Some(_)) => Err(Mistake::expected(
+                "`sequence`, `parallel` or `repeat` before `{`",
+                words.next(),
+            )),
+            (Some(_), None) => Err(Mistake::Misplaced(
+                "this line must end with `{`; put each statement and the `}` on a line of its own",
+            )),
+            (Some("sequence"), Some(lines)) => self.sequence(words, lines, place),
+            (Some("repeat"), Some(lines)) => self.repeat(words, lines, place),
+            (Some(_), Some(lines)) => {
                 words.end()?;
-                self.is_in_sequence = true;
-                self.block(block)?;
-                self.is_in_sequence = false;
-                self.close();
-            }
-            Some("parallel") => {
-                words.end()?;
-                self.is_parallel = true;
-                self.block(block)?;
-                self.is_parallel = false;
-                self.end_stage();
-            }
-            Some("repeat") => {
-                let times = words
-                    .read("a number from 1", |it| it.parse::<u64>().ok().filter(|it| *it > 0))?;
-                words.end()?;
-                (0..times).try_for_each(|_| self.block(block))?;
-            }
-            other => {
-                return Err(Mistake::expected(
-                    "`sequence`, `parallel` or `repeat` before `{`",
-                    other,
-                ));
+                self.nested(|it| it.lines(lines, Place::Parallel), Step::Parallel)
             }
         }
+    }
+
+    /// Reads the steps of an inner block, and adds that block.
+    fn nested(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<(), Mistake>,
+        wrap: impl FnOnce(Vec<Step>) -> Step,
+    ) -> Result<(), Mistake> {
+        let outer = mem::take(&mut self.open.steps);
+        read(self)?;
+        self.flush_load();
+        let inner = mem::replace(&mut self.open.steps, outer);
+        self.open.steps.extend((!inner.is_empty()).then(|| wrap(inner)));
         Ok(())
     }
 
-    fn simple(&mut self, words: &mut Words<'_>) -> Result<(), Mistake> {
-        if words.next_if(|it| ["sequence", "parallel", "repeat"].contains(&it)).is_some() {
+    fn sequence(
+        &mut self,
+        words: &mut Words<'_>,
+        lines: &[Line<'_>],
+        place: Place,
+    ) -> Result<(), Mistake> {
+        let name = words.next_if(|it| it != "at" && is_name(it)).map(Into::into);
+        let at_ms = words.skip("at").then(|| self.statements.draw_ms(words)).transpose()?;
+        let new_roles = words.skip("(new-roles)");
+        words.end()?;
+        let outer_ms = self.earliest_ms;
+        self.earliest_ms = outer_ms.max(at_ms.unwrap_or(0));
+        if place == Place::Top {
+            self.close();
+            (self.open.name, self.open.at_ms) = (name, at_ms);
+            self.lines(lines, Place::OutermostSequence)?;
+            self.close();
+        } else {
+            // The load before it belongs to the outer sequence.
+            self.flush_load();
+            let first = self.faults.len() as u32;
+            self.nested(
+                |it| it.lines(lines, Place::Series),
+                |steps| Step::Sequence { name, at_ms, new_roles, steps },
+            )?;
+            self.open.labels.retain(|_, id| *id < first);
+        }
+        self.earliest_ms = outer_ms;
+        Ok(())
+    }
+
+    fn repeat(
+        &mut self,
+        words: &mut Words<'_>,
+        lines: &[Line<'_>],
+        place: Place,
+    ) -> Result<(), Mistake> {
+        let times =
+            words.read("a number from 1", |it| it.parse::<u64>().ok().filter(|it| *it > 0))?;
+        words.end()?;
+        let was_repeated = self.is_repeated;
+        self.is_repeated |= times > 1;
+        let rounds = |it: &mut Self, place| (0..times).try_for_each(|_| it.lines(lines, place));
+        match place {
+            Place::Parallel => self.nested(|it| rounds(it, Place::Series), Step::Series)?,
+            _ => rounds(self, place)?,
+        }
+        self.is_repeated = was_repeated;
+        Ok(())
+    }
+
+    fn at(
+        &mut self,
+        words: &mut Words<'_>,
+        block: Option<&[Line<'_>]>,
+        place: Place,
+    ) -> Result<(), Mistake> {
+        let is_range = words.clone().time(&self.statements.times).is_ok_and(|(from, to)| from < to);
+        let at_ms = self.statements.draw_ms(words)?;
+        if self.is_repeated && !(is_range && place == Place::Top) {
             return Err(Mistake::Misplaced(
-                "this line must end with `{`; put each statement and the `}` on a line of its own",
+                "every round of the `repeat` would have this time; write `at TIME repeat N {`, or use `after`",
             ));
-        } else if words.skip("let") {
+        } else if at_ms < self.earliest_ms {
+            return Err(Mistake::Misplaced(
+                "the block around this line begins later; `at` counts from the start of the fault phase, so raise it or use `after`",
+            ));
+        } else if words.skip("in-turn") {
+            let (fault, replaced) = self.statements.statement(words)?;
+            let fault =
+                Statement { at_ms, in_program: false, line: self.written(self.line), ..fault };
+            if place != Place::Top
+                || block.is_some()
+                || replaced.is_some()
+                || fault != fault.clone().timed()
+            {
+                return Err(Mistake::Misplaced(
+                    "`in-turn` takes one fault outside all blocks, without roles, pauses or labels; remove it",
+                ));
+            }
+            return self.check(&fault).map(|()| self.program.timed.push(fault));
+        }
+        let swap =
+            |it: &mut Self| (place == Place::Top).then(|| mem::swap(&mut it.open, &mut it.beside));
+        swap(self);
+        let outer = (self.open.load.take(), mem::replace(&mut self.earliest_ms, at_ms));
+        self.nested(|it| it.step(words, block, Place::Series), |steps| Step::At { at_ms, steps })?;
+        (self.open.load, self.earliest_ms) = outer;
+        swap(self);
+        Ok(())
+    }
+
+    fn simple(&mut self, words: &mut Words<'_>, place: Place) -> Result<(), Mistake> {
+        let is_outermost = matches!(place, Place::Top | Place::OutermostSequence);
+        if words.skip("let") {
             let name = words.name()?;
             words.require("`=`")?;
             let time = words.time(&self.statements.times)?;
             self.statements.times.named.insert(name.into(), time);
         } else if words.skip("load") {
-            self.open.load = Some(one_of("load", words.read("a load", Some)?, &Load::ALL)?);
-        } else if words.skip("stop") {
-            self.stop(words.read("a label", Some)?)?;
-            self.end_stage();
+            let load = one_of("load", words.read("a load", Some)?, &Load::ALL)?;
+            (self.open.load, self.open.is_idle) =
+                (Some((load, self.line)), is_outermost && load == Load::Stopped);
         } else if words.skip("run") {
-            self.run(words.name()?)?;
-        } else if words.skip("at") {
-            self.timed(words)?;
+            self.run(words.name()?, is_outermost)?;
+        } else if place == Place::Parallel {
+            self.statement(words, false)?;
         } else {
-            self.staged(words)?;
-            self.end_stage();
+            self.nested(|it| it.statement(words, is_outermost), Step::together)?;
         }
         Ok(())
     }
 
-    fn staged(&mut self, words: &mut Words<'_>) -> Result<(), Mistake> {
+    /// Adds the steps of one line, which begin together.
+    fn statement(&mut self, words: &mut Words<'_>, is_alone: bool) -> Result<(), Mistake> {
+        if words.skip("stop") {
+            return self.stop(words.read("a label", Some)?);
+        }
         let is_started = words.skip("start");
         let label = words.next_if(|it| is_started && it.strip_suffix(':').is_some_and(is_name));
-        let (mut fault, replaced) = self.statements.statement(words)?;
+        let (fault, replaced) = self.statements.statement(words)?;
+        let fault = Statement { is_started, load: self.open.load.take().map(|it| it.0), ..fault };
         self.check(&fault)?;
+        refuse_futile(&fault, is_alone && self.open.is_idle)?;
         // This comes first, so that a fault can take over the label of the one that it replaces.
         replaced.map_or(Ok(()), |labels| self.stop(labels))?;
         if let Some(label) = label.map(|it| it.trim_end_matches(':'))
-            && self.open.labels.insert(label.into(), self.open.sequence.faults.len()).is_some()
+            && self.open.labels.insert(label.into(), self.faults.len() as u32).is_some()
         {
             return Err(Mistake::LabelInUse(label.into()));
         }
-        fault.stage_mut().until = is_started.then_some(OPEN);
-        self.push(fault);
+        self.push(fault, self.line);
         Ok(())
     }
 
-    fn push(&mut self, mut fault: Statement) {
-        fault.stage_mut().number = self.open.stage;
-        fault.stage_mut().load = self.open.load.take();
-        self.open.sequence.faults.push(fault);
+    fn push(&mut self, fault: Statement, line: usize) {
+        let id = self.faults.len() as u32;
+        self.faults.push(Statement { id, line: self.written(line), ..fault });
+        self.open.steps.push(Step::Do(id));
     }
 
-    fn timed(&mut self, words: &mut Words<'_>) -> Result<(), Mistake> {
-        if self.is_in_sequence || self.is_parallel {
-            return Err(Mistake::Misplaced(
-                "`at` counts from the start of the fault phase; move it out of this block, or use `after`",
-            ));
+    fn written(&self, line: usize) -> u32 {
+        if self.environment.is_strict { line as u32 } else { 0 }
+    }
+
+    /// A plan stores a load with a statement, so a load that has none gets an empty wait.
+    fn flush_load(&mut self) {
+        if let Some((load, line)) = self.open.load.take() {
+            self.push(Statement { load: Some(load), ..Statement::wait() }, line);
         }
-        let at_ms = self.statements.draw_ms(words)?;
-        let (mut fault, replaced) = self.statements.statement(words)?;
-        if fault.stage.take() != Some(Stage::default()) || replaced.is_some() || fault.is_wait() {
-            return Err(Mistake::Misplaced(
-                "roles, `wait`, `after`, `then` and `replacing` need a sequence; with `at`, name nodes such as `n1`, or a fault such as `kill-leader`",
-            ));
-        }
-        self.check(&fault)?;
-        self.program.timed.push(Statement { at_ms, ..fault });
-        Ok(())
     }
 
     fn check(&self, fault: &Statement) -> Result<(), Mistake> {
@@ -273,77 +326,93 @@ impl Parser<'_> {
         reason.flatten().map_or(Ok(()), |reason| Err(Mistake::Unusable(reason)))
     }
 
-    /// Ends the faults with these labels in the current stage.
     fn stop(&mut self, labels: &str) -> Result<(), Mistake> {
-        let open = &mut self.open;
         for label in labels.split('+') {
             let label = Words::new(label).name()?;
-            let started = open.labels.remove(label).map(|at| open.sequence.faults[at].stage_mut());
-            let earlier = started.filter(|it| it.number < open.stage);
-            earlier.ok_or_else(|| Mistake::NotStarted(label.into()))?.until = Some(open.stage);
+            let id =
+                self.open.labels.remove(label).ok_or_else(|| Mistake::NotStarted(label.into()))?;
+            self.open.steps.push(Step::Stop(id));
         }
         Ok(())
     }
 
-    /// Appends a copy of a named sequence, and of those that continue it.
-    fn run(&mut self, name: &str) -> Result<(), Mistake> {
-        if self.is_parallel {
-            return Err(Mistake::Misplaced(
-                "sequences run one at a time; move `run` out of `parallel`",
-            ));
-        }
-        let sources = [&self.program.sequences[..], self.environment.library];
+    /// A named sequence, and those that continue it.
+    fn chain(&self, name: &str) -> Result<Vec<Block>, Mistake> {
+        let sources = [&self.program.blocks[..], self.environment.library];
         let found = sources.iter().find_map(|all| {
-            let at = all.iter().position(|it| it.name.as_deref() == Some(name))?;
-            Sequence::chains(&all[at..]).next()
+            Block::chains(&all[all.iter().position(|it| it.name() == Some(name))?..]).next()
         });
-        let Some(chain) = found.map(<[_]>::to_vec) else {
-            let mut names: Vec<&str> =
-                sources.into_iter().flatten().filter_map(|it| it.name.as_deref()).collect();
+        found.map(<[_]>::to_vec).ok_or_else(|| {
+            let mut names = Vec::from_iter(sources.into_iter().flatten().filter_map(Block::name));
             names.sort_unstable();
             names.dedup();
-            return Err(Mistake::unknown("sequence", name, &names));
-        };
-        if self.open.load.is_some()
-            || self.open.sequence.faults.is_empty() && self.open.sequence.at_ms.is_some()
+            Mistake::unknown("sequence", name, &names)
+        })
+    }
+
+    fn run(&mut self, name: &str, is_outermost: bool) -> Result<(), Mistake> {
+        let (chain, mut steps) = (self.chain(name)?, Vec::new());
+        if is_outermost
+            && (self.open.load.is_some() || self.open.steps.is_empty() && self.open.at_ms.is_some())
         {
             return Err(Mistake::Misplaced(
                 "`run` begins another sequence, to which the `load` or `at` before it would not apply; remove that",
             ));
+        } else if chain.iter().any(|it| it.step.has_time()) {
+            return Err(Mistake::Misplaced(
+                "this sequence has an `at`, whose time does not come again; use `after` in it",
+            ));
+        } else if !is_outermost && chain.iter().any(|it| it.step.depth() > DEPTH_MAX + 2) {
+            return Err(Mistake::TooLarge { limit: DEPTH_MAX, unit: "nested blocks" });
         }
-        self.close();
-        for mut sequence in chain {
-            for fault in &mut sequence.faults {
+        self.flush_load();
+        for block in chain {
+            let block = block.numbered_from(self.faults.len() as u32);
+            let (name, own) = (block.name().map(Into::into), block.step.children().to_vec());
+            steps.push(Step::Sequence { name, at_ms: None, new_roles: !is_outermost, steps: own });
+            for fault in block.faults {
                 self.count_line()?;
-                self.check(fault)?;
-                fault.pick = self.statements.rng.below(PICK_END);
+                self.check(&fault)?;
+                let line = if fault.is_written() { fault.line } else { self.written(self.line) };
+                self.faults.push(Statement {
+                    pick: self.statements.rng.below(PICK_END),
+                    line,
+                    ..fault
+                });
             }
-            self.program.sequences.push(Sequence { at_ms: None, ..sequence });
+        }
+        if is_outermost {
+            self.close();
+            steps.into_iter().for_each(|it| self.add_block(it));
+        } else {
+            self.open.steps.push(Step::Series(steps));
         }
         Ok(())
     }
 
-    fn end_stage(&mut self) {
-        if self.is_parallel {
-            return;
-        }
-        // A plan stores a load with a statement, so a stage that has none gets an empty wait.
-        if self.open.load.is_some() {
-            self.push(Statement { fault: WAIT.into(), ..Statement::default() });
-        }
-        self.open.stage += 1;
+    fn close(&mut self) {
+        self.flush_load();
+        let OpenBlock { name, at_ms, steps, .. } = mem::take(&mut self.open);
+        self.add_block(Step::Sequence { name, at_ms, new_roles: false, steps });
     }
 
-    fn close(&mut self) {
-        if self.open.load.is_some() {
-            self.end_stage();
-        }
-        let OpenSequence { mut sequence, stage, .. } = mem::take(&mut self.open);
-        for until in sequence.faults.iter_mut().filter_map(|it| it.stage_mut().until.as_mut()) {
-            *until = stage.min(*until);
-        }
-        if !sequence.faults.is_empty() {
-            self.program.sequences.push(sequence);
-        }
+    fn add_block(&mut self, step: Step) {
+        let faults = Vec::from_iter(step.ids().map(|id| self.faults[id as usize].clone()));
+        self.program.blocks.extend((!faults.is_empty()).then_some(Block { step, faults }));
     }
+}
+
+/// Refuses a required statement that cannot happen.
+fn refuse_futile(fault: &Statement, is_idle: bool) -> Result<(), Mistake> {
+    let is_cut = find(&fault.fault).is_some_and(|it| it.0.scope == Scope::LinksCut);
+    Err(Mistake::Misplaced(match fault.until_failover {
+        _ if fault.optional => return Ok(()),
+        None if is_cut && !fault.is_started && fault.duration_ms == 0 => {
+            "this partition would end before it meets a message; add `for` or `until`, or use `start`"
+        }
+        Some(until) if until.is_required && is_idle && !fault.burst => {
+            "no write can come while the load is stopped; use `for`, or change the load first"
+        }
+        _ => return Ok(()),
+    }))
 }

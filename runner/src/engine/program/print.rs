@@ -1,65 +1,84 @@
 //! Writes the faults of a plan as a program.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use whitewater_checker::internal::CrashPoint;
 
 use super::words::{is_name, word_for};
-use crate::engine::nemesis::{Statement, effects};
+use crate::engine::nemesis::{Block, Statement, Step, effects};
 
 /// The program with these faults. Only the estimated times within a sequence are left out.
-pub(crate) fn print(faults: &[Statement]) -> String {
-    let mut lines = Vec::new();
-    let mut sequences: BTreeMap<u32, Vec<&Statement>> = BTreeMap::new();
-    for fault in faults {
-        match &fault.stage {
-            Some(stage) => sequences.entry(stage.sequence).or_default().push(fault),
-            None => lines.push(format!("at {} {}", time(fault.at_ms), statement(fault))),
+pub(crate) fn print(faults: &[Statement], program: &[Step]) -> String {
+    let timed = faults.iter().filter(|it| !it.in_program);
+    let mut lines =
+        Vec::from_iter(timed.map(|it| format!("at {} in-turn {}", time(it.at_ms), statement(it))));
+    for block in Block::all(faults, program) {
+        let (start_ms, Block { mut step, faults }) = (block.start_ms(), block);
+        let printer =
+            Printer { faults: &faults, labelled: step.walk().filter_map(Step::stopped).collect() };
+        if let Step::Sequence { at_ms, .. } = &mut step {
+            *at_ms = Some(start_ms);
+            lines.extend(printer.step(&step));
+        } else {
+            lines.extend(printer.steps(step.children()));
         }
     }
-    lines.extend(sequences.values().flat_map(|faults| sequence(faults)));
     lines.into_iter().map(|line| line + "\n").collect()
 }
 
-fn sequence(faults: &[&Statement]) -> Vec<String> {
-    let last_start = faults.iter().map(|it| it.stage_number()).max();
-    // Faults that end with the sequence need no label.
-    let end =
-        faults.iter().filter_map(|it| it.kept_until()).max().filter(|it| Some(*it) > last_start);
-    let stop = |at: usize| faults[at].kept_until().filter(|it| Some(*it) != end);
-    let label = |at: usize| format!("f{}", (0..=at).filter_map(stop).count());
-    let all = || 0..faults.len();
-    let stages: BTreeSet<u32> =
-        faults.iter().map(|it| it.stage_number()).chain(all().filter_map(stop)).collect();
-    let mut lines = Vec::new();
-    for stage in stages {
-        let load = faults
-            .iter()
-            .filter(|it| it.stage_number() == stage)
-            .filter_map(|it| it.load())
-            .next_back();
-        lines.extend(load.map(|load| format!("load {}", word_for(&load))));
-        let mut statements = Vec::new();
-        for at in all().filter(|at| faults[*at].stage_number() == stage) {
-            statements.push(match (faults[at].kept_until(), stop(at)) {
-                (None, _) => statement(faults[at]),
-                (_, None) => format!("start {}", statement(faults[at])),
-                (_, Some(_)) => format!("start {}: {}", label(at), statement(faults[at])),
-            });
-        }
-        let stopped =
-            Vec::from_iter(all().filter(|at| stop(*at) == Some(stage)).map(label)).join("+");
-        match statements.first_mut() {
-            _ if stopped.is_empty() => {}
-            Some(first) => *first += &format!(" replacing {stopped}"),
-            None => statements.push(format!("stop {stopped}")),
-        }
-        lines.extend(if statements.len() > 1 { block("parallel", statements) } else { statements });
+struct Printer<'a> {
+    faults: &'a [Statement],
+    /// The faults that are stopped. Those that end with their sequence need no label.
+    labelled: Vec<u32>,
+}
+
+impl Printer<'_> {
+    fn label(&self, id: u32) -> Option<String> {
+        self.labelled.iter().position(|it| *it == id).map(|at| format!("f{}", at + 1))
     }
-    let first = faults[0].stage.clone().unwrap_or_default();
-    let name = first.name.filter(|it| is_name(it) && it != "at").map(|it| format!(" {it}"));
-    let start_ms = faults[0].at_ms.saturating_sub(first.after_ms);
-    block(&format!("sequence{} at {}", name.unwrap_or_default(), time(start_ms)), lines)
+
+    fn steps(&self, steps: &[Step]) -> Vec<String> {
+        steps.iter().flat_map(|it| self.step(it)).collect()
+    }
+
+    fn step(&self, step: &Step) -> Vec<String> {
+        let mut inner = self.steps(step.children());
+        match step {
+            Step::Do(id) => self.line(*id, ""),
+            Step::Stop(id) => Vec::from_iter(self.label(*id).map(|it| format!("stop {it}"))),
+            Step::Series(_) => block("repeat 1", inner),
+            Step::Parallel(steps) => {
+                let stopped =
+                    Vec::from_iter(steps.iter().map_while(|it| self.label(it.stopped()?)));
+                match steps[stopped.len()..] {
+                    [] => vec![format!("stop {}", stopped.join("+"))],
+                    [Step::Do(_)] if stopped.is_empty() => inner,
+                    [Step::Do(id)] => self.line(id, &format!(" replacing {}", stopped.join("+"))),
+                    _ => block("parallel", inner),
+                }
+            }
+            Step::Sequence { name, at_ms, new_roles, .. } => {
+                let mut head = vec!["sequence".to_owned()];
+                head.extend(name.clone().filter(|it| is_name(it) && it != "at"));
+                head.extend(at_ms.map(|it| format!("at {}", time(it))));
+                head.extend(new_roles.then(|| "(new-roles)".into()));
+                block(&head.join(" "), inner)
+            }
+            Step::At { at_ms, steps } => {
+                if steps.len() > 1 || ["load ", "at "].iter().any(|it| inner[0].starts_with(it)) {
+                    inner = block("repeat 1", inner);
+                }
+                inner[0].insert_str(0, &format!("at {} ", time(*at_ms)));
+                inner
+            }
+        }
+    }
+
+    fn line(&self, id: u32, ending: &str) -> Vec<String> {
+        let Some(fault) = self.faults.iter().find(|it| it.id == id) else { return Vec::new() };
+        let start = if fault.is_started { "start " } else { "" };
+        let label = self.label(id).map(|it| it + ": ").unwrap_or_default();
+        let load = fault.load.map(|it| format!("load {}", word_for(&it)));
+        load.into_iter().chain([format!("{start}{label}{}{ending}", statement(fault))]).collect()
+    }
 }
 
 fn block(head: &str, lines: Vec<String>) -> Vec<String> {
@@ -70,15 +89,13 @@ fn block(head: &str, lines: Vec<String>) -> Vec<String> {
 fn statement(fault: &Statement) -> String {
     let clause = |keyword: &str, ms: u64| (ms > 0).then(|| format!("{keyword} {}", time(ms)));
     let effect = effects::of_slug(&fault.fault).map_or(fault.fault.as_str(), |it| it.word);
-    let nodes: Vec<String> = match fault.nodes.is_empty() {
-        true => fault.roles().iter().map(word_for).collect(),
-        false => fault.nodes.iter().map(|node| format!("n{node}")).collect(),
-    };
-    let stage = fault.stage.clone().unwrap_or_default();
+    let nodes = Vec::from_iter(
+        fault.roles.iter().map(word_for).chain(fault.nodes.iter().map(|node| format!("n{node}"))),
+    );
     let mut words = vec![effect.to_owned()];
     words.extend((!nodes.is_empty()).then(|| nodes.join("+")));
     words.extend(fault.name.as_ref().map(|name| format!("named {name}")));
-    words.extend(clause("after", stage.after_ms));
+    words.extend(clause("after", fault.after_ms));
     if let Some(trigger) = fault.trigger {
         words.push(format!("on {}", word_for(&trigger.on)));
         words.extend(trigger.entries.map(|entries| entries.to_string()));
@@ -97,7 +114,8 @@ fn statement(fault: &Statement) -> String {
         words.extend(clause("plus", until.after_ms));
         words.extend((!until.is_required).then(|| "anyway".into()));
     }
-    words.extend(clause("then", stage.wait_ms));
+    words.extend(clause("then", fault.then_ms));
+    words.extend(clause("rest", fault.rest_ms));
     let flags = [
         (fault.at_once, "at-once"),
         (fault.burst, "burst"),

@@ -5,17 +5,16 @@ use whitewater_checker::internal::{CrashPoint, DurabilityStep, Side};
 use super::error::Mistake;
 use super::words::{Times, Words, one_of};
 use crate::engine::nemesis::effects::{self, CRASH, EFFECTS};
-use crate::engine::nemesis::{
-    Role, Stage, Statement, Trigger, TriggerKind, UntilFailover, WAIT, find,
-};
+use crate::engine::nemesis::{Role, Statement, Trigger, TriggerKind, UntilFailover, WAIT, find};
 use crate::engine::rng::SeededRng;
 
-const CLAUSES: [&str; 12] = [
+const CLAUSES: [&str; 13] = [
     "for",
     "until",
     "on",
     "after",
     "then",
+    "rest",
     "replacing",
     "at-once",
     "burst",
@@ -46,7 +45,7 @@ impl StatementParser<'_> {
         words: &mut Words<'t>,
     ) -> Result<(Statement, Option<&'t str>), Mistake> {
         let slugs = alternatives(words)?;
-        let mut fault = Statement::staged(slugs[0], &[], self.rng);
+        let mut fault = Statement::new(slugs[0], &[], self.rng);
         match words.next_if(|word| !CLAUSES.contains(&word)) {
             Some(word) if word.starts_with(|it: char| it.is_ascii_digit()) => {
                 return Err(Mistake::expected(
@@ -86,8 +85,9 @@ impl StatementParser<'_> {
     ) -> Result<(), Mistake> {
         match clause {
             "for" => fault.duration_ms = self.draw_ms(words)?,
-            "after" => fault.stage_mut().after_ms = self.draw_ms(words)?,
-            "then" => fault.stage_mut().wait_ms = self.draw_ms(words)?,
+            "after" => fault.after_ms = self.draw_ms(words)?,
+            "then" => fault.then_ms = self.draw_ms(words)?,
+            "rest" => fault.rest_ms = self.draw_ms(words)?,
             "on" => {
                 let on = one_of("event", words.read("an event", Some)?, &TriggerKind::ALL)?;
                 let entries = (on == TriggerKind::Behind).then(|| words.number()).transpose()?;
@@ -193,18 +193,13 @@ fn unknown_statement(word: &str) -> Mistake {
     )
 }
 
-/// Reads `n1+n3` or `leader+others`.
+/// Reads nodes and roles, such as `leader+n3`.
 fn set_nodes(fault: &mut Statement, word: &str) -> Result<(), Mistake> {
     for part in word.split('+') {
         match part.strip_prefix('n').and_then(|number| number.parse().ok()) {
             Some(node) => fault.nodes.push(node),
-            None => fault.stage_mut().roles.push(one_of("role", part, &Role::ALL)?),
+            None => fault.roles.push(one_of("role", part, &Role::ALL)?),
         }
     }
-    match &fault.stage {
-        Some(Stage { roles, .. }) if !roles.is_empty() && !fault.nodes.is_empty() => {
-            Err(Mistake::Misplaced("numbered nodes cannot be mixed with roles; use two statements"))
-        }
-        _ => Ok(()),
-    }
+    Ok(())
 }

@@ -2,13 +2,13 @@
 
 use super::error::Mistake;
 use super::*;
-use crate::engine::nemesis::{Role, Statement, effects, find};
+use crate::engine::nemesis::{Role, Statement, Step, effects, find};
 use crate::engine::rng::SeededRng;
 use crate::engine::timing::Timing;
 use crate::engine::workload::Load;
 
 /// Reads a program for a run without power losses.
-fn read(text: &str) -> Result<Vec<Statement>, ProgramError> {
+pub(crate) fn read(text: &str) -> Result<(Vec<Statement>, Vec<Step>), ProgramError> {
     let unusable_reason =
         &|it: &Statement| it.fault.starts_with("power").then(|| "no power".into());
     let environment =
@@ -17,7 +17,7 @@ fn read(text: &str) -> Result<Vec<Statement>, ProgramError> {
     let program =
         parse(text, Environment { library: &library::all(environment, rng), ..environment }, rng)?;
     let mut timeline = Timeline::default();
-    program.sequences.into_iter().for_each(|it| timeline.push(it, Timing::default()));
+    program.blocks.into_iter().for_each(|it| timeline.push(it, Timing::default()));
     Ok(timeline.merged(program.timed))
 }
 
@@ -34,45 +34,50 @@ load read-only
 stop cut
 ";
 
+fn printed(text: &str) -> String {
+    let (faults, program) = read(text).unwrap();
+    print(&faults, &program)
+}
+
 #[test]
-fn lines_become_stages() {
-    let faults = read(EXAMPLE).unwrap();
-    let stages: Vec<_> = faults
-        .iter()
-        .map(|it| (&*it.fault, it.stage_number(), it.kept_until(), it.load()))
-        .collect();
+fn lines_become_a_tree() {
+    use Step::{Do, Parallel, Stop};
+    let (faults, program) = read(EXAMPLE).unwrap();
+    let steps = vec![Do(1), Do(2), Parallel(vec![Do(3), Do(4)]), Parallel(vec![Stop(1), Do(5)])];
+    assert_eq!(program, [Step::sequence(None, steps)]);
     assert_eq!(
-        stages,
+        Vec::from_iter(faults.iter().map(|it| (&*it.fault, it.line, it.is_started, it.load))),
         [
-            ("partition-hold", 0, Some(3), Some(Load::Heavy)),
-            ("disk-slow-random", 1, Some(4), None),
-            ("kill-random", 2, None, None),
-            ("pause-random", 2, None, None),
-            ("wait", 3, None, Some(Load::ReadOnly)),
+            ("partition-hold", 3, true, Some(Load::Heavy)),
+            ("disk-slow-random", 4, true, None),
+            ("kill-random", 6, false, None),
+            ("pause-random", 7, false, None),
+            ("wait", 9, false, Some(Load::ReadOnly)),
         ]
     );
     assert_eq!((&faults[1].nodes[..], faults[2].duration_ms), (&[1, 2][..], 750));
-    assert_eq!(faults[3].roles(), [Role::Leader, Role::Others]);
-    assert_eq!(read(&print(&faults)).unwrap(), faults);
+    assert_eq!(faults[3].roles, [Role::Leader, Role::Others]);
+    let without_lines =
+        |all: Vec<Statement>| Vec::from_iter(all.into_iter().map(|it| Statement { line: 0, ..it }));
+    let again = read(&printed(EXAMPLE)).unwrap();
+    assert_eq!((without_lines(again.0), again.1), (without_lines(faults), program));
 }
 
 #[test]
 fn a_step_can_be_named() {
-    let faults =
-        read("kill on step just-after rename wal/*.tmp at-boot within 1s after 2s").unwrap();
+    let (faults, program) =
+        read("\nkill on step just-after rename wal/*.tmp at-boot within 1s after 2s").unwrap();
     let point = faults[0].step.as_ref().unwrap();
     assert_eq!(point.to_string(), "after its call to rename wal/*.tmp at boot");
-    assert_eq!(read(&print(&faults)).unwrap(), faults);
+    assert_eq!(read(&print(&faults, &program)).unwrap().0, faults);
 }
 
 #[test]
 fn a_repeat_draws_again_and_a_run_includes_the_takeover() {
-    let faults = read("repeat 2 {\n kill for 1..1000s\n}\nrun long-tail-truncated").unwrap();
+    let (faults, program) =
+        read("repeat 2 {\n kill for 1..1000s\n}\nrun long-tail-truncated").unwrap();
     assert_ne!(faults[0].duration_ms, faults[1].duration_ms);
-    assert_eq!(
-        Vec::from_iter(faults.iter().map(|it| it.stage.as_ref().unwrap().sequence)),
-        [1, 1, 2, 2, 3, 3]
-    );
+    assert_eq!(Vec::from_iter(program.iter().map(|it| it.ids().count())), [2, 2, 2]);
 }
 
 #[test]
@@ -81,7 +86,7 @@ fn a_mistake_is_reported_with_its_line() {
         "kil leader",
         "kill leeder",
         "kill 1",
-        "kill n1+leader",
+        "isolate leader",
         "kill for 5",
         "kill for 2..1s",
         "kill for -1s",
@@ -103,7 +108,9 @@ fn a_mistake_is_reported_with_its_line() {
         "stop a a",
         "start a: pause",
         "load some",
-        "at 1s kill leader",
+        "at 1s in-turn kill leader",
+        "at 1s stop a",
+        "at 1s at 2s kill",
         "let 1 = 1s",
         "}",
         "parallel {",
@@ -120,9 +127,16 @@ fn a_mistake_is_reported_with_its_line() {
         );
     }
     assert_eq!(
-        read("parallel {\nstart a: kill\nstop a\n}").unwrap_err().mistake,
+        read("parallel {\nsequence {\nstart a: kill\n}\n}\nstop a").unwrap_err().mistake,
         Mistake::NotStarted("a".into())
     );
+    for text in [
+        "repeat 2 {\nat 1s kill\n}",
+        "sequence at 2s {\nat 1s kill\n}",
+        "load stopped\nkill until write",
+    ] {
+        assert_eq!(read(text).unwrap_err().line, 2, "{text}");
+    }
     let message = read("kill leeder").unwrap_err().describe("x.faults", "kill leeder");
     assert!(
         message.contains("did you mean `leader`") && message.ends_with("x.faults:1  kill leeder"),
@@ -144,6 +158,9 @@ fn size_and_nesting_are_limited() {
         "#".repeat(BYTES_MAX + 1),
         "kill or ".repeat(200),
         runs,
+        (0..99).fold("sequence s0 {\nkill\n}\n".to_owned(), |text, it| {
+            format!("{text}sequence s{} {{\nparallel {{\nrun s{it}\n}}\n}}\n", it + 1)
+        }),
     ] {
         assert!(matches!(read(&text).unwrap_err().mistake, Mistake::TooLarge { .. }));
     }
@@ -156,8 +173,8 @@ fn a_damaged_program_is_rejected_or_can_be_printed_and_read_again() {
         let mut words: Vec<&str> = EXAMPLE.split_inclusive([' ', '\n']).collect();
         let (at, other) = (rng.index(words.len()), rng.choose(&words));
         words[at] = rng.choose(&[other, other, "", "é\n"]);
-        let Ok(faults) = read(&words.concat()) else { continue };
-        assert_eq!(print(&read(&print(&faults)).unwrap()), print(&faults));
+        let Ok((faults, program)) = read(&words.concat()) else { continue };
+        assert_eq!(printed(&print(&faults, &program)), print(&faults, &program));
         accepted += 1;
     }
     assert!(accepted > 50, "{accepted}");
@@ -190,7 +207,8 @@ fn the_manual_explains_every_sequence() {
     let manual = include_str!("../../../../docs/sequences.md");
     let environment =
         Environment { election_ms: 500, unusable_reason: &|_| None, is_strict: true, library: &[] };
-    let all =
-        library::all(environment, &mut SeededRng::new(1, 0)).into_iter().filter_map(|it| it.name);
+    let all = library::all(environment, &mut SeededRng::new(1, 0))
+        .into_iter()
+        .filter_map(|it| it.name().map(str::to_owned));
     assert_eq!(Vec::from_iter(all.filter(|it| !manual.contains(&format!("`{it}`")))), [""; 0]);
 }

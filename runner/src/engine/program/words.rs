@@ -25,6 +25,7 @@ pub(super) struct Times {
     pub(super) named: BTreeMap<String, Time>,
 }
 
+#[derive(Clone)]
 pub(super) struct Words<'a>(Peekable<SplitWhitespace<'a>>);
 
 impl<'a> Words<'a> {

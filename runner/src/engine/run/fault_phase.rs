@@ -73,7 +73,11 @@ impl FaultPhase {
     /// Returns when all these faults are over.
     async fn inject(&self, interpreter: &mut Interpreter, faults: &[Statement]) {
         interpreter.demand(self.demand());
-        interpreter.add(faults);
+        // A repeat takes the place of its original in the tree.
+        let by_id = faults.iter().map(|it| (it.repeats.unwrap_or(it.id), it)).collect();
+        let mut program = self.plan.program.clone();
+        program.retain_mut(|it| it.relink(&by_id));
+        interpreter.add(faults, &program);
         self.backend
             .run(interpreter, &self.recorder, &self.folder.join(TRACES), &self.updates)
             .await;

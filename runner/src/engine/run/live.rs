@@ -339,6 +339,7 @@ impl Run<'_> {
                     _ = self.clients.with_shared(|it| it.quota.faults.remove(&fault.id))
                 }
                 FaultUpdate::Fact(_)
+                | FaultUpdate::Statement(_)
                 | FaultUpdate::Injected(_)
                 | FaultUpdate::Incomplete(_)
                 | FaultUpdate::Info(_) => {}

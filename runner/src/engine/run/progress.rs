@@ -154,6 +154,7 @@ impl Progress {
             FaultUpdate::Info(text) | FaultUpdate::Incomplete(text) => self.info(text),
             FaultUpdate::Begins(_)
             | FaultUpdate::Fact(_)
+            | FaultUpdate::Statement(_)
             | FaultUpdate::Burst(_)
             | FaultUpdate::Load(_)
             | FaultUpdate::Outage(_) => {}

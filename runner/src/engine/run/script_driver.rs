@@ -145,13 +145,10 @@ impl<'a> ScriptDriver<'a> {
                 self.faults += 1;
                 let (id, pick) =
                     (self.faults, self.plan.seed.wrapping_add(self.faults.into()) % 1_000_000);
-                self.interpreter.add(&[Statement {
-                    id,
-                    pick,
-                    at_ms: self.elapsed_ms(),
-                    duration_ms: self.plan.time_ms,
-                    ..fault
-                }]);
+                self.interpreter.add(
+                    &[Statement { id, pick, at_ms: self.elapsed_ms(), is_started: true, ..fault }],
+                    &[],
+                );
                 self.active.insert(id);
                 self.injecting.push((id, reply));
             }

@@ -3,6 +3,7 @@
 
 mod inserted_bugs;
 mod partial_events;
+mod programs;
 mod small_plans;
 
 use std::collections::BTreeSet;

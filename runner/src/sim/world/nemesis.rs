@@ -85,8 +85,8 @@ impl World<'_> {
     pub(super) fn start_faults(&mut self) {
         let plan = self.build.plan;
         let now_ns = self.now_ns;
-        self.nemesis.faults.interpreter =
-            Interpreter::new(&plan.faults, plan.workload.clients, now_ns);
+        self.nemesis.faults.interpreter = Interpreter::new(&[], plan.workload.clients, now_ns);
+        self.nemesis.faults.interpreter.add(&plan.faults, &plan.program);
         self.nemesis.faults.interpreter.demand(plan.liveness_demand());
         self.nemesis.is_active = true;
         self.step_nemesis();
@@ -133,6 +133,7 @@ impl World<'_> {
                 FaultUpdate::Outage(_) => {}
                 FaultUpdate::Begins(_)
                 | FaultUpdate::Fact(_)
+                | FaultUpdate::Statement(_)
                 | FaultUpdate::Injected(_)
                 | FaultUpdate::Incomplete(_)
                 | FaultUpdate::Info(_) => {}

@@ -4,8 +4,8 @@
 use whitewater_target::CustomFaultNodes;
 
 use super::*;
+use crate::engine::nemesis::Statement;
 use crate::engine::nemesis::act::AdminOperation;
-use crate::engine::nemesis::trigger::Statement;
 
 /// The slug of the fault that wipes a node although it could rejoin with its data.
 pub(crate) const REPLACE: &str = "membership-replace-follower";

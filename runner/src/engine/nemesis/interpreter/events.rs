@@ -6,8 +6,8 @@ use super::Interpreter;
 use crate::engine::cluster::durability::{StepChoice, StepWait};
 use crate::engine::nemesis::catalogue::effects;
 use crate::engine::nemesis::interpreter::waiting::Waiting;
-use crate::engine::nemesis::trigger::{Statement, TriggerKind};
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
+use crate::engine::nemesis::{Statement, TriggerKind};
 
 impl Interpreter {
     /// The triggers that are currently armed.
@@ -29,12 +29,12 @@ impl Interpreter {
                 let from_ns = it.armed_ns?;
                 Some(StepWait {
                     fault: it.planned.id,
-                    nodes: self.named_nodes(&it.planned),
+                    nodes: self.named_nodes(it),
                     choice: match trigger.on {
                         TriggerKind::Sync => StepChoice::AnySync,
-                        TriggerKind::NextStep => StepChoice::Next {
-                            sequence: it.planned.stage.as_ref().map(|it| it.sequence),
-                        },
+                        TriggerKind::NextStep => {
+                            StepChoice::Next { sequence: it.planned.in_program.then_some(it.scope) }
+                        }
                         TriggerKind::NewStep => StepChoice::New,
                         _ => it.planned.step.clone().map_or(StepChoice::Rarest, StepChoice::Named),
                     },
@@ -65,7 +65,7 @@ impl Interpreter {
             // the wait counts.
             let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;
             let has_role =
-                || self.named_nodes(&it.planned).is_none_or(|it| it.contains(&trigger_event.node));
+                || self.named_nodes(it).is_none_or(|it| it.contains(&trigger_event.node));
             // Other faults hit their nodes at the event of any node.
             let is_about_own_nodes = it.planned.awaits_step() || it.planned.is_wait();
             let is_named_step = it.planned.step.as_ref().is_none_or(|named| {

@@ -6,13 +6,13 @@ use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 
 use super::Interpreter;
 use crate::engine::cluster::ProcessState;
+use crate::engine::nemesis::Statement;
 use crate::engine::nemesis::active_fault::{ActiveFault, FaultUpdate};
 use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::catalogue::{ResolvedFault, Roster, SkipReason, find};
 use crate::engine::nemesis::interpreter::waiting::Waiting;
 use crate::engine::nemesis::roles::Role;
 use crate::engine::nemesis::situation::Moment;
-use crate::engine::nemesis::trigger::Statement;
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::node::node_name;
 use crate::engine::rng::SeededRng;
@@ -22,7 +22,7 @@ impl Interpreter {
         let planned = &waiting.planned;
         let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
         let mut roster = self.roster(trigger_event, backend);
-        self.sequencer.move_roles(roster.leader.map(|it| it.0), None);
+        self.scopes.note_leader(roster.leader.map(|it| it.0));
         if planned.hits_same_node {
             roster.subject = self.last_hit.or(roster.subject);
         }
@@ -34,7 +34,7 @@ impl Interpreter {
         if !planned.is_background() {
             self.last_hit = resolved.nodes.first().copied().or(roster.subject).or(self.last_hit);
         }
-        self.sequencer.move_roles(None, self.last_hit.filter(|_| planned.stage.is_some()));
+        self.scopes.note_hit(waiting.scope, self.last_hit);
         let now_ns = backend.now_ns();
         let mut record = FaultRecord {
             nodes: resolved.nodes.iter().copied().map(node_name).collect(),
@@ -92,7 +92,7 @@ impl Interpreter {
         }
         let (_, fault) = find(&planned.fault).ok_or(SkipReason::UnknownFault)?;
         let rng = &mut SeededRng::new(planned.pick, 0);
-        let resolved = match self.named_nodes(planned) {
+        let resolved = match self.named_nodes(waiting) {
             None => fault.resolve(roster, rng),
             // Only the node that has reached the step is hit.
             Some(nodes) if planned.awaits_step() && !nodes.is_empty() => {
@@ -108,12 +108,11 @@ impl Interpreter {
     }
 
     /// The nodes that a fault names, by number or by role. `None` if it selects them itself.
-    pub(super) fn named_nodes(&self, planned: &Statement) -> Option<Vec<u32>> {
-        if !planned.nodes.is_empty() {
-            return Some(planned.nodes.clone());
-        }
-        let roles = Some(planned.roles()).filter(|roles| !roles.is_empty())?;
-        Some(self.sequencer.roles()?.nodes(roles))
+    pub(super) fn named_nodes(&self, waiting: &Waiting) -> Option<Vec<u32>> {
+        let Statement { nodes, roles, .. } = &waiting.planned;
+        let by_role = self.scopes.roles(waiting.scope).into_iter().flat_map(|it| it.nodes(roles));
+        let all = nodes.iter().copied().chain(by_role.filter(|it| !nodes.contains(it)));
+        (!nodes.is_empty() || !roles.is_empty()).then(|| all.collect())
     }
 
     /// Skips a fault if all its nodes have twice failed to recover, because it would only wait for
@@ -175,9 +174,9 @@ impl Interpreter {
 
     fn record(&self, waiting: &Waiting) -> FaultRecord {
         let (family, fault) = find(&waiting.planned.fault).unzip();
-        let label = match waiting.planned.roles() {
-            _ if waiting.planned.nodes.len() == 1 => "a node",
-            _ if waiting.planned.nodes.len() > 1 => "several nodes",
+        let label = match &waiting.planned.roles[..] {
+            [] if waiting.planned.nodes.len() == 1 => "a node",
+            _ if !waiting.planned.nodes.is_empty() => "several nodes",
             [] => fault.map_or("", |fault| fault.victims.label),
             [Role::Followers] if waiting.planned.awaits_step() => "a follower",
             roles => Role::describe(roles),
@@ -195,12 +194,8 @@ impl Interpreter {
     }
 
     pub(super) fn skip(&mut self, waiting: &Waiting, reason: &SkipReason) {
+        self.note_skip(&waiting.planned, &self.record(waiting), reason);
         if waiting.planned.is_wait() {
-            if let (SkipReason::NoTrigger(missed), false) = (reason, waiting.planned.optional) {
-                self.notes.push(FaultUpdate::Incomplete(format!(
-                    "a `wait` of the plan timed out: {missed}"
-                )));
-            }
             return;
         }
         let status = FaultStatus::Skipped { reason: reason.to_string() };
@@ -209,7 +204,8 @@ impl Interpreter {
             repeats: waiting.planned.repeats,
             skip: Some(reason.cause()),
             // That is like a fault on a node that is already down: it counts as having had no effect.
-            optional: waiting.planned.optional || matches!(reason, SkipReason::Overlap(_)),
+            optional: waiting.planned.optional
+                || !waiting.planned.is_written() && matches!(reason, SkipReason::Overlap(_)),
             ..record.into()
         }));
     }

@@ -81,7 +81,7 @@ impl Interpreter {
         }
         let is_idle = is_lagging && !is_expired;
         self.idle_since_ns = is_idle.then_some(since_ns);
-        self.set_load(if is_idle { Load::Stopped } else { self.sequencer.load() });
+        self.set_load(if is_idle { Load::Stopped } else { self.scopes.load() });
         is_idle
     }
 }
@@ -89,15 +89,13 @@ impl Interpreter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::nemesis::tests::{FakeBackend, planned};
-    use crate::engine::nemesis::{ActiveActs, LivenessDemand, Role};
+    use crate::engine::nemesis::tests::{FakeBackend, interpreting};
+    use crate::engine::nemesis::{ActiveActs, LivenessDemand};
 
     /// The changes of the load, whether the sequence began, and the number of messages about the member.
     fn loads(lags_until_ms: u64, idles_for_laggards: bool) -> (Vec<(u64, Load)>, bool, u32) {
-        let mut fault = planned(1, "pause-random", (0, 10));
-        fault.stage_mut().roles = vec![Role::Chosen];
         let (mut backend, mut interpreter) =
-            (FakeBackend::default(), Interpreter::new(&[fault], 4, 0));
+            (FakeBackend::default(), interpreting("pause chosen for 10ms"));
         backend.writes_from_ms.insert(1, 0);
         backend.lags_until_ms = lags_until_ms;
         interpreter.demand(LivenessDemand {

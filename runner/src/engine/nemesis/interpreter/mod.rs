@@ -1,46 +1,64 @@
-//! The interpreter of fault programs. It injects each fault of a plan at its time, stage or trigger, and
+//! The interpreter of fault programs. It walks the tree, injects each statement in its turn, and
 //! records the observed effects. It only makes decisions; a [`FaultBackend`] applies them.
 
+mod cursor;
 mod events;
 mod injection;
 mod laggards;
-pub(super) mod waiting;
+mod outcomes;
+mod scopes;
+mod sequences;
+#[cfg(test)]
+mod tests;
+mod waiting;
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
 
+use super::Statement;
 use super::act::ActiveActs;
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
 use super::catalogue::{SkipReason, Targeting, find};
 use super::exploration::Exploration;
-use super::interpreter::waiting::Waiting;
 use super::outage_wait::{LivenessDemand, OutageWait, Situation};
-use super::recovery::{Readiness, RecoveryWait};
-use super::roles::Roles;
-use super::sequencer::Sequencer;
-use super::trigger::Statement;
+use super::recovery::RecoveryWait;
+use super::tree::{Block, Step};
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
-use crate::engine::rng::SeededRng;
 use crate::engine::timing::Samples;
 use crate::engine::workload::Load;
+use cursor::Cursor;
+use outcomes::{Attempt, Retries};
+use scopes::Scopes;
+use waiting::Waiting;
 
 const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
 const OUTAGE_POLL_NS: u64 = 200 * MILLISECOND;
 /// Optional faults may end this much later than planned, plus 1/n of the planned time.
 const OVERTIME_MS: u64 = 2_000;
 const OVERTIME_SHARE: u64 = 30;
-/// The RNG stream for roles.
-const ROLES_PURPOSE: u64 = 1;
 
 #[derive(Debug, Default)]
 pub(crate) struct Interpreter {
     origin_ns: u64,
     clients: u32,
+    /// The sequences that have not begun, the one that is running, and the steps beside them.
+    queued: VecDeque<Block>,
+    running: Option<(Cursor, Attempt)>,
+    beside: Vec<Cursor>,
+    /// A statement moves through these three, once its block has begun.
+    future: BTreeMap<u32, Statement>,
     waiting: Vec<Waiting>,
     live: Vec<ActiveFault>,
-    sequencer: Sequencer,
+    /// For each statement that is over, the end of its pause.
+    rests_ns: BTreeMap<u32, u64>,
+    /// The statements whose `at` was missed.
+    late: BTreeSet<u32>,
+    scopes: Scopes,
+    retries: Retries,
+    exploration: Exploration,
     /// The load that the clients were last asked for.
     load: Load,
     /// Set while the next sequence is waiting for the cluster to recover.
@@ -76,21 +94,30 @@ pub(crate) struct Interpreter {
 }
 
 impl Interpreter {
-    /// Creates an interpreter for faults whose times are relative to `origin_ns`.
+    /// Creates an interpreter with timed faults, whose times are relative to `origin_ns`.
     pub(crate) fn new(faults: &[Statement], clients: u32, origin_ns: u64) -> Self {
         let mut interpreter = Self { origin_ns, clients, ..Self::default() };
-        interpreter.add(faults);
+        interpreter.add(faults, &[]);
         interpreter
     }
 
     /// Adds faults that follow the finished ones. Does nothing after [`Self::stop`].
-    pub(crate) fn add(&mut self, faults: &[Statement]) {
+    pub(crate) fn add(&mut self, faults: &[Statement], program: &[Step]) {
         if self.is_stopped {
             return;
         }
-        let timed = faults.iter().filter(|it| it.stage.is_none()).cloned();
+        let timed = faults.iter().filter(|it| !it.in_program).cloned();
         self.waiting.extend(timed.map(|it| Waiting::timed(it, self.origin_ns)));
-        self.sequencer.add(faults);
+        for block in Block::all(faults, program) {
+            self.retries.are_impossible |= block.step.has_time();
+            if block.is_sequence() {
+                self.queued.push_back(block);
+            } else {
+                self.future.extend(block.faults.into_iter().map(|it| (it.id, it)));
+                self.beside.push(Cursor::before(block.step));
+            }
+        }
+        self.retries.last_id = faults.iter().map(|it| it.id).fold(self.retries.last_id, u32::max);
         self.over_by_plan_ms = None;
         self.optional_end_ms = faults.iter().filter(|it| it.optional).map(|it| it.end_ms()).max();
     }
@@ -112,13 +139,13 @@ impl Interpreter {
     pub(crate) fn is_over(&self) -> bool {
         self.waiting.is_empty()
             && self.live.is_empty()
-            && self.sequencer.is_over()
+            && self.is_program_over()
             && self.idle_since_ns.is_none()
     }
 
     /// What the faults have reached since the last call.
     pub(crate) fn take_exploration(&mut self) -> Exploration {
-        mem::take(&mut self.sequencer.exploration)
+        mem::take(&mut self.exploration)
     }
 
     pub(crate) fn take_updates(&mut self) -> Vec<FaultUpdate> {
@@ -135,7 +162,8 @@ impl Interpreter {
         self.is_stopped = true;
         self.demand(LivenessDemand::default());
         self.waiting.clear();
-        self.sequencer.cancel(|_| true);
+        self.future.clear();
+        self.queued.clear();
         self.live.iter_mut().for_each(ActiveFault::cut_short);
     }
 
@@ -151,7 +179,7 @@ impl Interpreter {
             .optional_end_ms
             .is_some_and(|end_ms| now_ns >= self.origin_ns + end_ms * MILLISECOND)
         {
-            let cancelled = self.sequencer.cancel_queued(|it| it.optional);
+            let cancelled = self.cancel_queued(|it| it.optional);
             self.note_skipped(cancelled, &SkipReason::OutOfTime);
             // They would disturb the closing sequence.
             let armed = self
@@ -178,7 +206,10 @@ impl Interpreter {
     /// Skips the matching faults that have not been injected.
     fn skip_pending(&mut self, is_it: fn(&Statement) -> bool, reason: &SkipReason) {
         let waiting = self.waiting.extract_if(.., |it| is_it(&it.planned)).map(|it| it.planned);
-        let cancelled = waiting.chain(self.sequencer.cancel(is_it)).collect();
+        let mut cancelled =
+            Vec::from_iter(waiting.chain(self.future.values().filter(|it| is_it(it)).cloned()));
+        self.future.retain(|_, it| !is_it(it));
+        cancelled.extend(self.cancel_queued(is_it));
         self.note_skipped(cancelled, reason);
     }
 
@@ -208,14 +239,14 @@ impl Interpreter {
         loop {
             let begins_ns = self.begin_sequence(backend);
             let again_ns = self.step_faults(backend, active_acts);
-            let resumes_ns = self.sequencer.resumes_ns(backend.now_ns());
-            if !self.sequencer.advance(&mut self.waiting, &mut self.live, backend) {
+            let pass = self.poll_program(backend);
+            if !pass.has_changed {
                 // An outage must be noticed before the next fault is due.
                 let watches_ns = (self.outage.demand.bound_ms.is_some() && !self.is_over())
                     .then(|| backend.now_ns() + OUTAGE_POLL_NS);
-                return sooner(sooner(again_ns, watches_ns), begins_ns.or(resumes_ns));
+                return sooner(sooner(again_ns, watches_ns), sooner(begins_ns, pass.again_ns));
             }
-            self.set_load(self.sequencer.load());
+            self.set_load(self.scopes.load());
         }
     }
 
@@ -251,33 +282,6 @@ impl Interpreter {
             )));
         }
         is_waiting
-    }
-
-    /// Begins the next sequence if it is due and the cluster has recovered. Otherwise returns the
-    /// time at which to look again.
-    fn begin_sequence(&mut self, backend: &dyn FaultBackend) -> Option<u64> {
-        let (first, now_ns) = (self.sequencer.next()?, backend.now_ns());
-        let due_ns = self.origin_ns + first.at_ms * MILLISECOND;
-        if now_ns < due_ns || self.is_blocked(first) {
-            return Some(due_ns.max(now_ns + LEADER_POLL_NS));
-        }
-        let recovery =
-            self.recovery.get_or_insert_with(|| RecoveryWait::begin(self.over_ns, backend));
-        match recovery.readiness(!self.live.is_empty(), backend) {
-            Readiness::Ready => {}
-            Readiness::NotYet => return Some(now_ns + LEADER_POLL_NS),
-            Readiness::Stalled => {
-                self.skip_pending(|_| true, &SkipReason::Stalled);
-                return None;
-            }
-        }
-        let roster = self.roster(None, backend);
-        let leader = roster.leader.map(|(node, _)| node);
-        let chosen = self.last_hit.filter(|_| first.hits_same_node);
-        let rng = &mut SeededRng::new(first.pick, ROLES_PURPOSE);
-        self.sequencer.begin_next(Roles::assign(&roster.nodes, leader, chosen, rng));
-        self.recovery = None;
-        None
     }
 
     fn step_faults(
@@ -329,20 +333,15 @@ impl Interpreter {
         for live in &mut self.live {
             again_ns = sooner(again_ns, live.step(backend, active_acts, &mut self.notes));
         }
-        for over in self.live.extract_if(.., |live| live.is_over()) {
+        for over in Vec::from_iter(self.live.extract_if(.., |live| live.is_over())) {
             over.add_samples(&mut self.samples, backend);
             self.election_ms = Some(backend.timing().measured(&self.samples).election_ms);
-            if over.has_missed_required_write() {
-                self.notes.push(FaultUpdate::Incomplete(format!(
-                    "the `until` of statement {} ({}) timed out; if that is expected, raise its `within` or add `anyway`",
-                    over.planned.id, over.record.name
-                )));
-            }
-            self.sequencer.note_end(&over, backend.now_ns());
+            self.note_end(&over, backend.now_ns());
             let started_ns = over.record.started_at_ns.unwrap_or(self.origin_ns);
             self.executed.push(Statement {
                 at_ms: (started_ns - self.origin_ns) / MILLISECOND,
                 duration_ms: over.until_ns.saturating_sub(started_ns) / MILLISECOND,
+                is_started: false,
                 ..over.planned
             });
             (self.over_ns, self.over_by_plan_ms) = (backend.now_ns(), Some(over.plan_end_ms));
@@ -394,8 +393,10 @@ impl Interpreter {
         if self.outage.is_waiting() && it.fired.is_none() {
             return When::Blocked;
         }
-        let is_timed = planned.stage.is_none();
-        let follows_sequence = || self.sequencer.upcoming().any(|it| it.end_ms() <= planned.at_ms);
+        let is_timed = !planned.in_program;
+        let next = || self.queued.front().into_iter().flat_map(|it| &it.faults);
+        let follows_sequence =
+            || self.future.values().chain(next()).any(|it| it.end_ms() <= planned.at_ms);
         if is_timed && (self.is_blocked(planned) || follows_sequence()) {
             return When::Blocked;
         }
@@ -436,10 +437,13 @@ impl Interpreter {
     /// Whether a fault that was planned to end before this one starts is still pending or active.
     fn is_blocked(&self, planned: &Statement) -> bool {
         let begins_ms = planned.at_ms;
-        let others = self.waiting.iter().map(|it| &it.planned);
+        // Within a program, only the tree gives the order.
+        let counts = |other: &Statement| !(planned.in_program && other.in_program);
+        let others = self.waiting.iter().map(|it| &it.planned).filter(|it| counts(it));
         let mut waiting =
             others.filter(|it| !it.is_background() || it.trigger.is_none()).map(Statement::end_ms);
-        let mut live = self.live.iter().map(|live| live.plan_end_ms);
+        let mut live =
+            self.live.iter().filter(|it| counts(&it.planned)).map(|live| live.plan_end_ms);
         waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
     }
 }

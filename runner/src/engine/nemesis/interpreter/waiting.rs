@@ -1,49 +1,56 @@
-//! A planned fault that is waiting for its time, its trigger or a leader.
+//! A statement whose turn has come, and that is waiting for its time, its trigger or a leader.
 
 use whitewater_checker::internal::MILLISECOND;
 
-use crate::engine::nemesis::trigger::Statement;
+use super::scopes::{OUTSIDE, ScopeId};
+use crate::engine::nemesis::Statement;
 use crate::engine::nemesis::trigger_event::TriggerEvent;
 
 #[derive(Debug)]
-pub(crate) struct Waiting {
-    pub(crate) planned: Statement,
+pub(super) struct Waiting {
+    pub(super) planned: Statement,
+    pub(super) scope: ScopeId,
     /// The earliest time of the injection.
-    pub(crate) due_ns: u64,
+    pub(super) due_ns: u64,
     /// When the wait for the trigger began.
-    pub(crate) armed_ns: Option<u64>,
+    pub(super) armed_ns: Option<u64>,
     /// When the trigger fired, and the event that fired it.
-    pub(crate) fired: Option<(u64, TriggerEvent)>,
-    pub(crate) leaderless_since_ns: Option<u64>,
+    pub(super) fired: Option<(u64, TriggerEvent)>,
+    pub(super) leaderless_since_ns: Option<u64>,
 }
 
 impl Waiting {
     /// A fault whose `at_ms` is relative to `origin_ns`.
-    pub(crate) fn timed(planned: Statement, origin_ns: u64) -> Self {
+    pub(super) fn timed(planned: Statement, origin_ns: u64) -> Self {
         let due_ns = origin_ns + planned.at_ms * MILLISECOND;
-        Self { planned, due_ns, armed_ns: None, fired: None, leaderless_since_ns: None }
+        Self {
+            planned,
+            scope: OUTSIDE,
+            due_ns,
+            armed_ns: None,
+            fired: None,
+            leaderless_since_ns: None,
+        }
     }
 
-    /// A fault whose stage begins now.
-    pub(crate) fn in_stage(planned: Statement, now_ns: u64) -> Self {
-        let due_ns = now_ns + planned.stage.as_ref().map_or(0, |it| it.after_ms) * MILLISECOND;
-        Self { due_ns, ..Self::timed(planned, 0) }
+    /// A statement whose step begins now.
+    pub(super) fn in_turn(planned: Statement, scope: ScopeId, now_ns: u64) -> Self {
+        Self { scope, due_ns: now_ns + planned.after_ms * MILLISECOND, ..Self::timed(planned, 0) }
     }
 
-    /// Whether the fault is to be injected or armed at the very start of its stage.
-    pub(crate) fn opens_stage(&self) -> bool {
-        let is_waiting = self.armed_ns.is_some() || self.leaderless_since_ns.is_some();
-        self.planned.stage.as_ref().is_some_and(|stage| stage.after_ms == 0) && !is_waiting
+    /// Whether the fault is about to be injected or armed.
+    pub(super) fn is_imminent(&self) -> bool {
+        self.planned.after_ms == 0 && self.armed_ns.is_none() && self.leaderless_since_ns.is_none()
     }
 
     /// Whether the fault is currently waiting for its trigger.
-    pub(crate) fn is_armed(&self) -> bool {
+    pub(super) fn is_armed(&self) -> bool {
         self.armed_ns.is_some() && self.fired.is_none()
     }
 
     /// For a triggered fault that is being injected, describes the delay since the trigger, or says
     /// that it did not fire.
-    pub(crate) fn trigger_description(&self, now_ns: u64) -> Option<String> {
+    pub(super) fn trigger_description(&self, now_ns: u64) -> Option<String> {
         let trigger = self.planned.trigger?;
         Some(match &self.fired {
             None => format!("injected without its trigger: {}", trigger.timeout_message()),

@@ -22,7 +22,7 @@ impl Generator<'_> {
         if self.mix.style.has_noise && self.chance(NOISE_PERCENT) {
             faults.extend(self.at_events(&span_ms));
         }
-        faults.into_iter().map(|it| Statement { stage: None, optional: true, ..it }).collect()
+        faults.into_iter().map(|it| Statement { optional: true, ..it.timed() }).collect()
     }
 
     /// Crashes that stay armed for the rest of the run. Some steps, such as those of a log rotation,
@@ -49,7 +49,7 @@ impl Generator<'_> {
                 at_ms,
                 duration_ms,
                 trigger,
-                ..Statement::staged(self.rng.choose(&slugs), &[], &mut self.rng)
+                ..Statement::new(self.rng.choose(&slugs), &[], &mut self.rng)
             })
         };
         (0..count).filter_map(crash).collect()
@@ -66,7 +66,7 @@ impl Generator<'_> {
         Some(Statement {
             at_ms: span_ms.start,
             duration_ms,
-            ..Statement::staged(slugs::REMOVE, &[], &mut self.rng)
+            ..Statement::new(slugs::REMOVE, &[], &mut self.rng)
         })
     }
 
@@ -90,8 +90,12 @@ impl Generator<'_> {
                 ],
                 within_ms,
             );
-            let fault =
-                Statement { at_ms, stage: None, until_failover: None, optional: true, ..fault };
+            let fault = Statement {
+                at_ms,
+                until_failover: None,
+                optional: true,
+                ..fault.statement.timed()
+            };
             if fault.end_ms() > span_ms.end {
                 break;
             }

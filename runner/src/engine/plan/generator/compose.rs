@@ -7,7 +7,8 @@ use super::mix::{Ending, MINORITIES, Occasion};
 use super::soundness::{impact, leaves_majority};
 use super::{Chain, Generator};
 use crate::engine::nemesis::effects::{HALT, ISOLATE_EACH, Impact, STALL};
-use crate::engine::nemesis::{Role, Stage, Statement, Trigger, TriggerKind, UntilFailover, WAIT};
+use crate::engine::nemesis::{Role, Statement, Trigger, TriggerKind, UntilFailover};
+use crate::engine::plan::stages::{Sequence, Staged};
 use crate::engine::program::library;
 use crate::engine::workload::Load;
 
@@ -21,8 +22,8 @@ const SOON_MS: u64 = 600;
 const FLOOD_WITHIN_MS: u64 = 12_000;
 
 /// The stage after the last statement.
-pub(super) fn next_stage(faults: &[Statement]) -> u32 {
-    faults.iter().map(|it| it.stage_number() + 1).max().unwrap_or(0)
+pub(super) fn next_stage(faults: &[Staged]) -> u32 {
+    faults.iter().map(|it| it.number + 1).max().unwrap_or(0)
 }
 
 impl Generator<'_> {
@@ -44,13 +45,13 @@ impl Generator<'_> {
         self.sound(draw, |_| true).unwrap_or_default()
     }
 
-    pub(super) fn add_occasion(&mut self, faults: &mut Vec<Statement>) -> Option<()> {
+    pub(super) fn add_occasion(&mut self, faults: &mut Vec<Staged>) -> Option<()> {
         let occasion = self.mix.occasions.draw(&mut self.rng);
         self.add(occasion, faults)
     }
 
     /// Adds a cause, and faults at the events that follow from it.
-    fn add(&mut self, occasion: Occasion, faults: &mut Vec<Statement>) -> Option<()> {
+    fn add(&mut self, occasion: Occasion, faults: &mut Vec<Staged>) -> Option<()> {
         let stage = next_stage(faults);
         let mut cause = self.cause(occasion, stage)?;
         let count = match occasion {
@@ -62,9 +63,9 @@ impl Generator<'_> {
             Occasion::Request => {
                 let impacts = if self.rng.one_in(3) { &[Impact::Request] } else { ANY };
                 let mut fault = self.statement(impacts, stage)?;
-                fault.stage_mut().until = None;
+                fault.until = None;
                 let later = if self.rng.one_in(2) { &mut cause } else { &mut fault };
-                later.stage_mut().after_ms = self.short_delay_ms();
+                later.after_ms = self.short_delay_ms();
                 faults.extend([cause, fault]);
                 return Some(());
             }
@@ -80,9 +81,9 @@ impl Generator<'_> {
     fn add_at_event(
         &mut self,
         occasion: Occasion,
-        cause: &Statement,
+        cause: &Staged,
         must_recur: bool,
-        faults: &mut Vec<Statement>,
+        faults: &mut Vec<Staged>,
     ) -> Option<()> {
         use TriggerKind::*;
         // A leader backs off from a follower that was down, for up to about an election.
@@ -101,10 +102,10 @@ impl Generator<'_> {
         let mut fault = self.statement(impacts, next_stage(faults))?;
         let is_recovery = !matches!(occasion, Occasion::Any | Occasion::Election);
         if must_recur || is_recovery && !self.rng.one_in(3) {
-            fault.stage_mut().roles = cause.roles().to_vec();
+            fault.roles = cause.roles.clone();
         }
-        if cause.load().is_some() || self.rng.one_in(4) {
-            fault.stage_mut().load = Some(self.mix.loads.draw(&mut self.rng));
+        if cause.load.is_some() || self.rng.one_in(4) {
+            fault.load = Some(self.mix.loads.draw(&mut self.rng));
         }
         if fault.fault == STALL {
             // It must be in place before the transfer begins.
@@ -113,28 +114,26 @@ impl Generator<'_> {
             self.add_trigger(&mut fault, events, within_ms);
         }
         if impact(&fault) == Impact::Window {
-            let mut inside = self.statement(
-                if must_recur { &[Impact::Crash] } else { ANY },
-                fault.stage_number() + 1,
-            )?;
+            let mut inside =
+                self.statement(if must_recur { &[Impact::Crash] } else { ANY }, fault.number + 1)?;
             // A node that is held in a window has no next write to crash in.
             inside.at_once = impact(&inside) == Impact::Crash;
             if must_recur || self.rng.one_in(3) {
-                inside.stage_mut().roles = vec![Role::Previous];
+                inside.roles = vec![Role::Previous];
             }
-            fault.stage_mut().until = Some(inside.stage_number() + u32::from(!must_recur));
+            fault.until = Some(inside.number + u32::from(!must_recur));
             faults.push(std::mem::replace(&mut fault, inside));
         }
         if must_recur {
             // The node restarts when the next fault is waiting for it.
-            fault.stage_mut().until = Some(fault.stage_number() + 1);
+            fault.until = Some(fault.number + 1);
             (fault.duration_ms, fault.until_failover) = (40 + self.short_delay_ms(), None);
         }
         faults.push(fault);
         Some(())
     }
 
-    fn cause(&mut self, occasion: Occasion, stage: u32) -> Option<Statement> {
+    fn cause(&mut self, occasion: Occasion, stage: u32) -> Option<Staged> {
         let impacts = match occasion {
             Occasion::Any => ANY,
             Occasion::Election | Occasion::CatchUp => AWAY,
@@ -146,29 +145,22 @@ impl Generator<'_> {
         match occasion {
             Occasion::Any | Occasion::Request => {}
             Occasion::Election => {
-                cause.stage_mut().roles =
-                    self.rng.choose(&[&[Role::CurrentLeader], MINORITIES[1]]).to_vec();
-                cause.stage_mut().until = Some(stage + self.rng.choose(&[2, 2, 3]));
+                cause.roles = self.rng.choose(&[&[Role::CurrentLeader], MINORITIES[1]]).to_vec();
+                cause.until = Some(stage + self.rng.choose(&[2, 2, 3]));
                 // The last appends of the old leader are synced by then.
                 (cause.duration_ms, cause.until_failover) = (self.rng.between(30, 60), None);
             }
             Occasion::CatchUp => {
                 // A former leader returns with entries that the others have replaced.
-                cause.stage_mut().roles =
-                    vec![self.rng.choose(&[Role::Chosen, Role::Chosen, Role::Leader])];
-                cause.stage_mut().load = Some(Load::Heavy);
-                cause.stage_mut().until = Some(stage + 1);
+                cause.roles = vec![self.rng.choose(&[Role::Chosen, Role::Chosen, Role::Leader])];
+                cause.load = Some(Load::Heavy);
+                cause.until = Some(stage + 1);
                 cause.duration_ms = 0;
                 cause.until_failover.insert(self.until_write()).after_ms = 300 << self.rng.below(4);
             }
             Occasion::LongCatchUp => {
-                cause.stage = Some(Stage {
-                    number: stage,
-                    until: Some(stage + 1),
-                    roles: vec![Role::Chosen],
-                    load: Some(Load::Flood),
-                    ..Stage::default()
-                });
+                (cause.until, cause.roles, cause.load) =
+                    (Some(stage + 1), vec![Role::Chosen], Some(Load::Flood));
                 let writes = Some(self.rng.between(5_000, 8_000) as u32);
                 (cause.duration_ms, cause.until_failover) = (
                     0,
@@ -180,13 +172,13 @@ impl Generator<'_> {
                     }),
                 );
             }
-            Occasion::Boot => cause.stage_mut().until = Some(stage + 1),
+            Occasion::Boot => cause.until = Some(stage + 1),
         }
         Some(cause)
     }
 
     /// A random effect with one of these impacts, on random nodes, for a random time.
-    pub(super) fn statement(&mut self, impacts: &[Impact], stage: u32) -> Option<Statement> {
+    pub(super) fn statement(&mut self, impacts: &[Impact], stage: u32) -> Option<Staged> {
         let available = self.available;
         let effect = self
             .mix
@@ -198,13 +190,13 @@ impl Generator<'_> {
             }
             _ => self.mix.victims.draw(&mut self.rng),
         };
-        let mut fault = Statement::staged(effect.slug, roles, &mut self.rng);
-        fault.stage_mut().number = stage;
+        let mut fault = Staged::from(Statement::new(effect.slug, roles, &mut self.rng));
+        fault.number = stage;
         // A slow disk or link only matters for what else happens meanwhile.
         if matches!(effect.impact, Impact::Degradation | Impact::Window)
             || self.chance(self.mix.overlap_percent)
         {
-            fault.stage_mut().until = Some(stage + self.rng.between(2, 4) as u32);
+            fault.until = Some(stage + self.rng.between(2, 4) as u32);
         }
         fault.duration_ms = 40 + self.short_delay_ms();
         if effect.impact != Impact::Degradation && self.chance(self.mix.long_percent) {
@@ -222,7 +214,7 @@ impl Generator<'_> {
     /// Makes a fault wait for one of the events, of which at least one must suit its effect.
     pub(super) fn add_trigger(
         &mut self,
-        fault: &mut Statement,
+        fault: &mut Staged,
         events: &[TriggerKind],
         within_ms: u64,
     ) {
@@ -245,43 +237,40 @@ impl Generator<'_> {
     }
 
     /// Completes a list of statements.
-    pub(super) fn ended(&mut self, mut faults: Vec<Statement>, ending: Ending) -> Chain {
-        faults.sort_by_key(Statement::stage_number);
+    pub(super) fn ended(&mut self, mut faults: Vec<Staged>, ending: Ending) -> Chain {
+        faults.sort_by_key(|it| it.number);
         let end = next_stage(&faults);
         for fault in &mut faults {
             // A removed node returns last, when the cluster can add it again.
             let latest = if impact(fault) == Impact::Request { end + 1 } else { end };
-            fault.stage_mut().until = fault.kept_until().map(|until| until.min(latest));
+            fault.until = fault.until.map(|until| until.min(latest));
         }
         self.drop_futile_waits(&mut faults);
         if ending == Ending::NoRescue && self.available.has(ISOLATE_EACH) {
-            let mut cut =
-                Statement::staged(ISOLATE_EACH, self.rng.choose(&MINORITIES), &mut self.rng);
+            let mut cut = Staged::from(Statement::new(
+                ISOLATE_EACH,
+                self.rng.choose(&MINORITIES),
+                &mut self.rng,
+            ));
             cut.until_failover = Some(self.until_write());
-            cut.stage_mut().number = end;
-            cut.stage_mut().load = Some(Load::Usual);
+            cut.number = end;
+            cut.load = Some(Load::Usual);
             faults.push(cut);
         }
         if ending == Ending::Idle && self.available.cluster.reports_leader {
             self.go_idle(&mut faults, end);
         }
-        let takeover = (ending == Ending::Takeover)
-            .then(|| self.available.read(|it| library::takeover(it, &mut self.rng)));
+        let takeover = (ending == Ending::Takeover).then(|| {
+            Sequence::from_block(&self.available.read(|it| library::takeover(it, &mut self.rng)))
+        });
         [faults.into()].into_iter().chain(takeover.filter(|it| self.available.allows(it))).collect()
     }
 
     /// Lets the open operations finish while the last faults are still active, and then heals those.
-    fn go_idle(&mut self, faults: &mut Vec<Statement>, end: u32) {
-        for fault in
-            faults.iter_mut().filter(|it| it.kept_until().unwrap_or(it.stage_number() + 1) == end)
-        {
-            fault.stage_mut().until = Some(end + 1);
+    fn go_idle(&mut self, faults: &mut Vec<Staged>, end: u32) {
+        for fault in faults.iter_mut().filter(|it| it.until.unwrap_or(it.number + 1) == end) {
+            fault.until = Some(end + 1);
         }
-        let wait = |number, load| Statement {
-            fault: WAIT.into(),
-            stage: Some(Stage { number, load, ..Stage::default() }),
-            ..Statement::default()
-        };
         let within_ms =
             SOON_MS + self.available.cluster.timing.boot_ms + self.elections_ms(3.0, 3.0);
         let trigger = Some(Trigger {
@@ -291,20 +280,23 @@ impl Generator<'_> {
             within_ms,
             injects_on_timeout: true,
         });
-        faults.push(Statement {
+        let stop = Statement {
             duration_ms: self.rng.between(200, 400),
-            ..wait(end, Some(Load::Stopped))
-        });
-        faults.push(Statement { trigger, ..wait(end + 1, None) });
+            load: Some(Load::Stopped),
+            ..Statement::wait()
+        };
+        faults.push(Staged { number: end, ..stop.into() });
+        faults
+            .push(Staged { number: end + 1, ..Statement { trigger, ..Statement::wait() }.into() });
     }
 
     /// Replaces each wait for a write that cannot come with a fixed time.
-    fn drop_futile_waits(&mut self, faults: &mut [Statement]) {
+    fn drop_futile_waits(&mut self, faults: &mut [Staged]) {
         let mut load = Load::Usual;
         for at in 0..faults.len() {
-            load = faults[at].load().unwrap_or(load);
+            load = faults[at].load.unwrap_or(load);
             let can_write = load.has_writes()
-                && leaves_majority(faults, faults[at].stage_number(), self.available.cluster.nodes);
+                && leaves_majority(faults, faults[at].number, self.available.cluster.nodes);
             if faults[at].until_failover.take_if(|_| !can_write).is_some() {
                 faults[at].duration_ms = self.elections_ms(0.5, 2.0);
             }

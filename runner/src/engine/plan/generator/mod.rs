@@ -15,9 +15,10 @@ use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::recording::fault::Scope;
 
 use super::pools::{CatalogueEntry, ClusterTraits};
+use super::stages::Sequence;
 use crate::engine::nemesis::slugs::PLAIN_PARTITION;
-use crate::engine::nemesis::{Role, Statement, UntilFailover, find};
-use crate::engine::program::{Environment, Sequence, library};
+use crate::engine::nemesis::{Block, Role, Statement, UntilFailover, find};
+use crate::engine::program::{Environment, library};
 use crate::engine::rng::{SeededRng, Stream};
 pub(super) use mix::Source;
 use mix::{Ending, Mix};
@@ -97,13 +98,14 @@ impl<'a> Generator<'a> {
     pub(super) fn names(&self) -> BTreeSet<String> {
         let all = self.available.read(|it| library::all(it, &mut self.rng.clone()));
         let mut names: BTreeSet<_> = all
-            .into_iter()
+            .iter()
+            .map(Sequence::from_block)
             .filter(|it| self.available.allows(it))
             .filter_map(|it| it.name)
             .collect();
         let other = if self.has_clients() { library::ELECTIONS } else { library::CLOSING };
         let unused = self.available.read(|it| library::read(other, it, &mut self.rng.clone()));
-        names.retain(|name| unused.iter().all(|it| it.name.as_ref() != Some(name)));
+        names.retain(|name| unused.iter().all(|it| it.name() != Some(name)));
         names
     }
 
@@ -114,10 +116,14 @@ impl<'a> Generator<'a> {
     /// The chains of a file of the library, as far as the run can have them.
     pub(super) fn library(&mut self, file: &str) -> Vec<Chain> {
         let all = self.available.read(|it| library::read(file, it, &mut self.rng));
-        let usable = |chain: &[Sequence]| {
-            chain.iter().take_while(|it| self.available.allows(it)).cloned().collect()
+        let usable = |chain: &[Block]| {
+            chain
+                .iter()
+                .map(Sequence::from_block)
+                .take_while(|it| self.available.allows(it))
+                .collect()
         };
-        Sequence::chains(&all).map(usable).filter(|chain: &Chain| !chain.is_empty()).collect()
+        Block::chains(&all).map(usable).filter(|chain: &Chain| !chain.is_empty()).collect()
     }
 
     /// The next chain, with a fault of `family` if that is given. It is a single fault if the source has none.
@@ -197,12 +203,12 @@ impl<'a> Generator<'a> {
         let nodes = self.available.cluster.nodes;
         (nodes >= NODES_MIN && nodes.is_multiple_of(2) && self.available.has(PLAIN_PARTITION)).then(
             || {
-                let split = Statement::staged(
-                    PLAIN_PARTITION,
-                    &[Role::Leader, Role::Minority],
-                    &mut self.rng,
-                );
-                vec![vec![Statement { duration_ms: self.elections_ms(2.5, 3.0), ..split }].into()]
+                let split =
+                    Statement::new(PLAIN_PARTITION, &[Role::Leader, Role::Minority], &mut self.rng);
+                vec![
+                    vec![Statement { duration_ms: self.elections_ms(2.5, 3.0), ..split }.into()]
+                        .into(),
+                ]
             },
         )
     }
@@ -216,9 +222,9 @@ impl<'a> Generator<'a> {
         let slug = self.rng.choose(if mild.is_empty() { pool } else { &mild }).1.slug;
         let fault = Statement {
             duration_ms: self.rng.between(300, 400),
-            ..Statement::staged(slug, &[], &mut self.rng)
+            ..Statement::new(slug, &[], &mut self.rng)
         };
-        vec![vec![fault].into()]
+        vec![vec![fault.into()].into()]
     }
 
     /// One fault that is very short, shorter than an election, or longer than one. A leader that
@@ -229,7 +235,7 @@ impl<'a> Generator<'a> {
         let entry = self
             .rng
             .choose(pools.iter().find(|pool| Some(pool[0].0.name) == family).unwrap_or(any));
-        let mut fault = Statement::staged(entry.1.slug, &[], &mut self.rng);
+        let mut fault = Statement::new(entry.1.slug, &[], &mut self.rng);
         fault.duration_ms = match (self.rng.below(3), cluster.may_depose(entry)) {
             (0, _) if entry.0.scope == Scope::ProcessDown => self.rng.between(100, 200),
             (0, true) => self.elections_ms(0.3, 0.9),
@@ -240,7 +246,7 @@ impl<'a> Generator<'a> {
             (_, false) => 200 + self.rng.between(0, cluster.observable_ms()),
         };
         let ending = if self.rng.one_in(3) { Ending::Takeover } else { Ending::Heal };
-        self.ended(vec![fault], ending)
+        self.ended(vec![fault.into()], ending)
     }
 
     fn chance(&mut self, percent: u64) -> bool {

@@ -5,8 +5,9 @@ use super::compose::{ANY, next_stage};
 use super::mix::Ending;
 use super::soundness::impact;
 use super::{Chain, Generator};
+use crate::engine::nemesis::TriggerKind;
 use crate::engine::nemesis::effects::{self, Impact};
-use crate::engine::nemesis::{Statement, TriggerKind};
+use crate::engine::plan::stages::Staged;
 
 #[derive(Clone, Copy, Debug)]
 enum Edit {
@@ -36,10 +37,10 @@ impl Generator<'_> {
     }
 
     /// Returns `None` if the edit that was drawn does not apply.
-    fn edit(&mut self, faults: &mut Vec<Statement>, ending: &mut Ending) -> Option<()> {
+    fn edit(&mut self, faults: &mut Vec<Staged>, ending: &mut Ending) -> Option<()> {
         use Edit::*;
         let at = self.rng.index(faults.len());
-        let stage = faults[at].stage_number();
+        let stage = faults[at].number;
         match self.rng.choose(&[
             Overlap,
             Overlap,
@@ -56,23 +57,23 @@ impl Generator<'_> {
             Overlap => {
                 let impacts = if self.rng.one_in(6) { &[Impact::Request] } else { ANY };
                 let mut other = self.statement(impacts, stage)?;
-                other.stage_mut().after_ms = self.short_delay_ms();
+                other.after_ms = self.short_delay_ms();
                 faults.push(other);
             }
             Continue => {
                 let end = next_stage(faults);
-                faults.last_mut()?.stage_mut().until.get_or_insert(end);
+                faults.last_mut()?.until.get_or_insert(end);
                 self.add_occasion(faults)?;
             }
             ChangeEffect => {
                 effects::of_slug(&faults[at].fault)?;
-                faults[at].fault = self.statement(ANY, stage)?.fault;
+                faults[at].fault = self.statement(ANY, stage)?.statement.fault;
                 let is_crash = impact(&faults[at]) == Impact::Crash;
                 faults[at].trigger.take_if(|it| it.on.is_step() && !is_crash);
             }
             ChangeNodes => {
                 effects::of_slug(&faults[at].fault)?;
-                faults[at].stage_mut().roles = self.mix.victims.draw(&mut self.rng).to_vec();
+                faults[at].roles = self.mix.victims.draw(&mut self.rng).to_vec();
             }
             ChangeEvent => {
                 let within_ms = faults[at].trigger?.within_ms;
@@ -81,13 +82,13 @@ impl Generator<'_> {
                     .filter(|it| !matches!(it, TriggerKind::Behind | TriggerKind::CaughtUp));
                 self.add_trigger(&mut faults[at], &Vec::from_iter(events), within_ms);
             }
-            ChangeLoad => faults[at].stage_mut().load = Some(self.mix.loads.draw(&mut self.rng)),
+            ChangeLoad => faults[at].load = Some(self.mix.loads.draw(&mut self.rng)),
             Stretch => faults[at].duration_ms = self.elections_ms(0.0, 4.0),
             Delete => drop((faults.len() > 2).then(|| faults.remove(at))?),
             Abandon => {
-                faults[at].stage_mut().until.get_or_insert(stage + 1);
+                faults[at].until.get_or_insert(stage + 1);
                 faults[at].duration_ms = self.rng.between(0, faults[at].duration_ms);
-                faults.retain(|it| it.stage_number() <= stage);
+                faults.retain(|it| it.number <= stage);
                 *ending = self.rng.choose(&[Ending::NoRescue, Ending::NoRescue, Ending::Idle]);
             }
         }

@@ -4,16 +4,16 @@ use whitewater_checker::recording::fault::Scope;
 use whitewater_target::Rejoin;
 
 use crate::engine::nemesis::effects::{self, Impact};
-use crate::engine::nemesis::{Requirement, Role, Statement, find};
+use crate::engine::nemesis::{Requirement, Role, find};
 use crate::engine::plan::pools::ClusterTraits;
-use crate::engine::program::Sequence;
+use crate::engine::plan::stages::{Sequence, Staged};
 use crate::engine::workload::Load;
 
 /// A longer sequence would take too much of a run, and be hard to understand.
 const STATEMENTS_MAX: usize = 12;
 
 /// A fault that selects its own nodes is assumed to have the worst impact of its family.
-pub(super) fn impact(fault: &Statement) -> Impact {
+pub(super) fn impact(fault: &Staged) -> Impact {
     match (effects::of_slug(&fault.fault), find(&fault.fault)) {
         (Some(effect), _) => effect.impact,
         (None, Some((family, _))) if family.needs == Requirement::Requests => Impact::Request,
@@ -22,29 +22,28 @@ pub(super) fn impact(fault: &Statement) -> Impact {
     }
 }
 
-fn has_scope(fault: &Statement, scope: Scope) -> bool {
+fn has_scope(fault: &Staged, scope: Scope) -> bool {
     find(&fault.fault).is_some_and(|(family, _)| family.scope == scope)
 }
 
 /// The stage in which a fault is undone.
-fn last_stage(fault: &Statement) -> u32 {
-    fault.kept_until().unwrap_or(fault.stage_number())
+fn last_stage(fault: &Staged) -> u32 {
+    fault.until.unwrap_or(fault.number)
 }
 
 /// Whether a majority is likely to work during a stage.
-pub(super) fn leaves_majority(faults: &[Statement], stage: u32, nodes: u32) -> bool {
-    let is_active = |it: &&Statement| {
-        it.stage_number() == stage || (it.stage_number()..last_stage(it)).contains(&stage)
-    };
+pub(super) fn leaves_majority(faults: &[Staged], stage: u32, nodes: u32) -> bool {
+    let is_active =
+        |it: &&Staged| it.number == stage || (it.number..last_stage(it)).contains(&stage);
     let harmful = faults.iter().filter(is_active).filter(|it| impact(it) != Impact::Degradation);
-    let roles: Vec<Role> = harmful.flat_map(Statement::roles).copied().collect();
+    let roles: Vec<Role> = harmful.flat_map(|it| &it.roles).copied().collect();
     2 * Role::count(&roles, nodes) < nodes as usize
 }
 
 /// Whether another fault may be active while a member is added. A node that joins with an empty
 /// disk may give up if its peers are unreachable.
 pub(super) fn endangers_rejoin(sequence: &Sequence, cluster: ClusterTraits) -> bool {
-    let is_not_last = |change: &Statement| {
+    let is_not_last = |change: &Staged| {
         sequence.faults.iter().filter(|it| last_stage(it) >= last_stage(change)).count() > 1
     };
     cluster.admin.rejoin != Rejoin::WithData
@@ -57,18 +56,18 @@ pub(super) fn needs_odd_size(sequence: &Sequence) -> bool {
     let cuts = || sequence.faults.iter().filter(|it| has_scope(it, Scope::LinksCut));
     // The two cuts alone are a takeover, which either of the two nodes may win.
     sequence.faults.len() > 2
-        && cuts().any(|it| it.roles() == [Role::Minority])
-        && cuts().any(|it| it.roles().contains(&Role::Others))
+        && cuts().any(|it| it.roles == [Role::Minority])
+        && cuts().any(|it| it.roles.contains(&Role::Others))
 }
 
 /// Whether a fault waits for a durability step of nodes that an earlier fault keeps down or paused.
-fn awaits_absent_nodes(faults: &[Statement], at: usize, nodes: u32) -> bool {
+fn awaits_absent_nodes(faults: &[Staged], at: usize, nodes: u32) -> bool {
     let roles_of = |at: usize| {
-        let mut earlier = faults[..=at].iter().rev().map(Statement::roles);
+        let mut earlier = faults[..=at].iter().rev().map(|it| &it.roles[..]);
         earlier.find(|it| *it != [Role::Previous]).unwrap_or_default()
     };
-    let (stage, own) = (faults[at].stage_number(), roles_of(at));
-    let is_away = |other: &Statement| {
+    let (stage, own) = (faults[at].number, roles_of(at));
+    let is_away = |other: &Staged| {
         (has_scope(other, Scope::ProcessDown) || has_scope(other, Scope::ProcessPaused))
             && last_stage(other) > stage
     };
@@ -87,20 +86,19 @@ pub(super) fn is_sound(sequence: &Sequence, cluster: ClusterTraits) -> bool {
     let has_writes = |stage| {
         faults
             .iter()
-            .filter(|it| it.stage_number() <= stage)
-            .filter_map(Statement::load)
+            .filter(|it| it.number <= stage)
+            .filter_map(|it| it.load)
             .next_back()
             .is_none_or(Load::has_writes)
     };
-    let is_possible = |fault: &Statement| match impact(fault) {
+    let is_possible = |fault: &Staged| match impact(fault) {
         Impact::Exclusive => faults.len() == 1,
         // Only a write shows that a leader works again after a request.
         Impact::Request => {
-            has_writes(fault.stage_number())
-                && !faults.iter().any(|other| blocks_request(other, fault))
+            has_writes(fault.number) && !faults.iter().any(|other| blocks_request(other, fault))
         }
         // Nothing would be left on the other side.
-        _ if has_scope(fault, Scope::LinksCut) && fault.roles() == [Role::All] => {
+        _ if has_scope(fault, Scope::LinksCut) && fault.roles == [Role::All] => {
             effects::CUTS_OF_ALL.contains(&fault.fault.as_str())
         }
         _ => true,
@@ -112,15 +110,14 @@ pub(super) fn is_sound(sequence: &Sequence, cluster: ClusterTraits) -> bool {
 }
 
 /// Whether a fault could prevent a request, or its undoing, while it is kept until that is complete.
-fn blocks_request(fault: &Statement, request: &Statement) -> bool {
-    let Some(until) = fault
-        .kept_until()
-        .filter(|_| !matches!(impact(fault), Impact::Degradation | Impact::Request))
+fn blocks_request(fault: &Staged, request: &Staged) -> bool {
+    let Some(until) =
+        fault.until.filter(|_| !matches!(impact(fault), Impact::Degradation | Impact::Request))
     else {
         return false;
     };
-    (fault.stage_number()..=until).contains(&request.stage_number())
-        || (fault.stage_number()..until).contains(&last_stage(request))
+    (fault.number..=until).contains(&request.number)
+        || (fault.number..until).contains(&last_stage(request))
 }
 
 #[cfg(test)]
@@ -133,7 +130,7 @@ mod tests {
     fn a_step_is_only_awaited_on_a_node_that_runs() {
         for (program, is_futile) in [
             ("start kill leader+others\nkill leader on sync", true),
-            ("start pause chosen\nhold previous\nkill previous on step", true),
+            ("start pause chosen\nhold previous for 1s\nkill previous on step", true),
             ("start kill chosen\nkill followers on sync", false),
             ("start down: kill chosen\nkill chosen on sync replacing down", false),
             ("start kill current-leader\nkill current-leader on sync", false),
@@ -142,7 +139,7 @@ mod tests {
             let environment =
                 Environment { election_ms: 300, unusable_reason, is_strict: true, library: &[] };
             let read = parse(program, environment, &mut SeededRng::new(1, 0)).unwrap();
-            let faults = &read.sequences[0].faults;
+            let faults = &Sequence::from_block(&read.blocks[0]).faults;
             assert_eq!(awaits_absent_nodes(faults, faults.len() - 1, 5), is_futile, "{program}");
         }
     }

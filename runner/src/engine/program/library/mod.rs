@@ -1,7 +1,7 @@
 //! The built-in sequences. Schedules run and mutate them, and a program can name them with `run`.
 
 use super::parse::{Environment, parse};
-use super::sequence::Sequence;
+use crate::engine::nemesis::Block;
 use crate::engine::rng::SeededRng;
 
 /// The times and the takeover that the other files use.
@@ -14,16 +14,16 @@ pub(crate) const OTHERS: &str = include_str!("others.faults");
 pub(crate) const CLOSING: &str = include_str!("closing.faults");
 
 /// The sequences of one file, with newly drawn times. The run may be unable to have some of them.
-pub(crate) fn read(file: &str, environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Sequence> {
+pub(crate) fn read(file: &str, environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Block> {
     after_takeover(file, environment, rng).split_off(1)
 }
 
 /// Makes the node of the previous fault the leader.
-pub(crate) fn takeover(environment: Environment<'_>, rng: &mut SeededRng) -> Sequence {
+pub(crate) fn takeover(environment: Environment<'_>, rng: &mut SeededRng) -> Block {
     after_takeover("", environment, rng).remove(0)
 }
 
-pub(crate) fn all(environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Sequence> {
+pub(crate) fn all(environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Block> {
     after_takeover(
         &[RESTARTS, CRASHES, CORE, OTHERS, CLOSING, ELECTIONS].concat(),
         environment,
@@ -31,9 +31,9 @@ pub(crate) fn all(environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Sequ
     )
 }
 
-fn after_takeover(file: &str, environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Sequence> {
+fn after_takeover(file: &str, environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Block> {
     // No real election takes an hour, and a multiple of a longer one would exceed the limit for times.
     let election_ms = environment.election_ms.clamp(1, 3_600_000);
     let lenient = Environment { is_strict: false, election_ms, ..environment };
-    parse(&[SHARED, file].concat(), lenient, rng).expect("the library is valid").sequences
+    parse(&[SHARED, file].concat(), lenient, rng).expect("the library is valid").blocks
 }
