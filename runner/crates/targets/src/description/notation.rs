@@ -1,6 +1,9 @@
 //! Parses the small formats inside values: regular expressions, commands, durations, signals and
 //! readiness checks.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -62,6 +65,22 @@ impl Pattern {
         let mut builder = RegexBuilder::new(&pattern);
         let compiled = builder.multi_line(true).size_limit(PATTERN_BYTES_MAX).build();
         compiled.map_err(|error| PatternError { pattern, error })
+    }
+
+    /// Like [`Self::compile`], for a pattern that is applied to every response.
+    pub(crate) fn cached(&self, scope: &Scope<'_>) -> Result<Rc<Regex>, PatternError> {
+        /// A pattern with `{key}` has ever new forms.
+        const CACHED_MAX: usize = 128;
+        thread_local!(static CACHE: RefCell<BTreeMap<String, Rc<Regex>>> = RefCell::default());
+        let pattern = self.expand(scope);
+        CACHE.with_borrow_mut(|cache| {
+            if let Some(regex) = cache.get(&pattern) {
+                return Ok(regex.clone());
+            } else if cache.len() == CACHED_MAX {
+                cache.clear();
+            }
+            Ok(cache.entry(pattern).or_insert(self.compile(scope)?.into()).clone())
+        })
     }
 }
 
