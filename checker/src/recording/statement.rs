@@ -38,6 +38,8 @@ pub enum StatementOutcome {
     TimedOut,
     /// It missed the time of its `at`.
     Late,
+    /// The member that it removed could not be added again.
+    NotUndone,
     /// It could not be injected.
     Skipped,
     /// The run ended during it.
@@ -52,6 +54,7 @@ impl StatementOutcome {
             Self::NoEffect => "had no effect",
             Self::TimedOut => "timed out",
             Self::Late => "came too late",
+            Self::NotUndone => "could not be undone",
             Self::Skipped => "was skipped",
             Self::Interrupted => "was interrupted",
         }

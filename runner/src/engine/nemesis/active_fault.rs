@@ -11,7 +11,7 @@ use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_history::event::{Event, EventType, Process};
 
-use super::act::{Act, ActiveActs, DesiredState};
+use super::act::{Act, ActiveActs, AdminOperation, DesiredState};
 use super::backend::{FaultBackend, LinkWatch};
 use super::catalogue::ResolvedFault;
 use super::execution::{Context, Execution};
@@ -195,6 +195,19 @@ impl ActiveFault {
         self.planned.until_failover.is_some_and(|it| it.is_required)
             && self.has_waited
             && self.failover_ns.is_none()
+    }
+
+    /// Whether a statement has named a successor, and another node was elected.
+    pub(super) fn has_missed_successor(&self, backend: &dyn FaultBackend) -> bool {
+        let has_led = |node| {
+            backend
+                .leaders_since(self.record.started_at_ns.unwrap_or(0))
+                .iter()
+                .any(|it| it.node == node)
+                || backend.view().leader(backend.now_ns()).is_some_and(|it| it.0 == node)
+        };
+        let is_named = !self.planned.nodes.is_empty() || !self.planned.roles.is_empty();
+        is_named && self.acts.iter().any(|it| matches!(it, Act::Admin(AdminOperation::Transfer(Some(node))) if !has_led(*node)))
     }
 
     /// Ends the fault as soon as it has been injected.

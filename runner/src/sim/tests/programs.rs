@@ -130,6 +130,31 @@ fn executed(usual: &Plan, text: &str, time_ms: u64) -> Vec<(u32, u64, Option<u64
 }
 
 #[test]
+fn an_admin_request_has_happened_only_if_it_did_all_that_it_says() {
+    let usual = Plan { nodes: 3, is_calm: true, ..batch(None, "register", 8_000).plan(1).unwrap() };
+    for (text, expected) in [
+        ("remove chosen for 500ms\ntransfer-to chosen", None),
+        ("start kill chosen\nremove chosen for 500ms", Some("could not be undone")),
+        (
+            "parallel {\ntransfer-to chosen after 50ms\nisolate chosen for 3s\nkill leader after 100ms for 100ms\n}",
+            Some("another node was elected"),
+        ),
+    ] {
+        let (faults, program) = read(text).unwrap();
+        let history = simulate(&Plan { faults, program, ..usual.clone() }, None).recording.history;
+        let found = history
+            .iter()
+            .find(|it| it.f == "incomplete")
+            .and_then(|it| it.value["reason"].as_str());
+        assert_eq!(
+            found.map(|it| expected.filter(|text| it.contains(text))),
+            expected.map(Some),
+            "{text}: {found:?}"
+        );
+    }
+}
+
+#[test]
 fn random_nested_programs_happen_as_written() {
     let mut usual = batch(None, "register", 8_000).plan(1).unwrap();
     // Only the faults are of interest, so the cluster has little to do.

@@ -336,7 +336,7 @@ impl Interpreter {
         for over in Vec::from_iter(self.live.extract_if(.., |live| live.is_over())) {
             over.add_samples(&mut self.samples, backend);
             self.election_ms = Some(backend.timing().measured(&self.samples).election_ms);
-            self.note_end(&over, backend.now_ns());
+            self.note_end(&over, backend);
             let started_ns = over.record.started_at_ns.unwrap_or(self.origin_ns);
             self.executed.push(Statement {
                 at_ms: (started_ns - self.origin_ns) / MILLISECOND,

@@ -4,12 +4,12 @@
 //! the server, so its sequence is tried again. All required statements must happen in one try.
 
 use whitewater_checker::internal::{MILLISECOND, SkipCause, StatementOutcome, StatementRecord};
-use whitewater_checker::recording::fault::FaultRecord;
+use whitewater_checker::recording::fault::{FaultRecord, Scope};
 
 use super::Interpreter;
 use crate::engine::nemesis::active_fault::ActiveFault;
 use crate::engine::nemesis::catalogue::SkipReason;
-use crate::engine::nemesis::{Block, FaultUpdate, Statement};
+use crate::engine::nemesis::{Block, FaultBackend, FaultUpdate, Statement};
 
 const RETRIES_MAX: u32 = 3;
 /// The time for the further tries of all sequences. The fault phase may overrun by more than this.
@@ -47,7 +47,8 @@ pub(super) struct Retries {
 }
 
 impl Interpreter {
-    pub(super) fn note_end(&mut self, fault: &ActiveFault, now_ns: u64) {
+    pub(super) fn note_end(&mut self, fault: &ActiveFault, backend: &dyn FaultBackend) {
+        let now_ns = backend.now_ns();
         let ActiveFault { planned, record, .. } = fault;
         for situation in fault.situations.iter().filter(|_| record.effective) {
             *self.exploration.situations.entry(situation.clone()).or_default() += 1;
@@ -71,6 +72,13 @@ impl Interpreter {
             () if !record.effective => (
                 StatementOutcome::NoEffect,
                 "; check that its nodes run and that it lasts long enough, or add `optional`",
+            ),
+            () if fault.has_missed_successor(backend) => {
+                (StatementOutcome::NoEffect, ": another node was elected")
+            }
+            () if record.scope == Some(Scope::Members) && record.healed_at_ns.is_none() => (
+                StatementOutcome::NotUndone,
+                "; use `start`, and stop it after the faults that keep its node from joining",
             ),
             () => (StatementOutcome::Happened, ""),
         };
