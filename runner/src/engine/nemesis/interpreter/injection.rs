@@ -17,10 +17,18 @@ use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::node::node_name;
 use crate::engine::rng::SeededRng;
 
+/// After this time, the polls know of an election.
+const POLLED_WITHIN_NS: u64 = 1_000 * MILLISECOND;
+
 impl Interpreter {
     pub(super) fn inject(&mut self, waiting: &Waiting, backend: &dyn FaultBackend) {
         let planned = &waiting.planned;
         let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
+        if planned.is_written()
+            && trigger_event.is_some_and(|it| matches!(it.kind, TriggerEventKind::Led { .. }))
+        {
+            self.awaited_election.clone_from(&waiting.fired);
+        }
         let mut roster = self.roster(trigger_event, backend);
         self.scopes.note_leader(roster.leader.map(|it| it.0));
         if planned.hits_same_node {
@@ -144,10 +152,15 @@ impl Interpreter {
     ) -> Roster {
         let view = backend.view();
         // A leader that was just elected may not appear in the polled status yet.
-        let new_leader = trigger_event.and_then(|trigger_event| match trigger_event.kind {
-            TriggerEventKind::Led { term } => Some((trigger_event.node, term)),
-            _ => None,
-        });
+        let recent =
+            self.awaited_election.as_ref().filter(|it| backend.now_ns() < it.0 + POLLED_WITHIN_NS);
+        let new_leader =
+            trigger_event.into_iter().chain(recent.map(|it| &it.1)).find_map(|trigger_event| {
+                match trigger_event.kind {
+                    TriggerEventKind::Led { term } => Some((trigger_event.node, term)),
+                    _ => None,
+                }
+            });
         let leader = self.leader(backend).into_iter().chain(new_leader).max_by_key(|it| it.1);
         let led = leader.and_then(|(leader, _)| view.answers.get(&leader));
         // Only voters are worth hitting. If the target does not report its voters, all nodes count.

@@ -191,3 +191,11 @@ fn an_inner_sequence_keeps_the_roles_and_gives_back_the_load() {
     assert_eq!(loads[..3], [Load::Heavy, Load::Stopped, Load::Heavy]);
     assert_eq!(loads.last(), Some(&Load::Usual));
 }
+
+#[test]
+fn the_lines_after_a_new_leader_know_it_before_any_poll() {
+    let program = "wait on new-leader\npause current-leader for 9ms\nparallel {\nsequence (new-roles) {\npause leader for 9ms\n}\n}";
+    let led = (10, TriggerEvent::new(0, 3, TriggerEventKind::Led { term: 2 }));
+    let (_, records) = execute_with(serving_from(0), &mut interpreting(program), &[led]);
+    assert_eq!(Vec::from_iter(records.into_iter().flat_map(|it| it.nodes)), ["n3", "n3"]);
+}
