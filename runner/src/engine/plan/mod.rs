@@ -201,7 +201,7 @@ impl Plan {
         let triggers_ms: u64 = self
             .faults
             .iter()
-            .filter(|it| !it.optional)
+            .filter(|it| !it.optional || it.is_written())
             .filter_map(|it| Some(it.trigger?.within_ms))
             .sum();
         let elections_ms = timing.election_ms * self.faults.len() as u64;

@@ -121,7 +121,9 @@ impl Interpreter {
         }
         self.retries.last_id = faults.iter().map(|it| it.id).fold(self.retries.last_id, u32::max);
         self.over_by_plan_ms = None;
-        self.optional_end_ms = faults.iter().filter(|it| it.optional).map(|it| it.end_ms()).max();
+        // A user's program has no time to keep.
+        self.optional_end_ms =
+            faults.iter().filter(|it| it.optional && !it.is_written()).map(|it| it.end_ms()).max();
     }
 
     /// Makes the schedule wait during an outage. By default it does not.

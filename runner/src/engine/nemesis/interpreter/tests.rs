@@ -155,6 +155,7 @@ fn a_program_is_incomplete_unless_one_try_has_every_required_statement() {
         ("pause n2 for 10ms\npause n2 for 10ms", &[Happened][..], true),
         ("start kill n2 for 9ms\npause n2 for 10ms", &[NoEffect; 4], false),
         ("start kill n2 for 9ms\npause n2 for 10ms optional", &[NoEffect], true),
+        ("\nkill on vote within 9s plus 5s optional", &[Happened], true),
         ("\nkill on vote within 100ms", &[TimedOut, Happened], true),
         ("\nkill on vote within 100ms\nat 1s wait", &[TimedOut], false),
         ("\npause leader until write within 50ms", &[TimedOut], false),
