@@ -34,7 +34,7 @@ pub(super) enum Mistake {
     #[error("`{0}` is still active; stop it first, or use another label")]
     LabelInUse(String),
     #[error(
-        "no fault with the label `{0}` is active here; begin it with `start {0}: …` earlier in this sequence"
+        "no fault with the label `{0}` is active here; begin it with `start {0}: …` earlier in this sequence. A label ends with its sequence, and a `run` or an outermost `sequence` block begins another"
     )]
     NotStarted(String),
     #[error("this block has no end; add a line with `}}`")]

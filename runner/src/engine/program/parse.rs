@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::ops::Range;
 
 use whitewater_checker::recording::fault::Scope;
 
@@ -54,14 +55,15 @@ pub(crate) fn parse(
         open: OpenBlock::default(),
         beside: OpenBlock::default(),
         is_repeated: false,
+        branches: Vec::new(),
         earliest_ms: 0,
         line: 1,
         lines_read: 0,
     };
     parser
         .lines(&nest(text)?, Place::Top)
+        .and_then(|()| parser.close())
         .map_err(|mistake| ProgramError { line: parser.line, mistake })?;
-    parser.close();
     let beside = mem::take(&mut parser.beside.steps);
     parser.add_block(Step::Parallel(beside));
     Ok(parser.program)
@@ -101,6 +103,8 @@ struct Parser<'a> {
     /// The outermost `at` lines.
     beside: OpenBlock,
     is_repeated: bool,
+    /// The ids of the statements in the earlier branches of each `parallel` around this line.
+    branches: Vec<Range<u32>>,
     /// The latest time among the blocks around this line.
     earliest_ms: u64,
     line: usize,
@@ -109,7 +113,11 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn lines(&mut self, lines: &[Line<'_>], place: Place) -> Result<(), Mistake> {
+        let first = self.faults.len() as u32;
         for line in lines {
+            self.branches.push(
+                first..if place == Place::Parallel { self.faults.len() as u32 } else { first },
+            );
             self.line = line.number;
             self.count_line()?;
             let (words, block) = (&mut Words::new(line.text), line.block.as_deref());
@@ -118,6 +126,7 @@ impl Parser<'_> {
             } else {
                 self.step(words, block, place)?
             }
+            self.branches.pop();
         }
         Ok(())
     }
@@ -182,16 +191,16 @@ impl Parser<'_> {
         let outer_ms = self.earliest_ms;
         self.earliest_ms = outer_ms.max(at_ms.unwrap_or(0));
         if place == Place::Top {
-            self.close();
+            self.close()?;
             (self.open.name, self.open.at_ms) = (name, at_ms);
             self.lines(lines, Place::OutermostSequence)?;
-            self.close();
+            self.close()?;
         } else {
             // The load before it belongs to the outer sequence.
             self.flush_load();
             let first = self.faults.len() as u32;
             self.nested(
-                |it| it.lines(lines, Place::Series),
+                |it| it.lines(lines, Place::Series).and_then(|()| it.check_end()),
                 |steps| Step::Sequence { name, at_ms, new_roles, steps },
             )?;
             self.open.labels.retain(|_, id| *id < first);
@@ -293,6 +302,13 @@ impl Parser<'_> {
         let fault = Statement { is_started, load: self.open.load.take().map(|it| it.0), ..fault };
         self.check(&fault)?;
         refuse_futile(&fault, is_alone && self.open.is_idle)?;
+        let mut replaced_ids =
+            replaced.iter().flat_map(|it| it.split('+')).filter_map(|it| self.open.labels.get(it));
+        if replaced_ids.any(|id| self.branches.iter().any(|it| it.contains(id))) {
+            return Err(Mistake::Misplaced(
+                "a fault of another branch may not have begun, so it cannot be replaced; put both in one `sequence`, or use `stop`",
+            ));
+        }
         // This comes first, so that a fault can take over the label of the one that it replaces.
         replaced.map_or(Ok(()), |labels| self.stop(labels))?;
         if let Some(label) = label.map(|it| it.trim_end_matches(':'))
@@ -382,7 +398,7 @@ impl Parser<'_> {
             }
         }
         if is_outermost {
-            self.close();
+            self.close()?;
             steps.into_iter().for_each(|it| self.add_block(it));
         } else {
             self.open.steps.push(Step::Series(steps));
@@ -390,10 +406,34 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn close(&mut self) {
+    /// Refuses a pause or a partition that the end of its sequence would heal at once.
+    fn check_end(&mut self) -> Result<(), Mistake> {
+        let last =
+            self.open.steps.last().and_then(Step::statement).map(|id| &self.faults[id as usize]);
+        let Some(last) = last.filter(|it| it.is_started && it.is_written() && !it.optional) else {
+            return Ok(());
+        };
+        let needs_time = find(&last.fault)
+            .is_some_and(|it| matches!(it.0.scope, Scope::LinksCut | Scope::ProcessPaused));
+        if !needs_time
+            || last.duration_ms + last.then_ms > 0
+            || last.until_failover.is_some()
+            || self.open.steps.iter().any(Step::has_time)
+        {
+            return Ok(());
+        }
+        self.line = last.line as usize;
+        Err(Mistake::Misplaced(
+            "its sequence ends after this line, and would heal the fault at once; add `for`, or put a following `run` or `sequence` inside `parallel`",
+        ))
+    }
+
+    fn close(&mut self) -> Result<(), Mistake> {
+        self.check_end()?;
         self.flush_load();
         let OpenBlock { name, at_ms, steps, .. } = mem::take(&mut self.open);
         self.add_block(Step::Sequence { name, at_ms, new_roles: false, steps });
+        Ok(())
     }
 
     fn add_block(&mut self, step: Step) {

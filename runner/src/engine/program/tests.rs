@@ -134,9 +134,11 @@ fn a_mistake_is_reported_with_its_line() {
         "repeat 2 {\nat 1s kill\n}",
         "sequence at 2s {\nat 1s kill\n}",
         "load stopped\nkill until write",
+        "\nstart pause\nsequence {\nkill\n}",
     ] {
         assert_eq!(read(text).unwrap_err().line, 2, "{text}");
     }
+    assert_eq!(read("parallel {\nstart a: kill\nkill replacing a\n}").unwrap_err().line, 3);
     let message = read("kill leeder").unwrap_err().describe("x.faults", "kill leeder");
     assert!(
         message.contains("did you mean `leader`") && message.ends_with("x.faults:1  kill leeder"),
