@@ -505,6 +505,10 @@ pub struct NoResponse {
 
 /// Queries nodes directly, bypassing the proxies.
 pub trait Probe: Send + Sync {
+    /// Tells the probe, before a poll, which process of the node is running.
+    #[doc(hidden)]
+    fn note_process(&self, _node: u32, _pid: Option<u32>) {}
+
     /// Returns a node's status, or a message that says why it is unavailable.
     fn status(&self, node: u32, deadline: Duration) -> BoxFuture<'_, Result<NodeStatus, String>>;
 

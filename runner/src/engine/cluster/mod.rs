@@ -541,6 +541,10 @@ impl Cluster {
         }
         match (probe, &self.router) {
             (Some(probe), _) => {
+                probe.note_process(
+                    number,
+                    self.child(number).filter(|it| it.is_alive()).map(|it| it.pid()),
+                );
                 return probe.status(number, deadline).await.map_err(NotReady::Probe);
             }
             (None, Some(router)) => router.check_ready(number)?,
