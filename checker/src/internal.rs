@@ -26,7 +26,7 @@ pub use crate::run::observed::strength::outage::OUTAGE;
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::advice::RunAdvice;
 pub use crate::store::run_folder::checked::{Checked, RequiredProgress};
-pub use crate::store::run_folder::coverage::{FaultCoverage, RunCoverage, StepCoverage};
+pub use crate::store::run_folder::coverage::{CellHit, FaultCoverage, RunCoverage, StepCoverage};
 pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, STALLS, TURNS};
 pub use crate::store::run_folder::lines::{ChangedLine, ChangedLines, FileLines, LineCoverage};
 pub use crate::store::run_folder::shrinking::{SHRUNK_PROGRAM, ShrinkResult, shrink_folder};

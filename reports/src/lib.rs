@@ -31,6 +31,7 @@ mod comparison;
 mod compat;
 mod explanation;
 mod format;
+mod grid;
 mod index;
 mod lines;
 mod load;

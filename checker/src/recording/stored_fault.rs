@@ -37,6 +37,12 @@ pub struct StoredFault {
     /// The durability step at which its node was halted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<CrashPoint>,
+    /// The successor that a transfer names, or the member that a change is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
+    /// For a membership change: when the runner began to add its member again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejoins_at_ns: Option<u64>,
 }
 
 impl StoredFault {

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::LineCoverage;
+use whitewater_checker::internal::{FaultCoverage, LineCoverage};
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::night::Campaign;
 use whitewater_checker::store::run_folder::{INDEX, Part, RunLine};
@@ -69,6 +69,7 @@ pub fn write_index(runs_dir: &Path) -> Result<Headlines, ReportError> {
         campaign: &it.night,
         problems: triage::problems(it, runs_dir),
         progress: triage::progress(it, runs_dir),
+        coverage: triage::coverage(it, runs_dir),
     });
     let lines = line_coverage(runs_dir, &runs.entries);
     lines.iter().try_for_each(|it| it.write_lcov(runs_dir))?;
@@ -134,6 +135,21 @@ struct Triage<'a> {
     campaign: &'a str,
     problems: Vec<Problem<'a>>,
     progress: Option<String>,
+    coverage: BTreeMap<String, FaultCoverage>,
+}
+
+fn recovery_grids(triage: &Triage<'_>) -> Html {
+    let card = |(target, coverage): (&String, &FaultCoverage)| {
+        let summary = tag("p", [tag("b", target), text(format!(": {}", coverage.summary()))]);
+        tag("div.card.scroll", [summary, crate::grid::grid(coverage)])
+    };
+    let cards = triage.coverage.iter().filter(|it| !it.1.grid.is_empty()).map(card);
+    section(
+        "recoveries",
+        "Faults inside recoveries",
+        format!("campaign {}", triage.campaign),
+        cards.collect(),
+    )
 }
 
 /// Renders the page from entries sorted oldest first. Returns the news, their scope and the HTML.
@@ -180,6 +196,7 @@ fn page(
         top(&news, &size, headline, &triage, entries),
         if columns.is_empty() { Html::default() } else { grid_of_campaigns(&columns, &known) },
         signatures(entries, &known, &newest),
+        recovery_grids(&triage),
         section("trends", "Trends", POINTS, trends::trend_charts(&columns, "campaign")),
         trends::coverage(entries, &newest),
         lines.as_ref().map(lines::section).into(),

@@ -1,8 +1,8 @@
-//! The "Fault coverage" section: the sequences that ran, and the durability steps that crashes hit.
+//! The "Fault coverage" section: the recovery grid, the sequences that ran, and the durability steps that crashes hit.
 
 use whitewater_checker::internal::{FaultCoverage, StepCoverage};
 
-use crate::format::html::{Html, code, facts, num, section, table, tag, td, tr};
+use crate::format::html::{Html, code, each, facts, num, section, table, tag, td, tr};
 use crate::format::words::thousands;
 use crate::load::Run;
 
@@ -20,12 +20,24 @@ fn details(coverage: &FaultCoverage) -> Html {
         let sequences = coverage.sequences.iter().filter(|(_, count)| (**count > 0) == is_covered);
         Html::from(sequences.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", "))
     };
+    let hits = coverage.hits.iter().map(|it| {
+        tag("li", format!("fault {}: {} (recovering: {})", it.fault, it.cell, it.nodes.join(", ")))
+    });
+    let hits = (!coverage.hits.is_empty()).then(|| {
+        tag("details", [tag("summary", "the faults that reached a cell"), each("ul", hits)])
+    });
     let sequences =
         facts("dl", [("sequences covered", names(true)), ("not covered", names(false))]);
     let mut steps: Vec<&StepCoverage> = coverage.steps.iter().collect();
     steps.sort_by_key(|it| (it.step.at_boot, &it.step.file));
     let heads = "durability step|file|when|>calls|>crashes before|>crashes after";
-    [sequences, table("table", heads, steps.into_iter().map(row))].into()
+    [
+        crate::grid::grid(coverage),
+        hits.into(),
+        sequences,
+        table("table", heads, steps.into_iter().map(row)),
+    ]
+    .into()
 }
 
 fn row(coverage: &StepCoverage) -> Html {

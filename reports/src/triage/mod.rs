@@ -5,11 +5,11 @@ mod failure;
 mod settings;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::{RunCoverage, is_covered};
+use whitewater_checker::internal::{FaultCoverage, RunCoverage, is_covered};
 use whitewater_checker::store::run_folder::night::{
     Campaign, CampaignRun, CampaignRunResult, KnownFailure, ShardRecord,
 };
@@ -222,8 +222,8 @@ pub fn unexamined_failures(record: &ShardRecord, runs_dir: &Path) -> Vec<(usize,
     grouped(record, runs_dir).into_iter().filter_map(open).collect()
 }
 
-/// Says whether the campaign's last runs have still reached situations that its earlier ones had not.
-pub(crate) fn progress(record: &ShardRecord, runs_dir: &Path) -> Option<String> {
+/// What each new seed of a campaign has covered, and how long it took, in the order of time.
+fn covered(record: &ShardRecord, runs_dir: &Path) -> Vec<(RunCoverage, u64)> {
     let mut runs: Vec<_> = record
         .runs
         .iter()
@@ -232,32 +232,45 @@ pub(crate) fn progress(record: &ShardRecord, runs_dir: &Path) -> Option<String> 
         .collect();
     // An id begins with the run's time.
     runs.sort_by_key(|it| &it.run);
-    let mut reached = BTreeSet::new();
-    let added = |ended: &CampaignRunResult| {
+    let read = |ended: &CampaignRunResult| {
         let file = folder(runs_dir, record).join(format!(
             "{}.{}",
             ended.run.as_ref()?,
             RunCoverage::EXTENSION
         ));
-        let RunCoverage { target, coverage } =
-            serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
-        let new = coverage
-            .situations
-            .into_keys()
-            .filter(|it| reached.insert((target.clone(), it.clone())));
-        Some((new.count() as u64, ended.took_ms))
+        Some((serde_json::from_slice(&std::fs::read(file).ok()?).ok()?, ended.took_ms))
     };
-    describe_progress(&runs.into_iter().filter_map(added).collect::<Vec<_>>())
+    runs.into_iter().filter_map(read).collect()
 }
 
-/// Each run has the number of its new situations, and its duration.
+/// The campaign's coverage of each target.
+pub(crate) fn coverage(record: &ShardRecord, runs_dir: &Path) -> BTreeMap<String, FaultCoverage> {
+    let mut all: BTreeMap<String, FaultCoverage> = BTreeMap::new();
+    for (run, _) in covered(record, runs_dir) {
+        all.entry(run.target).or_default().add(&run.coverage);
+    }
+    all
+}
+
+/// Says whether the campaign's last runs have still reached cells that its earlier ones had not.
+pub(crate) fn progress(record: &ShardRecord, runs_dir: &Path) -> Option<String> {
+    let mut reached = BTreeSet::new();
+    let added = |(RunCoverage { target, coverage }, took_ms)| {
+        let new =
+            coverage.cells.into_keys().filter(|it| reached.insert((target.clone(), it.clone())));
+        (new.count() as u64, took_ms)
+    };
+    describe_progress(&Vec::from_iter(covered(record, runs_dir).into_iter().map(added)))
+}
+
+/// Each run has the number of its new cells, and its duration.
 fn describe_progress(runs: &[(u64, u64)]) -> Option<String> {
     let sum =
         |runs: &[(u64, u64)]| runs.iter().fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
     let (all, _) = Some(sum(runs)).filter(|it| it.0 > 0 && runs.len() > 1)?;
     let last = runs.len().div_ceil(4);
     let (added, took_ms) = sum(&runs[runs.len() - last..]);
-    let (reached, time) = (counted(all, "situation"), duration(took_ms * 1_000_000));
+    let (reached, time) = (counted(all, "cell"), duration(took_ms * 1_000_000));
     let last = if last == 1 { "The last run".to_owned() } else { format!("The last {last} runs") };
     let (added, advice) = match added {
         0 => ("none".to_owned(), "more time would add little, but other workloads or faults might"),
@@ -280,7 +293,7 @@ mod tests {
             describe_progress(&Vec::from_iter(added.iter().map(|it| (*it, 30_000))))
         };
         assert!(of(&[60, 30, 20, 10, 7]).unwrap().contains(
-            "127 situations (a fault in a state of the cluster). The last 2 runs (60.0 s) added 17"
+            "127 cells (a fault in a state of the cluster). The last 2 runs (60.0 s) added 17"
         ));
         assert!(
             of(&[60, 30, 20, 10])

@@ -74,6 +74,14 @@ impl Act {
         }
     }
 
+    /// The node that its admin request is about.
+    pub(super) fn subject(&self) -> Option<u32> {
+        match *self {
+            Act::Admin(AdminOperation::Transfer(node)) => node,
+            _ => self.member(),
+        }
+    }
+
     /// The node whose membership this act may change.
     pub(crate) fn member(&self) -> Option<u32> {
         match self {

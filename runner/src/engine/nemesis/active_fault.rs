@@ -1,7 +1,6 @@
 //! The life of one injected fault: installing its acts, holding them, healing them, and recording
 //! the observed effects.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::json;
@@ -59,8 +58,6 @@ pub(super) struct ActiveFault {
     pub(super) has_timed_out: bool,
     /// Where its node was halted for it.
     pub(super) step: Option<CrashPoint>,
-    /// The situations in which it was injected.
-    pub(super) situations: BTreeSet<String>,
     /// The latest end according to the plan.
     pub(super) plan_end_ms: u64,
     /// Kill immediately, instead of at the node's next disk write.
@@ -113,7 +110,6 @@ impl ActiveFault {
             has_waited: false,
             has_timed_out: false,
             step: None,
-            situations: BTreeSet::new(),
             // A script's fault has no planned end.
             plan_end_ms: if planned.is_started && !planned.in_program {
                 u64::MAX
@@ -496,6 +492,8 @@ impl ActiveFault {
         let failed_over = is_test.then_some(self.failover_ns.is_some());
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,
+            subject: self.acts.iter().find_map(Act::subject).map(crate::engine::node::node_name),
+            rejoins_at_ns: self.acts.iter().find_map(Act::member).map(|_| self.until_ns),
             timed_out: self.has_timed_out,
             step: self.step.clone(),
             optional: self.planned.optional,

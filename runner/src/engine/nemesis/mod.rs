@@ -14,14 +14,13 @@ mod active_fault;
 mod backend;
 mod catalogue;
 mod execution;
-mod exploration;
 mod footprint;
+pub(crate) mod grid;
 mod interpreter;
 mod outage_wait;
 mod real;
 mod recovery;
 mod roles;
-mod situation;
 mod statement;
 mod supervisor;
 #[cfg(test)]
@@ -33,13 +32,12 @@ mod trigger_event;
 pub(crate) use act::{ActiveActs, DesiredState, DirectedLink};
 pub(crate) use active_fault::FaultUpdate;
 pub(crate) use backend::{AdminError, AdminResponse, BackendError, FaultBackend};
-#[cfg(test)]
-pub(crate) use catalogue::MEMBERSHIP;
 pub(crate) use catalogue::{
-    AdminSupport, CUSTOM, DISK, FAMILIES, Family, Fault, KILL, LINK, PARTITION, POWER_STRICT,
-    REPLACE, Requirement, SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument, default_families,
-    effects, families_by_default, family, family_names, find, replacement_omitted_reason,
-    signal_only_argument, slugs, unsupported_reason, without_replacements,
+    AdminSupport, CUSTOM, DISK, FAMILIES, Family, Fault, KILL, LINK, MEMBERSHIP, PARTITION,
+    POWER_STRICT, REPLACE, Requirement, SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument,
+    default_families, effects, families_by_default, family, family_names, find,
+    replacement_omitted_reason, signal_only_argument, slugs, unsupported_reason,
+    without_replacements,
 };
 pub(crate) use execution::Healer;
 pub(crate) use interpreter::Interpreter;

@@ -22,7 +22,6 @@ pub(crate) mod requirements;
 mod schedule;
 mod scripted;
 mod server_settings;
-mod stages;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -338,7 +337,7 @@ impl Plan {
             let in_opening = usize::from(self.families.iter().any(|it| it == name));
             new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
         }
-        let generator = Generator::new(self.seed, cluster, &pools, &self.covered);
+        let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
         let names = generator.names();
         if !pools.is_empty() {
             let shared_ms = pools
@@ -349,6 +348,7 @@ impl Plan {
             let timeline = Timeline::starting_at(from_ms);
             let schedule = Schedule {
                 generator,
+                library: &names,
                 timing: cluster.timing,
                 timeline,
                 missing: new_families,
@@ -361,7 +361,9 @@ impl Plan {
         let count =
             |name: String| (name.clone(), self.covered.sequences.get(&name).copied().unwrap_or(0));
         self.covered.sequences = names.into_iter().map(count).collect();
-        self.covered.situations.clear();
+        // These are large, and only the generator needs them.
+        (self.covered.cells, self.covered.aimed, self.covered.grid, self.covered.hits) =
+            Default::default();
         // The counts of a long campaign could exceed what a plan file allows.
         self.covered.steps.iter_mut().for_each(|step| step.seen = 0);
         self.number_faults();
@@ -398,6 +400,7 @@ impl Plan {
     pub(crate) fn completed(mut self, executed: &[Statement], now_ms: u64, timing: Timing) -> Self {
         let Some(Provisional { opening, features }) = self.provisional.take() else { return self };
         self.faults.truncate(opening);
+        self.covered = features.covered;
         let mut earliest_ms = 0;
         for fault in &mut self.faults {
             match executed.iter().find(|it| it.id == fault.id) {

@@ -6,8 +6,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Plan;
-use super::stages::{Sequence, Staged};
-use crate::engine::nemesis::{Role, Statement};
+use crate::engine::nemesis::{Role, Step};
 use crate::engine::workload::Load;
 
 /// docs/compatibility.md explains the fields.
@@ -27,6 +26,9 @@ struct Stage {
     load: Option<Load>,
 }
 
+/// The steps that begin together, by the number of their stage.
+type Stages = BTreeMap<u32, Vec<Step>>;
+
 impl Serialize for Plan {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         Plan::serialize(self, serializer)
@@ -43,7 +45,7 @@ impl<'de> Deserialize<'de> for Plan {
         {
             plan.number_faults();
         }
-        let mut sequences: BTreeMap<u32, (Sequence, Vec<usize>)> = BTreeMap::new();
+        let mut sequences: BTreeMap<u32, (Option<String>, Stages)> = BTreeMap::new();
         for (index, fault) in plan.faults.iter_mut().enumerate() {
             let Some(stage) = fault.old_stage.take() else { continue };
             let Stage { sequence, name, number, after_ms, wait_ms, until, roles, load } =
@@ -55,24 +57,24 @@ impl<'de> Deserialize<'de> for Plan {
                 )));
             }
             // Numbers used to replace roles.
-            let roles = if fault.nodes.is_empty() { roles } else { Vec::new() };
-            let statement = Statement {
-                in_program: true,
-                after_ms,
-                then_ms: wait_ms,
-                roles,
-                load,
-                ..fault.clone()
-            };
-            let (sequence, places) = sequences.entry(sequence).or_default();
-            sequence.name = sequence.name.take().or(name);
-            sequence.faults.push(Staged { statement, number, until });
-            places.push(index);
+            fault.roles = if fault.nodes.is_empty() { roles } else { Vec::new() };
+            (fault.in_program, fault.is_started, fault.after_ms, fault.load) =
+                (true, until.is_some(), after_ms, load);
+            // The pause followed the fault's end.
+            *(if fault.is_started { &mut fault.rest_ms } else { &mut fault.then_ms }) = wait_ms;
+            let (own_name, stages) = sequences.entry(sequence).or_default();
+            *own_name = own_name.take().or(name);
+            stages.entry(number).or_default().push(Step::Do(fault.id));
+            until
+                .into_iter()
+                .for_each(|it| stages.entry(it).or_default().push(Step::Stop(fault.id)));
         }
-        for (sequence, places) in sequences.into_values() {
-            let block = sequence.into_block();
-            places.into_iter().zip(block.faults).for_each(|(at, it)| plan.faults[at] = it);
-            plan.program.push(block.step);
+        for (name, mut stages) in sequences.into_values() {
+            stages.values_mut().for_each(|it| it.sort_by_key(|step| step.stopped().is_none()));
+            let mut steps = Vec::from_iter(stages.into_values().map(Step::together));
+            // The end of a sequence stops its faults anyway.
+            steps.pop_if(|it| it.ids().next().is_none());
+            plan.program.push(Step::sequence(name, steps));
         }
         Ok(plan)
     }

@@ -7,7 +7,7 @@
 //! - A family that has not appeared by half-time gets a short fault.
 //! - If the user has selected the families, they share the time equally.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::generator::{Chain, Generator, Source, families};
 use super::pools::CatalogueEntry;
@@ -26,6 +26,8 @@ const MISFITS_MAX: u32 = 10;
 /// A schedule under construction.
 pub(super) struct Schedule<'a> {
     pub(super) generator: Generator<'a>,
+    /// The names of the library's sequences.
+    pub(super) library: &'a BTreeSet<String>,
     pub(super) timing: Timing,
     pub(super) timeline: Timeline,
     /// The families that have yet to appear, once for each fault that they need.
@@ -40,11 +42,11 @@ impl Schedule<'_> {
         // Without clients, few sequences can show a bug, so even a short run is extended for those.
         let limit_ms = |ms| if has_clients { ms } else { u64::MAX };
         let file = if has_clients { library::CLOSING } else { library::ELECTIONS };
-        let closing = self.generator.library(file).concat();
+        let closing = self.generator.read(file).concat();
         let (from_ms, end_ms) =
             (self.timeline.at_ms, time_ms.saturating_sub(self.length_ms(&closing)));
         let extended_ms = if time_ms >= FULL_RUN_MS { u64::MAX } else { end_ms };
-        for restart in self.generator.library(library::RESTARTS) {
+        for restart in self.generator.read(library::RESTARTS) {
             self.add(restart, extended_ms, time_ms < FULL_RUN_MS);
         }
         if let Some(split) = self.generator.even_split() {
@@ -98,10 +100,7 @@ impl Schedule<'_> {
     }
 
     fn length_ms(&self, chain: &Chain) -> u64 {
-        chain
-            .iter()
-            .map(|it| estimate(&mut it.clone().numbered().into_block(), 0, self.timing))
-            .sum()
+        chain.iter().map(|it| estimate(&mut it.clone(), 0, self.timing)).sum()
     }
 
     /// Appends a chain if it ends before `end_ms`.
@@ -111,7 +110,8 @@ impl Schedule<'_> {
         }
         for mut sequence in chain {
             // In a random sequence a fault may well have no effect, so it does not introduce its family.
-            let is_reliable = sequence.name.is_some() || sequence.faults.len() == 1;
+            let is_reliable = sequence.name().is_some_and(|it| self.library.contains(it))
+                || sequence.faults.len() == 1;
             let missing = self.missing.len();
             for family in families(&sequence).filter(|_| is_reliable) {
                 let at = self.missing.iter().position(|pool| pool[0].0.name == family);
@@ -122,7 +122,7 @@ impl Schedule<'_> {
                 .faults
                 .iter_mut()
                 .for_each(|it| it.optional = optional && self.missing.len() == missing);
-            self.timeline.push(sequence.numbered().into_block(), self.timing);
+            self.timeline.push(sequence, self.timing);
         }
         true
     }

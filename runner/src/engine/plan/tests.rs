@@ -282,7 +282,7 @@ fn every_sequence_is_usable_with_its_families() {
         Generator::new(1, cluster, &pools, &FaultCoverage::default()).names()
     };
     let all = "kill,pause,partition,clock,disk,link,membership,transfer,power";
-    assert_eq!(names(true, 5, all).len(), 71);
+    assert_eq!(names(true, 5, all).len(), 64);
     assert_eq!(
         &names(true, 5, all) - &names(true, 3, all),
         ["election-in-ring", "follower-misses-change"].map(String::from).into()
@@ -348,7 +348,7 @@ fn runs_that_know_their_coverage_soon_have_every_sequence() {
         .unwrap();
         features.covered = plan.covered.clone();
         for name in plan.blocks().iter().filter_map(|it| it.name()) {
-            *features.covered.sequences.get_mut(name).unwrap() += 1;
+            features.covered.sequences.entry(name.into()).and_modify(|it| *it += 1);
         }
     }
     let counts = features.covered.sequences;
@@ -406,14 +406,12 @@ fn no_fault_overlaps_the_return_of_a_node_that_rejoins_empty() {
     for seed in 0..100 {
         let plan = measured(seed, 5, (300, 50));
         let faults = &plan.faults;
-        for sequence in plan.blocks().iter().map(stages::Sequence::from_block) {
-            for change in sequence.faults.iter().filter(|it| it.fault.starts_with("membership")) {
-                for other in sequence.faults.iter().filter(|it| it.id != change.id) {
-                    assert!(
-                        Some(other.until.unwrap_or(other.number)) < change.until,
-                        "seed {seed}: {change:?}"
-                    );
-                }
+        for block in plan.blocks().iter().filter(|it| it.faults.len() > 1) {
+            for change in block.faults.iter().filter(|it| it.fault.starts_with("membership")) {
+                let stopped = Vec::from_iter(block.step.walk().filter_map(Step::stopped));
+                let left =
+                    block.faults.iter().filter(|it| it.is_started && !stopped.contains(&it.id));
+                assert!(left.eq([change]), "seed {seed}: {block:?}");
             }
         }
         let names: BTreeSet<_> = faults.iter().filter_map(|it| it.name.as_deref()).collect();

@@ -13,7 +13,7 @@ use whitewater_checker::internal::secrets::redact_fields;
 use whitewater_checker::internal::{Checked, RunAdvice, StartedBy, check_run_for};
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::store::run_folder::{DATA, Environment, REPORT, RunRecord, write_json};
-use whitewater_checker::store::statistics::Statistics;
+use whitewater_checker::store::statistics::{Recording, Statistics};
 use whitewater_checker::{Options, Verdict};
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_processes::monotonic_ns;
@@ -22,8 +22,8 @@ use whitewater_reports::internal::terminal_for_folder;
 
 use super::options::{ExtraCheck, KeepData, RunConfig};
 use super::progress::{Progress, RunEvent};
-use super::relative_to_cwd;
 use super::setup::RunContext;
+use super::{coverage, relative_to_cwd};
 use crate::engine::nemesis::{
     FAMILIES, Family, REPLACE, Requirement, replacement_omitted_reason, unsupported_reason,
 };
@@ -123,6 +123,13 @@ pub(super) async fn conclude(
     progress: &Progress,
     save_data: impl FnOnce() -> io::Result<()>,
 ) -> anyhow::Result<FinishedRun> {
+    let statistics = Recording::read(&folder.path).map_or_else(
+        |_| Statistics::default(),
+        |it| {
+            coverage::complete(&executed.plan, &folder, &it, progress);
+            Statistics::of_recording(&it)
+        },
+    );
     progress.report(RunEvent::Checking);
     let Executed { plan, ending, log, unrecorded, environment, time_ns, unavailable, warnings } =
         executed;
@@ -179,7 +186,6 @@ pub(super) async fn conclude(
     let reports = whitewater_reports::write_all(&folder.path)
         .context("write the reports")
         .and_then(|()| whitewater_reports::write_index(store.root()).context("write the index"));
-    let statistics = Statistics::of_run(&folder.path).unwrap_or_default();
     retention::compress_run(&folder, warn);
     if config.options.keep_data != KeepData::Always {
         retention::trim_data(&folder, warn);

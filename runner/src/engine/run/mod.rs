@@ -6,6 +6,7 @@
 //! [`live`]: faults are still healed, servers are stopped, and the recorded part is checked.
 
 mod conclude;
+mod coverage;
 pub(crate) mod deterministic;
 mod fail_fast;
 mod fault_phase;
@@ -31,8 +32,8 @@ use std::time::Duration;
 use anyhow::Context;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::timeline::ClusterFact;
-use whitewater_checker::internal::{FaultCoverage, MILLISECOND};
 use whitewater_checker::recording::starvation::Starvation;
 use whitewater_checker::store::run_folder::{LOGS, RUNNER_LOG};
 use whitewater_processes::monotonic_ns;
@@ -206,23 +207,10 @@ async fn drive(
     log.notes.extend(config.plan.describe_choices());
     log.notes.extend(context.target.warnings());
     log.notes.extend(context.router.iter().flat_map(|router| router.notes()));
-    log.notes.extend(save_coverage(&config.plan, context).err().map(|error| format!("{error:#}")));
+    log.notes.extend(coverage::save(&config.plan, context).err().map(|error| format!("{error:#}")));
     log.note(&ending, &mut context.recorder.clone());
     weakness.iter().for_each(|weakness| progress.info(weakness));
     Ok(Executed::new(config, context, ending, log))
-}
-
-/// Stores what the run has covered, and the sequences that it has not.
-fn save_coverage(plan: &Plan, context: &RunContext) -> anyhow::Result<()> {
-    let mut coverage = context.backend.coverage();
-    for name in plan.covered.sequences.keys() {
-        coverage.sequences.entry(name.clone()).or_default();
-    }
-    if !coverage.is_empty() {
-        context.folder.write_json(FaultCoverage::FILE, &coverage)?;
-        context.progress.info(&format!("covered {}", coverage.summary()));
-    }
-    Ok(())
 }
 
 /// Reports the settings of a run that is about to start.

@@ -4,7 +4,7 @@
 use super::process::PLAIN_KILL;
 use Impact::*;
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct NamedEffect {
     /// Its name in programs.
     pub(crate) word: &'static str,
@@ -12,7 +12,7 @@ pub(crate) struct NamedEffect {
     pub(crate) impact: Impact,
 }
 
-/// What an effect means for the statements around it.
+/// What an effect means for the statements around it. This also gives it its place in the [grid](crate::engine::nemesis::grid).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Impact {
     /// An absence that can begin at an exact instant, such as a durability step.
@@ -21,8 +21,8 @@ pub(crate) enum Impact {
     Absence,
     /// The nodes may be of no use, and may still keep the others from replacing them.
     Disruption,
-    /// A disruption that keeps some work half done, so that another fault can hit it there.
-    Window,
+    /// The nodes keep working, but slowly enough that another fault can hit them inside a recovery.
+    Prolongation,
     /// The nodes keep working.
     Degradation,
     /// It needs a working cluster to begin and to end.
@@ -32,8 +32,6 @@ pub(crate) enum Impact {
 }
 
 pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
-/// The partitions that can hit all nodes at once.
-pub(crate) const CUTS_OF_ALL: [&str; 2] = [ISOLATE_EACH, "partition-hold-each"];
 pub(crate) const HALT: &str = "disk-halt-thread";
 pub(crate) const STALL: &str = "link-stall-transfer";
 pub(crate) const POWER_LOSS: &str = "power-random";
@@ -58,14 +56,14 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("hold-each", "partition-hold-each", Absence),
     effect("hold-incoming", "partition-hold-incoming", Disruption),
     effect("hold-outgoing", "partition-hold-outgoing", Absence),
-    effect("delay", "link-delay-random", Degradation),
-    effect("throttle", "link-slow-random", Disruption),
+    effect("delay", "link-delay-random", Prolongation),
+    effect("throttle", "link-slow-random", Prolongation),
     effect("reset", "link-reset-random", Disruption),
-    effect("stall-transfer", STALL, Window),
-    effect("lose", "loss-random", Degradation),
-    effect("slow-disk", "disk-slow-random", Degradation),
-    effect("hang-disk", "disk-hang", Disruption),
-    effect("halt-thread", HALT, Window),
+    effect("stall-transfer", STALL, Prolongation),
+    effect("lose", "loss-random", Prolongation),
+    effect("slow-disk", "disk-slow-random", Prolongation),
+    effect("hang-disk", "disk-hang", Prolongation),
+    effect("halt-thread", HALT, Prolongation),
     effect("fail-sync", "disk-fails-random", Disruption),
     effect("fill-disk", "disk-full-random", Disruption),
     effect("tear-write", "disk-torn-random", Absence),
@@ -79,6 +77,16 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("corrupt", "corruption-flip-random", Exclusive),
     effect("swap", "swap-random", Exclusive),
 ];
+
+impl NamedEffect {
+    pub(crate) fn family(&self) -> &'static super::Family {
+        super::find(self.slug).expect("every effect is in the catalogue").0
+    }
+
+    pub(crate) fn slows_disk(&self) -> bool {
+        self.impact == Prolongation && self.family().name == super::DISK.name
+    }
+}
 
 pub(crate) fn named(word: &str) -> Option<&'static NamedEffect> {
     EFFECTS.iter().find(|it| it.word == word)

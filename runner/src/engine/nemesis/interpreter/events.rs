@@ -38,7 +38,8 @@ impl Interpreter {
                         TriggerKind::NewStep => StepChoice::New,
                         _ => it.planned.step.clone().map_or(StepChoice::Rarest, StepChoice::Named),
                     },
-                    holds_thread: it.planned.fault == effects::HALT,
+                    holds_thread: effects::of_slug(&it.planned.fault)
+                        .is_some_and(|it| it.slows_disk()),
                     span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,
                 })
             },

@@ -12,7 +12,6 @@ use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::catalogue::{ResolvedFault, Roster, SkipReason, find};
 use crate::engine::nemesis::interpreter::waiting::Waiting;
 use crate::engine::nemesis::roles::Role;
-use crate::engine::nemesis::situation::Moment;
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::node::node_name;
 use crate::engine::rng::SeededRng;
@@ -33,6 +32,9 @@ impl Interpreter {
         self.scopes.note_leader(roster.leader.map(|it| it.0));
         if planned.hits_same_node {
             roster.subject = self.last_hit.or(roster.subject);
+        }
+        if planned.is_wait() && planned.trigger.is_none() {
+            roster.subject = self.named_nodes(waiting).and_then(|it| it.first().copied());
         }
         roster.custom = planned.name.as_ref().and_then(|name| backend.custom_fault(name));
         let resolved = match self.resolve(waiting, &roster, backend) {
@@ -75,15 +77,6 @@ impl Interpreter {
             active.step = Some(point.clone());
         }
         active.has_timed_out = planned.trigger.is_some() && trigger_event.is_none();
-        let moment = Moment {
-            now_ns,
-            view: &backend.view(),
-            voters: roster.nodes.len(),
-            leader: roster.leader.map(|(node, _)| node),
-            event: trigger_event,
-            active: &self.live,
-        };
-        active.situations = moment.situations(planned, &active.nodes);
         self.live.push(active);
     }
 

@@ -22,7 +22,6 @@ use super::act::ActiveActs;
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
 use super::catalogue::{SkipReason, Targeting, find};
-use super::exploration::Exploration;
 use super::outage_wait::{LivenessDemand, OutageWait, Situation};
 use super::recovery::RecoveryWait;
 use super::tree::{Block, Step};
@@ -58,7 +57,8 @@ pub(crate) struct Interpreter {
     late: BTreeSet<u32>,
     scopes: Scopes,
     retries: Retries,
-    exploration: Exploration,
+    /// The named sequences that have ended, and whether all their faults had an effect without a timeout.
+    pub(super) concluded: Vec<(String, bool)>,
     /// The load that the clients were last asked for.
     load: Load,
     /// Set while the next sequence is waiting for the cluster to recover.
@@ -145,11 +145,6 @@ impl Interpreter {
             && self.live.is_empty()
             && self.is_program_over()
             && self.idle_since_ns.is_none()
-    }
-
-    /// What the faults have reached since the last call.
-    pub(crate) fn take_exploration(&mut self) -> Exploration {
-        mem::take(&mut self.exploration)
     }
 
     pub(crate) fn take_updates(&mut self) -> Vec<FaultUpdate> {

@@ -50,9 +50,6 @@ impl Interpreter {
     pub(super) fn note_end(&mut self, fault: &ActiveFault, backend: &dyn FaultBackend) {
         let now_ns = backend.now_ns();
         let ActiveFault { planned, record, .. } = fault;
-        for situation in fault.situations.iter().filter(|_| record.effective) {
-            *self.exploration.situations.entry(situation.clone()).or_default() += 1;
-        }
         let pause_ms = planned.rest_ms + if planned.is_started { 0 } else { planned.then_ms };
         self.rests_ns.insert(planned.id, now_ns + pause_ms * MILLISECOND);
         if let Some(attempt) = self.attempt_of(planned) {
@@ -157,10 +154,8 @@ impl Interpreter {
     /// Counts a sequence that has ended, and queues it again if it has missed by chance.
     pub(super) fn conclude(&mut self, attempt: Attempt, now_ns: u64) {
         let Attempt { mut block, misses, .. } = attempt;
-        if let Some(name) = block.name() {
-            *self.exploration.sequences.entry(name.into()).or_default() +=
-                u64::from(attempt.proven == block.faults.len());
-        }
+        self.concluded
+            .extend(block.name().map(|it| (it.into(), attempt.proven == block.faults.len())));
         let spent_ns = self.retries.spent_ns + (now_ns - attempt.begun_ns);
         let is_final = attempt.is_final
             || self.is_stopped

@@ -102,7 +102,7 @@ fn a_sequence_is_covered_only_if_no_wait_has_timed_out() {
         backend.outage_ms = 1..if has_write { 1 } else { 9_000 };
         execute_with(backend, &mut interpreter, has_event.then(|| vote(10, 2)).as_slice());
         assert_eq!(
-            interpreter.take_exploration().sequences["it"],
+            u64::from(interpreter.concluded.contains(&("it".into(), true))),
             u64::from(has_event && has_write)
         );
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::timeline::{ClusterFact, NodeSet};
-use whitewater_checker::internal::{FaultCoverage, MILLISECOND};
 use whitewater_disk::LossKind;
 use whitewater_processes::monotonic_ns;
 
@@ -19,7 +19,6 @@ use super::act::{ActiveActs, DesiredState, DirectedLink};
 use super::active_fault::FaultUpdate;
 use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
 use super::execution::Healer;
-use super::exploration::Exploration;
 use super::interpreter::Interpreter;
 use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
@@ -53,7 +52,7 @@ pub(crate) struct RealBackend {
     has_clients: bool,
     timing: Mutex<Timing>,
     active_acts: Mutex<ActiveActs>,
-    exploration: Mutex<Exploration>,
+    concluded: Mutex<Vec<(String, bool)>>,
     /// Signals the nemesis to heal its faults and stop.
     stop_requested: Notify,
 }
@@ -82,7 +81,7 @@ impl RealBackend {
             has_clients: true,
             timing,
             active_acts,
-            exploration: Mutex::default(),
+            concluded: Mutex::default(),
             stop_requested,
         }
     }
@@ -164,7 +163,7 @@ impl RealBackend {
                 }
                 again_ns = monotonic_ns() + WATCH_NS;
             }
-            self.exploration().add(interpreter.take_exploration());
+            self.concluded().append(&mut interpreter.concluded);
             for note in interpreter.take_updates() {
                 note.record(recorder);
                 // The receiver may be gone.
@@ -230,14 +229,9 @@ impl RealBackend {
         self.cluster.resume_all_now();
     }
 
-    /// What the run has covered so far.
-    pub(crate) fn coverage(&self) -> FaultCoverage {
-        let Exploration { sequences, situations } = self.exploration().clone();
-        FaultCoverage { sequences, steps: self.cluster.file_calls.coverage(), situations }
-    }
-
-    fn exploration(&self) -> MutexGuard<'_, Exploration> {
-        self.exploration.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The named sequences that have ended, and whether each was complete.
+    pub(crate) fn concluded(&self) -> MutexGuard<'_, Vec<(String, bool)>> {
+        self.concluded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn active_acts(&self) -> MutexGuard<'_, ActiveActs> {

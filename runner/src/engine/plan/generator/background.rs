@@ -74,27 +74,34 @@ impl Generator<'_> {
     pub(in crate::engine::plan) fn at_events(&mut self, span_ms: &Range<u64>) -> Vec<Statement> {
         use TriggerKind::*;
         let (mut faults, mut at_ms) = (Vec::new(), span_ms.start);
-        while let Some(mut fault) = self.statement(&[Impact::Crash, Impact::Absence], 0) {
+        let events =
+            [Append, Vote, Election, NewLeader, NewFile, RenamedFile, RemovedFile, SnapshotSent];
+        loop {
+            let impact = self.rng.choose(&[Impact::Crash, Impact::Absence]);
+            let effect = self
+                .effect(|it| it.impact == impact)
+                .or_else(|| self.effect(|it| matches!(it.impact, Impact::Crash | Impact::Absence)));
+            let Some(effect) = effect else { break };
+            let (on, after_ms) = (self.rng.choose(&events), self.short_delay_ms() / 4);
             let within_ms = 1_000 + self.elections_ms(0.0, 3.0);
-            self.add_trigger(
-                &mut fault,
-                &[
-                    Append,
-                    Vote,
-                    Election,
-                    NewLeader,
-                    NewFile,
-                    RenamedFile,
-                    RemovedFile,
-                    SnapshotSent,
-                ],
-                within_ms,
-            );
             let fault = Statement {
                 at_ms,
-                until_failover: None,
+                duration_ms: 40
+                    + if self.rng.one_in(6) {
+                        self.elections_ms(0.5, 2.5)
+                    } else {
+                        self.short_delay_ms()
+                    },
+                trigger: Some(Trigger {
+                    on,
+                    entries: None,
+                    after_ms,
+                    within_ms,
+                    injects_on_timeout: true,
+                }),
+                at_once: effect.impact == Impact::Crash,
                 optional: true,
-                ..fault.statement.timed()
+                ..Statement::new(effect.slug, &[], &mut self.rng).timed()
             };
             if fault.end_ms() > span_ms.end {
                 break;

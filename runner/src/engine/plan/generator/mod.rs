@@ -1,35 +1,34 @@
 //! Generates the sequences of a schedule, as the seed's [`Mix`] weights them.
 //!
-//! A sequence comes from the library, is a [mutation](mutate) of one, or is [composed](compose) of random
-//! statements. Either of the last two may be nonsense, so each is drawn again until it is [sound](soundness).
+//! A sequence comes from the library, is a [mutation](mutate) of one, or aims at one of the grid's [cells].
 
 mod background;
-mod compose;
+mod cells;
 mod mix;
 mod mutate;
-mod soundness;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::recording::fault::Scope;
+use whitewater_target::Rejoin;
 
 use super::pools::{CatalogueEntry, ClusterTraits};
-use super::stages::Sequence;
-use crate::engine::nemesis::slugs::PLAIN_PARTITION;
-use crate::engine::nemesis::{Block, Role, Statement, UntilFailover, find};
+use crate::engine::nemesis::effects::{EFFECTS, NamedEffect};
+use crate::engine::nemesis::grid::{Cell, Recovery, Victim};
+use crate::engine::nemesis::{Block, Role, Statement, Step, UntilFailover, find};
 use crate::engine::program::{Environment, library};
 use crate::engine::rng::{SeededRng, Stream};
+use mix::Mix;
 pub(super) use mix::Source;
-use mix::{Ending, Mix};
 
 /// A smaller cluster cannot spare a node, so it gets only single faults.
 const NODES_MIN: u32 = 3;
-/// How often an unsound sequence is drawn again.
+/// How often a sequence is drawn again that the run cannot have.
 const TRIES: usize = 30;
 
 /// A sequence, and the takeover that follows it, if any.
-pub(super) type Chain = Vec<Sequence>;
+pub(super) type Chain = Vec<Block>;
 
 /// The faults that a run can have.
 #[derive(Clone, Copy)]
@@ -51,11 +50,11 @@ impl Available<'_> {
         self.unusable_reason(&Statement { fault: slug.into(), ..Statement::default() }).is_none()
     }
 
-    fn allows(self, sequence: &Sequence) -> bool {
+    fn allows(self, sequence: &Block) -> bool {
         self.cluster.nodes >= NODES_MIN
             && sequence.faults.iter().all(|it| self.unusable_reason(it).is_none())
-            && (self.cluster.nodes % 2 == 1 || !soundness::needs_odd_size(sequence))
-            && !soundness::endangers_rejoin(sequence, self.cluster)
+            && (self.cluster.nodes % 2 == 1 || !needs_odd_size(sequence))
+            && (self.cluster.admin.rejoin == Rejoin::WithData || !endangers_rejoin(sequence))
     }
 
     fn read<T>(self, read: impl FnOnce(Environment<'_>) -> T) -> T {
@@ -72,6 +71,8 @@ pub(super) struct Generator<'a> {
     rng: SeededRng,
     /// The library's chains that the current round has not had yet, with their weights.
     unused: BTreeMap<Source, Vec<(Chain, u64)>>,
+    /// The grid, and how often each cell has been reached or aimed at. One that the target never shows must not take all turns.
+    cells: Vec<(Cell, u64)>,
     /// The sources that had nothing for a family. Asking again would make planning slow.
     barren: BTreeSet<(Source, Option<&'static str>)>,
 }
@@ -84,7 +85,13 @@ impl<'a> Generator<'a> {
         covered: &'a FaultCoverage,
     ) -> Self {
         let (mix, rng) = (Mix::from_seed(seed), Stream::Schedule.of(seed));
+        let count = |name: String| {
+            3 * covered.cells.get(&name).map_or(0, |it| *it.min(&1))
+                + covered.aimed.get(&name).map_or(0, |it| *it.min(&1_000_000))
+        };
+        let cells = Cell::all(|family| pools.iter().any(|pool| pool[0].0.name == family.name));
         Self {
+            cells: cells.into_iter().map(|it| (it, count(it.to_string()))).collect(),
             mix,
             available: Available { cluster, pools },
             covered,
@@ -95,78 +102,104 @@ impl<'a> Generator<'a> {
     }
 
     /// The names of all sequences that the run could have.
-    pub(super) fn names(&self) -> BTreeSet<String> {
-        let all = self.available.read(|it| library::all(it, &mut self.rng.clone()));
-        let mut names: BTreeSet<_> = all
-            .iter()
-            .map(Sequence::from_block)
-            .filter(|it| self.available.allows(it))
-            .filter_map(|it| it.name)
-            .collect();
-        let other = if self.has_clients() { library::ELECTIONS } else { library::CLOSING };
-        let unused = self.available.read(|it| library::read(other, it, &mut self.rng.clone()));
-        names.retain(|name| unused.iter().all(|it| it.name() != Some(name)));
-        names
+    pub(super) fn names(&mut self) -> BTreeSet<String> {
+        use library::*;
+        let all = self.read(
+            &[
+                RESTARTS,
+                CRASHES,
+                CORE,
+                OTHERS,
+                if self.has_clients() { CLOSING } else { ELECTIONS },
+            ]
+            .concat(),
+        );
+        all.iter().flatten().filter_map(Block::name).map(Into::into).collect()
     }
 
     pub(super) fn has_clients(&self) -> bool {
         self.available.cluster.clients > 0
     }
 
-    /// The chains of a file of the library, as far as the run can have them.
-    pub(super) fn library(&mut self, file: &str) -> Vec<Chain> {
-        let all = self.available.read(|it| library::read(file, it, &mut self.rng));
+    /// The chains of a text, as far as the run can have them.
+    pub(super) fn read(&mut self, text: &str) -> Vec<Chain> {
+        let all = self.available.read(|it| library::read(text, it, &mut self.rng));
         let usable = |chain: &[Block]| {
-            chain
-                .iter()
-                .map(Sequence::from_block)
-                .take_while(|it| self.available.allows(it))
-                .collect()
+            chain.iter().take_while(|it| self.available.allows(it)).cloned().collect()
         };
         Block::chains(&all).map(usable).filter(|chain: &Chain| !chain.is_empty()).collect()
     }
 
     /// The next chain, with a fault of `family` if that is given. It is a single fault if the source has none.
     pub(super) fn next(&mut self, source: Source, family: Option<&'static str>) -> Chain {
-        let is_wanted =
-            |it: &Sequence| family.is_none_or(|name| families(it).any(|own| own == name));
+        let is_wanted = |it: &Block| family.is_none_or(|name| families(it).any(|own| own == name));
+        let has_family = |it: &Cell| {
+            family.is_none_or(|name| {
+                [Some(it.second), it.prolongation.map(NamedEffect::family)]
+                    .iter()
+                    .flatten()
+                    .any(|it| it.name == name)
+            })
+        };
+        let is_crash = |it: &Cell| {
+            crashes_node(it)
+                && matches!(it.recovery, Recovery::Boot | Recovery::Snapshot)
+                && it.prolongation.is_none()
+        };
         let chain = match source {
             _ if self.available.cluster.nodes < NODES_MIN
                 || self.barren.contains(&(source, family)) =>
             {
                 None
             }
+            Source::Crashes if self.rng.one_in(2) => {
+                self.cell(|it| has_family(it) && is_crash(it), false)
+            }
             Source::Library | Source::Crashes => self.next_of_library(source, is_wanted),
             // It has its own round, so that a mutation does not take the turn of its original.
             Source::Mutated => self.next_of_library(source, is_wanted).map(|chain| {
-                self.sound(|it| it.mutated(chain.clone()), is_wanted).unwrap_or(chain)
+                (0..TRIES)
+                    .find_map(|_| self.mutated(chain.clone()).filter(|it| is_wanted(&it[0])))
+                    .unwrap_or(chain)
             }),
-            Source::Composed => self.sound(Self::composed, is_wanted),
+            Source::Grid => self.cell(has_family, false),
             Source::Single => None,
         };
-        if chain.is_none() && (source != Source::Composed || family.is_some()) {
+        if chain.is_none() {
             self.barren.insert((source, family));
         }
         chain.unwrap_or_else(|| self.single(family))
     }
 
-    fn sound(
-        &mut self,
-        draw: impl Fn(&mut Self) -> Option<Chain>,
-        is_wanted: impl Fn(&Sequence) -> bool,
-    ) -> Option<Chain> {
-        let available = self.available;
-        let is_good = |it: &Sequence| {
-            is_wanted(it) && available.allows(it) && soundness::is_sound(it, available.cluster)
-        };
-        (0..TRIES).filter_map(|_| draw(self)).find(|chain| is_good(&chain[0]))
+    fn cell(&mut self, is_wanted: impl Fn(&Cell) -> bool, floods: bool) -> Option<Chain> {
+        (0..TRIES).find_map(|_| self.next_cell(&is_wanted, floods))
+    }
+
+    /// A flood is expensive, so half of them go to the cells that can hit its snapshot several times.
+    pub(super) fn flood(&mut self) -> Chain {
+        let is_any = self.rng.one_in(2);
+        self.cell(|it| it.recovery == Recovery::Snapshot && (is_any || crashes_node(it)), true)
+            .unwrap_or_default()
+    }
+
+    /// One of the matching effects that the run can have.
+    fn effect(&mut self, is_it: impl Fn(&NamedEffect) -> bool) -> Option<&'static NamedEffect> {
+        let all =
+            Vec::from_iter(EFFECTS.iter().filter(|it| is_it(it) && self.available.has(it.slug)));
+        (!all.is_empty()).then(|| self.rng.choose(&all))
+    }
+
+    /// Up to a quarter of a second. Races have windows of every size, so each order of magnitude is as likely.
+    fn short_delay_ms(&mut self) -> u64 {
+        let longest_ms = 4 << self.rng.below(7);
+        self.rng.below(longest_ms)
     }
 
     /// No chain comes twice before all wanted ones have come once.
     fn next_of_library(
         &mut self,
         source: Source,
-        is_wanted: impl Fn(&Sequence) -> bool,
+        is_wanted: impl Fn(&Block) -> bool,
     ) -> Option<Chain> {
         let mut unused = self.unused.remove(&source).unwrap_or_default();
         if !unused.iter().any(|it| is_wanted(&it.0[0])) {
@@ -178,7 +211,7 @@ impl<'a> Generator<'a> {
                 _ => &[(library::CORE, self.mix.style.core_weight), (library::OTHERS, 1)],
             };
             for (file, factor) in files {
-                for chain in self.library(file).into_iter().filter(|it| is_wanted(&it[0])) {
+                for chain in self.read(file).into_iter().filter(|it| is_wanted(&it[0])) {
                     let weight = factor * self.weight(&chain[0]);
                     unused.push((chain, weight));
                 }
@@ -192,25 +225,17 @@ impl<'a> Generator<'a> {
     }
 
     /// Each of the first times that earlier runs have covered a sequence makes it 16 times less likely.
-    fn weight(&self, sequence: &Sequence) -> u64 {
-        let covered = sequence.name.as_ref().and_then(|name| self.covered.sequences.get(name));
+    fn weight(&self, sequence: &Block) -> u64 {
+        let covered = sequence.name().and_then(|name| self.covered.sequences.get(name));
         let of_family = families(sequence).map(|name| self.mix.families[name]).max().unwrap_or(1);
         of_family << (4 * 2_u64.saturating_sub(covered.copied().unwrap_or(0)))
     }
 
     /// Splits a cluster of an even size into equal halves, for long enough that each could elect a leader.
     pub(super) fn even_split(&mut self) -> Option<Chain> {
-        let nodes = self.available.cluster.nodes;
-        (nodes >= NODES_MIN && nodes.is_multiple_of(2) && self.available.has(PLAIN_PARTITION)).then(
-            || {
-                let split =
-                    Statement::new(PLAIN_PARTITION, &[Role::Leader, Role::Minority], &mut self.rng);
-                vec![
-                    vec![Statement { duration_ms: self.elections_ms(2.5, 3.0), ..split }.into()]
-                        .into(),
-                ]
-            },
-        )
+        self.read("isolate leader+minority for 2.5..3 elections")
+            .pop()
+            .filter(|_| self.available.cluster.nodes.is_multiple_of(2))
     }
 
     /// One fault that lasts just long enough to have an effect, and if possible causes no election.
@@ -224,7 +249,7 @@ impl<'a> Generator<'a> {
             duration_ms: self.rng.between(300, 400),
             ..Statement::new(slug, &[], &mut self.rng)
         };
-        vec![vec![fault.into()].into()]
+        vec![Block::single(fault)]
     }
 
     /// One fault that is very short, shorter than an election, or longer than one. A leader that
@@ -245,8 +270,8 @@ impl<'a> Generator<'a> {
             }
             (_, false) => 200 + self.rng.between(0, cluster.observable_ms()),
         };
-        let ending = if self.rng.one_in(3) { Ending::Takeover } else { Ending::Heal };
-        self.ended(vec![fault.into()], ending)
+        let takeover = self.read("run takeover").pop().filter(|_| self.rng.one_in(3));
+        [vec![Block::single(fault)], takeover.unwrap_or_default()].concat()
     }
 
     fn chance(&mut self, percent: u64) -> bool {
@@ -265,6 +290,34 @@ impl<'a> Generator<'a> {
 }
 
 /// The family of each fault.
-pub(super) fn families(sequence: &Sequence) -> impl Iterator<Item = &'static str> {
+pub(super) fn families(sequence: &Block) -> impl Iterator<Item = &'static str> {
     sequence.faults.iter().filter_map(|it| Some(find(&it.fault)?.0.name))
+}
+
+fn crashes_node(cell: &Cell) -> bool {
+    cell.second.scope == Scope::ProcessDown && cell.victim == Victim::Node
+}
+
+fn with_scope(sequence: &Block, scope: Scope) -> impl Iterator<Item = &Statement> {
+    sequence.faults.iter().filter(move |it| find(&it.fault).is_some_and(|it| it.0.scope == scope))
+}
+
+/// Whether another fault may be active while a member is added. A node that joins with an empty disk may give up if its
+/// peers are unreachable.
+fn endangers_rejoin(sequence: &Block) -> bool {
+    let lasts = |it: &&Statement| {
+        it.is_started && sequence.step.walk().all(|step| *step != Step::Stop(it.id))
+    };
+    sequence.faults.len() > 1
+        && with_scope(sequence, Scope::Members)
+            .any(|it| !sequence.faults.iter().filter(lasts).eq([it]))
+}
+
+/// Whether the sequence damages the one node that two bare majorities share. In a cluster of even size they share two, and
+/// the other one repairs the damage. The two cuts alone are a takeover, which either of the two nodes may win.
+fn needs_odd_size(sequence: &Block) -> bool {
+    let cuts = || with_scope(sequence, Scope::LinksCut);
+    sequence.faults.len() > 2
+        && cuts().any(|it| it.roles == [Role::Minority])
+        && cuts().any(|it| it.roles.contains(&Role::Others))
 }

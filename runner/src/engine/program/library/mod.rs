@@ -13,19 +13,15 @@ pub(crate) const CORE: &str = include_str!("core.faults");
 pub(crate) const OTHERS: &str = include_str!("others.faults");
 pub(crate) const CLOSING: &str = include_str!("closing.faults");
 
-/// The sequences of one file, with newly drawn times. The run may be unable to have some of them.
+/// The sequences of a text, with newly drawn times. The run may be unable to have some of them.
 pub(crate) fn read(file: &str, environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Block> {
     after_takeover(file, environment, rng).split_off(1)
 }
 
-/// Makes the node of the previous fault the leader.
-pub(crate) fn takeover(environment: Environment<'_>, rng: &mut SeededRng) -> Block {
-    after_takeover("", environment, rng).remove(0)
-}
-
 pub(crate) fn all(environment: Environment<'_>, rng: &mut SeededRng) -> Vec<Block> {
     after_takeover(
-        &[RESTARTS, CRASHES, CORE, OTHERS, CLOSING, ELECTIONS].concat(),
+        &[RESTARTS, CRASHES, CORE, OTHERS, CLOSING, ELECTIONS, include_str!("cells.faults")]
+            .concat(),
         environment,
         rng,
     )

@@ -1,0 +1,234 @@
+//! Chooses a cell of the [grid](crate::engine::nemesis::grid), and writes the sequence that aims at it.
+//!
+//! The second fault follows the effect of the prolongation, such as a held sync or a stalled connection. That is a more
+//! exact sign of the recovery than any poll.
+
+use whitewater_checker::recording::fault::Scope;
+
+use super::{Chain, Generator};
+use crate::engine::nemesis::effects::{Impact, NamedEffect};
+use crate::engine::nemesis::grid::{Cell, Recovery, SECOND, Victim};
+
+/// The least covered of this many random cells is next. A strict order would give all shards the same cells.
+const CANDIDATES: usize = 5;
+
+/// A way to bring a recovery about, in the fault language. The seed chooses among words that `|` separates.
+#[derive(Clone, Copy)]
+struct Approach {
+    recovery: Recovery,
+    /// `AWAY` stands for any effect that takes a node away.
+    cause: &'static str,
+    /// The line with which the recovery begins.
+    release: &'static str,
+    /// The recovering node, its partner, the rest, and the nodes to slow down.
+    roles: [&'static str; 4],
+    /// The events that show it in progress: from outside, and on the node's disk. A request needs none.
+    events: Option<[&'static str; 2]>,
+}
+
+const CATCH_UP: Approach = Approach {
+    recovery: Recovery::CatchUp,
+    cause: "load heavy\nstart cause: AWAY chosen for 200..600ms",
+    release: "stop cause",
+    roles: ["chosen", "leader", "minority", "chosen"],
+    events: Some(["catch-up", "sync"]),
+};
+/// A node that is only paused or held would find the entries in its connections.
+const SNAPSHOT: Approach = Approach {
+    recovery: Recovery::Snapshot,
+    cause: "load heavy\nstart cause: crash|kill|isolate or kill chosen for absence",
+    events: Some(["catch-up", "next-step"]),
+    ..CATCH_UP
+};
+/// Even a server with its own settings has compacted its log after so many writes.
+const FLOOD: &str = "load flood\nstart cause: crash chosen until 6000|7000|8000 writes within 15s";
+const REQUEST: Approach =
+    Approach { recovery: Recovery::Membership, cause: "", events: None, ..CATCH_UP };
+const APPROACHES: [Approach; 8] = [
+    Approach {
+        recovery: Recovery::Election,
+        // The last appends are synced by then, so any later sync is that of a term or a vote.
+        cause: "start cause: AWAY leader|leader+others for 100..130ms",
+        release: "",
+        roles: ["previous", "chosen|minority", "", "followers"],
+        events: Some(["election|new-leader", "sync"]),
+    },
+    Approach {
+        recovery: Recovery::Boot,
+        cause: "start cause: crash|kill chosen for moment",
+        events: Some(["restart", "restart|sync|step"]),
+        ..CATCH_UP
+    },
+    CATCH_UP,
+    Approach {
+        recovery: Recovery::Truncation,
+        cause: "start cause: hold|isolate leader until write plus moment burst",
+        roles: ["leader", "current-leader", "chosen", "leader"],
+        ..CATCH_UP
+    },
+    SNAPSHOT,
+    Approach { recovery: Recovery::Transfer, release: "transfer-to chosen", ..REQUEST },
+    Approach {
+        release: "start remove chosen",
+        roles: ["chosen", "leader", "minority", "leader|followers"],
+        ..REQUEST
+    },
+    Approach { cause: "load heavy|usual\nstart cause: remove chosen for reads|absence", ..REQUEST },
+];
+
+impl Generator<'_> {
+    pub(super) fn next_cell(
+        &mut self,
+        is_wanted: impl Fn(&Cell) -> bool,
+        floods: bool,
+    ) -> Option<Chain> {
+        // Crashes and partitions expose most bugs, and a family of partitions has many effects.
+        let weight = |it: &Cell| match it.second.scope {
+            _ if !is_wanted(it) => 0,
+            Scope::ProcessDown | Scope::LinksCut => 3,
+            _ => 1,
+        };
+        let weights = Vec::from_iter(self.cells.iter().map(|it| weight(&it.0)));
+        let candidates = Vec::from_iter(
+            (0..CANDIDATES).filter_map(|_| self.rng.weighted(weights.iter().copied())),
+        );
+        let at = candidates.into_iter().min_by_key(|at| {
+            let (own, count) = self.cells[*at];
+            let row = self.cells.iter().filter(|it| it.0.recovery == own.recovery);
+            (
+                count,
+                row.map(|it| it.1 * if it.0.prolongation == own.prolongation { 4 } else { 1 })
+                    .sum::<u64>(),
+            )
+        })?;
+        self.cells[at].1 += 1;
+        let cell = self.cells[at].0;
+        let approach = self.rng.choose(&Vec::from_iter(
+            APPROACHES.into_iter().filter(|it| it.recovery == cell.recovery),
+        ));
+        let text = self.sequence(
+            cell,
+            if floods { Approach { cause: FLOOD, ..approach } } else { approach },
+        )?;
+        self.read(&text).pop()
+    }
+
+    fn sequence(&mut self, cell: Cell, approach: Approach) -> Option<String> {
+        let Approach { cause, release, roles, events, .. } = approach;
+        let second =
+            self.effect(|it| SECOND.contains(&it.impact) && it.family().name == cell.second.name)?;
+        // The syncs of a boot would be taken for those of the recovery.
+        let may_restart =
+            !cell.prolongation.is_some_and(NamedEffect::slows_disk) || release.is_empty();
+        let away = self.effect(|it| match it.family().scope {
+            Scope::ProcessDown => may_restart,
+            scope => {
+                it.impact == Impact::Absence
+                    && scope != Scope::Disk
+                    && !it.word.ends_with("outgoing")
+            }
+        });
+        let cause = cause.replace("AWAY", away.map_or("kill", |it| it.word));
+        let (opening, mut inside) = self.inside(cell, approach, second);
+        let is_request = events.is_none() || second.impact == Impact::Request;
+        // A request needs a working cluster to finish, and a removed node returns last.
+        if is_request && cell.second.scope != Scope::Members {
+            inside += "stop second\n";
+        }
+        let active = if release.is_empty() { "second+cause" } else { "second" };
+        // A cluster usually repairs a damaged node before any client can notice.
+        let ending = match self.rng.below(if is_request { 2 } else { 6 }) {
+            0 | 2 => format!("wait {}\nrun takeover", roles[0]),
+            3 => format!(
+                "load usual\nisolate-each or pause or kill minority|leader+others|chosen+others until write plus reads replacing {active}"
+            ),
+            4 if self.available.cluster.reports_leader => format!(
+                "load stopped\nwait for 200..400ms\nwait on caught-up within 5 elections anyway replacing {active}"
+            ),
+            _ => String::new(),
+        };
+        let name = cell.sequence_name();
+        let text = format!(
+            "sequence {name} {{\n{cause}\nload usual\n{opening}\nparallel {{\n{release}\nrepeat 1 {{\n{inside}}}\n}}\n{ending}\n}}"
+        );
+        let mut draw =
+            |word: &str| self.rng.choose(&Vec::from_iter(word.split('|'))).to_owned() + " ";
+        Some(
+            text.lines()
+                .map(|line| String::from_iter(line.split(' ').map(&mut draw)) + "\n")
+                .collect(),
+        )
+    }
+
+    /// The line before the recovery begins, and those beside it.
+    fn inside(&mut self, cell: Cell, approach: Approach, second: &NamedEffect) -> (String, String) {
+        let Approach { roles: [node, .., slowed], release, events, cause, .. } = approach;
+        // A leader backs off from a follower that was away, for up to about an election.
+        let elections = if release.is_empty() { 2.5 } else { 1.0 };
+        let within_ms =
+            200 + self.available.cluster.timing.boot_ms + self.elections_ms(elections, elections);
+        let on = |event: &str| format!("on {event} within {within_ms}ms anyway");
+        let crashes_node = second.impact == Impact::Crash && cell.victim == Victim::Node;
+        let slow = cell
+            .prolongation
+            .map(|it| format!("start slow: {} {slowed}", it.word))
+            .unwrap_or_default();
+        let (opening, mut lines) = match (events, cell.prolongation) {
+            (None, _) => (slow, String::new()),
+            (Some([_, step]), Some(it)) if it.slows_disk() => {
+                (String::new(), format!("{slow} {}", on(step)))
+            }
+            // This wait begins when the first data has met the rule.
+            (Some(_), Some(_)) if !release.is_empty() => {
+                (String::new(), slow + " until write within 100ms")
+            }
+            (Some([event, step]), way) => (
+                slow,
+                format!(
+                    "wait {slowed} {}",
+                    on(if crashes_node && way.is_none() { step } else { event })
+                ),
+            ),
+        };
+        let victim = match (cell.second.scope, approach.roles[cell.victim as usize]) {
+            (Scope::Leadership, _) => "chosen",
+            (Scope::Members, "minority") if self.available.cluster.nodes >= 5 => "others",
+            (_, role) => role,
+        };
+        let after_ms = 1 + self.short_delay_ms() / if cell.prolongation.is_some() { 1 } else { 32 };
+        let is_long = second.impact != Impact::Request
+            && self.rng.one_in(if cell.victim == Victim::Partner { 2 } else { 5 });
+        let for_ms = if is_long { self.elections_ms(1.0, 2.2) } else { 60 + self.short_delay_ms() };
+        // Without writes, no new entry or newer snapshot repairs the node.
+        let load = if events.is_some() && second.impact != Impact::Request {
+            "usual|usual|heavy|read-only"
+        } else {
+            "usual"
+        };
+        let (word, at_once) =
+            (second.word, if second.impact == Impact::Crash { "at-once" } else { "" });
+        lines += &format!(
+            "\nload {load}\nparallel {{\nstart second: {word} {victim} after {after_ms}ms for {for_ms}ms {at_once}\n"
+        );
+        if cell.prolongation.is_some() {
+            // The recovery goes on just after the second fault, or after its consequences.
+            lines += &format!(
+                "repeat 1 {{\nwait for {}ms|{}ms\nstop slow\n}}\n",
+                after_ms + 60,
+                after_ms + for_ms
+            );
+        }
+        lines += "}\n";
+        // An interrupted recovery begins again, so one cause serves several crashes.
+        if let Some([_, step]) = events.filter(|_| {
+            crashes_node && matches!(cell.recovery, Recovery::Boot | Recovery::Snapshot)
+        }) {
+            let again = format!(
+                "start second: {word} {node} {} for moment at-once replacing second\n",
+                on(step)
+            );
+            lines += &again.repeat(self.rng.index(4) + if cause == FLOOD { 3 } else { 0 });
+        }
+        (opening, lines)
+    }
+}

@@ -1,0 +1,240 @@
+//! Finds the periods in which a recovery was in progress.
+//!
+//! A poll shows the end of a recovery only later. So a period ends at the last sign that it was still going on, and most
+//! quick recoveries are not seen at all.
+
+use whitewater_checker::internal::timeline::NodeSet;
+use whitewater_checker::internal::{MILLISECOND, StoredFault};
+use whitewater_checker::recording::fault::Scope;
+use whitewater_checker::recording::observation::ProcessChange;
+use whitewater_checker::recording::raft_event::EventKind;
+
+use super::signs::{Records, Sign, is_absence};
+use crate::engine::nemesis::grid::Recovery;
+
+/// A new leader that nobody asks has taken up its work after this time.
+const SETTLING_NS: u64 = 100 * MILLISECOND;
+/// Signs that are further from a node's return than this are about something else.
+const CATCH_UP_MAX_NS: u64 = 30_000 * MILLISECOND;
+/// The interval of the polls, if the target has no status that would show it.
+const USUAL_POLL_NS: u64 = 75 * MILLISECOND;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Period {
+    pub(super) recovery: Recovery,
+    pub(super) nodes: NodeSet,
+    pub(super) from_ns: u64,
+    pub(super) to_ns: u64,
+}
+
+pub(super) struct Recoveries<'a> {
+    records: &'a Records,
+    /// The first sign of each leader. Its `after_ns` is the earliest time at which it may have been elected.
+    leaders: Vec<Sign>,
+    poll_ns: u64,
+}
+
+impl<'a> Recoveries<'a> {
+    pub(super) fn new(records: &'a Records) -> Self {
+        let mut leaders: Vec<Sign> = Vec::new();
+        for sign in records.signs.iter().filter(|it| it.leads) {
+            let before =
+                sign.is_status().then(|| records.status_before(sign.node, sign.at_ns)).flatten();
+            let is_next = |last: &Sign| match sign.term {
+                0 => last.node != sign.node && before.is_none_or(|it| !it.leads),
+                term => term > last.term,
+            };
+            if leaders.last().is_none_or(is_next) {
+                leaders.push(Sign { after_ns: before.unwrap_or(sign).after_ns, ..*sign });
+            }
+        }
+        let polls = Vec::from_iter(
+            records.signs.iter().filter(|it| it.is_status() && it.node.contains(1_u32)),
+        );
+        let mut gaps_ns = Vec::from_iter(polls.windows(2).map(|it| it[1].at_ns - it[0].at_ns));
+        gaps_ns.sort_unstable();
+        Self {
+            records,
+            leaders,
+            poll_ns: gaps_ns.get(gaps_ns.len() / 2).copied().unwrap_or(USUAL_POLL_NS),
+        }
+    }
+
+    pub(super) fn all(&self) -> Vec<Period> {
+        let mut all =
+            Vec::from_iter(self.leaders.windows(2).filter_map(|it| self.election(&it[0], &it[1])));
+        all.extend((0..self.records.processes.len()).filter_map(|at| self.boot(at)));
+        for fault in &self.records.faults {
+            let returned = fault.nodes.iter().filter(|_| is_absence(fault));
+            all.extend(
+                returned.filter_map(|it| self.catch_up(NodeSet::named(it), fault.healed_at_ns?)),
+            );
+            all.extend(self.transfer(fault));
+            all.extend(self.change(fault, fault.started_at_ns, fault.effective_at_ns));
+            all.extend(self.change(fault, fault.rejoins_at_ns, fault.healed_at_ns));
+        }
+        all
+    }
+
+    pub(super) fn leader_at(&self, time_ns: u64) -> NodeSet {
+        let known = &self.leaders[..self.leaders.partition_point(|it| it.at_ns <= time_ns)];
+        known.last().map_or(NodeSet::EMPTY, |it| it.node)
+    }
+
+    /// From the first candidacy after the cluster has stopped serving, until the winner serves.
+    fn election(&self, old: &Sign, new: &Sign) -> Option<Period> {
+        let [before, after] = self.records.served_around(new.after_ns);
+        let signs = self
+            .records
+            .signs_in(before.last().map_or(0, |it| it.0).max(old.at_ns + 1)..new.at_ns + 1);
+        // Many statuses have no role for a candidate.
+        let has_lost_leader = |it: &Sign| {
+            let had_one = |before: &Sign| before.knows_leader && before.boot == it.boot;
+            it.is_status()
+                && it.boot > 0
+                && !it.knows_leader
+                && self.records.status_before(it.node, it.at_ns).is_some_and(had_one)
+        };
+        let others = || signs.iter().filter(|it| it.node != old.node || new.node == old.node);
+        let first =
+            others().find(|it| it.campaigns || it.term > old.term || has_lost_leader(it))?;
+        Some(Period {
+            recovery: Recovery::Election,
+            nodes: others().filter(|it| it.campaigns).fold(new.node, |all, it| all | it.node),
+            from_ns: first.at_ns,
+            to_ns: after.first().map_or(u64::MAX, |it| it.0).min(new.at_ns + SETTLING_NS),
+        })
+    }
+
+    /// From a start until the process answers and has read its log.
+    fn boot(&self, at: usize) -> Option<Period> {
+        let (start, later) = self.records.processes[at..]
+            .split_first()
+            .filter(|it| it.0.change == ProcessChange::Started)?;
+        let end = later.iter().find(|it| {
+            it.node == start.node
+                && matches!(it.change, ProcessChange::Started | ProcessChange::Ready)
+        })?;
+        let next =
+            later.iter().find(|it| it.node == start.node && it.change == ProcessChange::Started);
+        let nodes = NodeSet::named(&start.node);
+        let signs = self
+            .records
+            .signs_in(start.time_ns..next.map_or(start.time_ns + CATCH_UP_MAX_NS, |it| it.time_ns));
+        let loaded = signs.iter().find(|it| it.node == nodes && it.kind == EventKind::Boot);
+        let to_ns = match end.change {
+            ProcessChange::Ready => {
+                end.time_ns.saturating_sub(self.poll_ns).max(loaded.map_or(0, |it| it.after_ns))
+            }
+            // It was killed before it answered.
+            _ => {
+                later
+                    .iter()
+                    .find(|it| {
+                        it.node == start.node && matches!(it.change, ProcessChange::Exited { .. })
+                    })?
+                    .time_ns
+            }
+        };
+        Some(Period { recovery: Recovery::Boot, nodes, from_ns: start.time_ns, to_ns })
+    }
+
+    /// From a node's return until the last sign that it lacked what the others had then.
+    fn catch_up(&self, nodes: NodeSet, from_ns: u64) -> Option<Period> {
+        let records = self.records;
+        let earlier = records.signs_in(from_ns.saturating_sub(CATCH_UP_MAX_NS)..from_ns);
+        let goal = earlier
+            .iter()
+            .filter(|it| it.kind != EventKind::Boot && it.node != nodes)
+            .map(|it| it.position)
+            .max()?;
+        let mut end_ns = from_ns + CATCH_UP_MAX_NS;
+        // A log may say nothing when the node has caught up.
+        if !earlier.iter().any(|it| it.is_status() && it.position > 0) {
+            end_ns = records.served_around(from_ns)[1]
+                .iter()
+                .take_while(|it| it.0 < end_ns)
+                .find(|it| it.1 == nodes)
+                .map_or(end_ns, |it| it.0 + self.poll_ns);
+        }
+        let (mut recovery, mut to_ns) = (Recovery::CatchUp, None);
+        let own = records.signs_in(from_ns..end_ns).iter().filter(|it| it.node == nodes);
+        for sign in own.take_while(|it| it.kind != EventKind::Leader) {
+            if sign.kind == EventKind::SnapshotInstalled || self.has_received_snapshot(sign) {
+                recovery = Recovery::Snapshot;
+            } else if recovery == Recovery::CatchUp
+                && (sign.kind == EventKind::Truncate || has_conflict(sign, earlier))
+            {
+                recovery = Recovery::Truncation;
+            }
+            if (1..goal).contains(&sign.position)
+                || matches!(sign.kind, EventKind::Truncate | EventKind::SnapshotInstalled)
+            {
+                to_ns = Some(sign.after_ns);
+            }
+            // The log of a boot may be long only because it conflicts.
+            if sign.position >= goal.max(1) && sign.kind != EventKind::Boot {
+                break;
+            }
+        }
+        Some(Period { recovery, nodes, from_ns, to_ns: to_ns? })
+    }
+
+    /// Whether a status shows another node's snapshot, from beyond the end of the node's previous log.
+    fn has_received_snapshot(&self, sign: &Sign) -> bool {
+        let is_beyond = |before: &Sign| {
+            before.last_index > 0
+                && before.last_index.max(before.snapshot_index) < sign.snapshot_index
+        };
+        let mut earlier =
+            self.records.signs_in(sign.at_ns.saturating_sub(CATCH_UP_MAX_NS)..sign.at_ns).iter();
+        sign.is_status()
+            && self.records.status_before(sign.node, sign.at_ns).is_some_and(is_beyond)
+            && earlier.any(|it| it.node != sign.node && it.snapshot_index == sign.snapshot_index)
+    }
+
+    /// From the request until the next leader may have been elected.
+    fn transfer(&self, fault: &StoredFault) -> Option<Period> {
+        let from_ns = fault.started_at_ns.filter(|_| fault.scope() == Scope::Leadership)?;
+        let next = self
+            .leaders
+            .iter()
+            .find(|it| it.at_ns > from_ns)
+            .filter(|it| Some(it.at_ns) <= fault.healed_at_ns)?;
+        let nodes = fault.subject.as_deref().map_or(next.node, NodeSet::named);
+        Some(Period { recovery: Recovery::Transfer, nodes, from_ns, to_ns: next.after_ns })
+    }
+
+    /// From the first request of a change until the poll before the one that showed it as committed.
+    fn change(
+        &self,
+        fault: &StoredFault,
+        from_ns: Option<u64>,
+        seen_ns: Option<u64>,
+    ) -> Option<Period> {
+        let (from_ns, seen_ns) =
+            from_ns.zip(seen_ns).filter(|_| fault.scope() == Scope::Members)?;
+        // The second fault may have kept the polls from showing a change that was complete.
+        let leader = self.leader_at(seen_ns);
+        let switched = self
+            .records
+            .signs_in(from_ns..seen_ns)
+            .iter()
+            .rfind(|it| it.kind == EventKind::Config && it.node == leader);
+        let to_ns = switched.map_or(seen_ns.saturating_sub(self.poll_ns), |it| it.after_ns);
+        Some(Period {
+            recovery: Recovery::Membership,
+            nodes: NodeSet::named(fault.subject.as_ref()?),
+            from_ns,
+            to_ns,
+        })
+    }
+}
+
+/// Whether another log had a later term at or before the last index of this one.
+fn has_conflict(sign: &Sign, earlier: &[Sign]) -> bool {
+    let is_later = |it: &Sign| {
+        it.node != sign.node && it.last_term > sign.last_term && it.last_index <= sign.last_index
+    };
+    sign.is_status() && sign.last_term > 0 && earlier.iter().any(is_later)
+}
