@@ -77,7 +77,8 @@ pub(crate) struct RunArguments {
     /// Number of keys in use at a time. Each key is replaced after a few hundred operations
     #[arg(long, env = "WHITEWATER_KEYS", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=KEYS_MAX as i64), help_heading = "Workload")]
     pub(crate) keys: u32,
-    /// Total operations per second, or 0 for no limit
+    /// Total operations per second, or 0 for no limit. Some sequences add 3 times as many writes for about a second, and a
+    /// flood 20 times more
     #[arg(
         long,
         env = "WHITEWATER_RATE",

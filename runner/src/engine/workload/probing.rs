@@ -54,6 +54,10 @@ pub(crate) struct Probing {
     pub(crate) burst_clients: u32,
     /// The number of further clients that only write in a flood.
     pub(crate) flood_clients: u32,
+    /// A heavy load adds at most this many times the rate in writes. 0 means no limit.
+    pub(crate) heavy_times: u32,
+    /// The same for the further clients of a flood.
+    pub(crate) flood_times: u32,
 }
 
 impl Probing {
@@ -76,6 +80,8 @@ impl Probing {
             leaves_leaderless: true,
             burst_clients: clients.min(BURST_CLIENTS),
             flood_clients: FLOOD_CLIENTS_PER_BURST_CLIENT * clients.min(BURST_CLIENTS),
+            heavy_times: 3,
+            flood_times: 20,
         }
     }
 

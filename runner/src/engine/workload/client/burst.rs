@@ -33,6 +33,8 @@ const FLOOD_POLL_NS: u64 = 200 * MILLISECOND;
 pub(super) struct BurstProgress {
     burst: Option<Burst>,
     writes_left: u32,
+    /// The earliest time of its next write in a heavy load.
+    due_ns: u64,
 }
 
 impl Client {
@@ -47,6 +49,14 @@ impl Client {
         let (node, deadline_ns) = match self.next_in_burst(now_ns, burst) {
             Some((node, deadline_ns)) => (Some(node), deadline_ns),
             None if loads.contains(&context.shared.load) && !context.shared.patience.is_slow() => {
+                // Without flood clients, the others have to make the flood.
+                let is_alone =
+                    context.shared.load == Load::Flood && self.setup.probing.flood_clients == 0;
+                let due_ns = &mut self.burst.get_or_insert_default().due_ns;
+                if now_ns < *due_ns && !is_alone {
+                    return Instruction::Wait { until_ns: until_ns.min(*due_ns) };
+                }
+                *due_ns = now_ns + self.setup.heavy_pause_ns;
                 (None, now_ns + self.heavy_timeout_ns())
             }
             None => return wait,

@@ -22,6 +22,8 @@ pub(crate) struct ClientSetup {
     pub(crate) deadline_ns: u64,
     /// The interval between the starts of two operations, or 0 for no rate limit.
     pub(crate) pause_ns: u64,
+    /// The same for the writes that this client adds to a heavy load or a flood.
+    pub(crate) heavy_pause_ns: u64,
     /// Whether clients start their operations in groups. On a fast server, evenly spaced
     /// transactions would never overlap, and so would not test isolation.
     pub(crate) is_grouped: bool,
@@ -50,7 +52,16 @@ impl ClientSetup {
             false if number >= workload.clients + workload.probing.leader_readers => 0,
             false => (pause_ns * LEADER_READER_SLOWDOWN).max(LEADER_READER_PAUSE_MIN_NS),
         };
+        let Probing {
+            leader_readers, burst_clients, flood_clients, heavy_times, flood_times, ..
+        } = workload.probing;
+        let is_flood = number >= workload.clients + leader_readers + burst_clients;
+        let (sharing, times) =
+            if is_flood { (flood_clients, flood_times) } else { (burst_clients, heavy_times) };
         Self {
+            heavy_pause_ns: (1_000 * MILLISECOND * u64::from(sharing))
+                .checked_div(u64::from(times) * u64::from(workload.rate))
+                .unwrap_or(0),
             number,
             clients: workload.clients,
             nodes: plan.nodes,

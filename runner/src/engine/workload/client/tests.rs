@@ -317,6 +317,7 @@ fn recorded(event: &Event) -> String {
 
 fn setup(number: u32, nodes: u32) -> ClientSetup {
     ClientSetup {
+        heavy_pause_ns: 0,
         number,
         clients: 10,
         nodes,
