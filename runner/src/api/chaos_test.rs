@@ -59,6 +59,7 @@ impl ChaosTest {
         let plan = PlanOptions {
             started_by: StartedBy::Test,
             nodes: 3,
+            is_lean: false,
             time: Duration::from_secs(30),
             workload: None,
             covered: Default::default(),

@@ -191,6 +191,8 @@ fn repeating_flags(arguments: &RunArguments, plan: &Plan) -> ExplicitFlags {
         given.set("seed", plan.seed);
         given.set("nodes", plan.nodes);
         given.set("rate", arguments.rate);
+        given.set("clients", arguments.clients);
+        given.set("keys", arguments.keys);
         given.set("workload", &plan.workload.name);
         // Omit --faults unless it was given, because the default also injects extra families.
         if !arguments.faults.is_empty() && arguments.program.is_none() {

@@ -7,6 +7,7 @@ pub(crate) mod config;
 mod coverage;
 pub(crate) mod earlier;
 mod examination;
+mod lean;
 pub(crate) mod plan;
 pub(crate) mod shard;
 
@@ -389,6 +390,8 @@ fn drive(
         earlier: &earlier,
         coverage: CoverageByTarget::read(runs_dir),
         examined: BTreeSet::new(),
+        lean: lean::LeanShare::new(&agenda.scenarios),
+        are_lean: BTreeSet::new(),
         work: &work,
     };
     child_run::block_on(driver.drive())
@@ -406,6 +409,9 @@ struct Driver<'a> {
     coverage: CoverageByTarget,
     /// The signatures that this process has examined. An examination that fails may leave no trace.
     examined: BTreeSet<String>,
+    lean: lean::LeanShare,
+    /// The places of the runs that this process has made lean.
+    are_lean: BTreeSet<usize>,
     work: &'a TaskProgress,
 }
 
@@ -450,7 +456,7 @@ impl Driver<'_> {
             }
             match step {
                 CampaignStep::Execute(at) => {
-                    let wanted = self.wanted(&self.record.runs[at]);
+                    let wanted = self.wanted(at);
                     under_way.spawn(async move { (at, child_run::execute(&wanted).await) });
                     busy.insert(at);
                 }
@@ -552,7 +558,8 @@ impl Driver<'_> {
         Some(relative_to_cwd(Path::new(target)).display().to_string())
     }
 
-    fn wanted(&self, run: &CampaignRun) -> RunRequest {
+    fn wanted(&mut self, at: usize) -> RunRequest {
+        let run = &self.record.runs[at];
         let plan = run.again.as_ref().and_then(|id| stored_plan(self.runs_dir, id));
         let scenario = self.agenda.scenario(&run.scenario).cloned().unwrap_or_default();
         let mut words = scenario.run_args(plan.is_some());
@@ -560,6 +567,10 @@ impl Driver<'_> {
             Some(plan) => format!("--plan={}", plan.display()),
             None => format!("--seed={}", run.seed),
         });
+        if run.again.is_none() && self.lean.is_due(&run.scenario) {
+            words.push(lean::FLAG.into());
+            self.are_lean.insert(at);
+        }
         if let Some(target) = self.covered_target(run).filter(|_| run.again.is_none()) {
             match self.coverage.write_for(&target, (&run.scenario, run.seed), &self.folder()) {
                 Ok(file) => words.extend(file.map(|it| format!("--covered={}", it.display()))),
@@ -587,6 +598,9 @@ impl Driver<'_> {
         let signatures = signatures.unwrap_or_default();
         let known = (self.record.known.as_slice(), self.allowed);
         let run = &self.record.runs[at];
+        if run.again.is_none() && ended.failed.is_none() {
+            self.lean.add(&run.scenario, self.are_lean.contains(&at), ended.took);
+        }
         let exit = run_exit(run, (verdict, ended.code), &signatures, known);
         let needs_headline = verdict != Verdict::Pass || exit != Exit::Pass;
         let scenario = self.agenda.scenario(&run.scenario);

@@ -47,6 +47,9 @@ pub(crate) struct RunArguments {
     /// This lowers the default --rate to 200
     #[arg(long, env = "WHITEWATER_DETERMINISTIC", help_heading = "Faults")]
     pub(crate) deterministic: bool,
+    /// Spend less CPU on each fault: three nodes, little load, and one required failover. Half of a campaign is such runs
+    #[arg(long, conflicts_with_all = ["program", "slo"], help_heading = "Faults")]
+    pub(crate) lean: bool,
     /// Like --covered, with the total of this target's runs in --runs-dir
     #[arg(long, conflicts_with = "plan", help_heading = "Faults")]
     pub(crate) search: bool,
@@ -72,10 +75,10 @@ pub(crate) struct RunArguments {
     #[arg(long, conflicts_with_all = ["search", "covered"], value_name = "FILE", help_heading = "Faults")]
     pub(crate) program: Option<PathBuf>,
     /// Number of concurrent clients. Every second client is pinned to one node
-    #[arg(long, env = "WHITEWATER_CLIENTS", default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=CLIENTS_MAX as i64), help_heading = "Workload")]
+    #[arg(long, env = "WHITEWATER_CLIENTS", default_value_t = 10, default_value_if("lean", "true", "4"), value_parser = clap::value_parser!(u32).range(1..=CLIENTS_MAX as i64), help_heading = "Workload")]
     pub(crate) clients: u32,
     /// Number of keys in use at a time. Each key is replaced after a few hundred operations
-    #[arg(long, env = "WHITEWATER_KEYS", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=KEYS_MAX as i64), help_heading = "Workload")]
+    #[arg(long, env = "WHITEWATER_KEYS", default_value_t = 20, default_value_if("lean", "true", "6"), value_parser = clap::value_parser!(u32).range(1..=KEYS_MAX as i64), help_heading = "Workload")]
     pub(crate) keys: u32,
     /// Total operations per second, or 0 for no limit. Some sequences add 3 times as many writes for about a second, and a
     /// flood 20 times more
@@ -83,6 +86,7 @@ pub(crate) struct RunArguments {
         long,
         env = "WHITEWATER_RATE",
         default_value_t = 1000,
+        default_value_if("lean", "true", "60"),
         default_value_if("deterministic", "true", DETERMINISTIC_RATE),
         value_name = "N",
         help_heading = "Workload"
@@ -220,6 +224,7 @@ impl RunArguments {
         PlanOptions {
             started_by: StartedBy::Flags,
             nodes: self.nodes,
+            is_lean: self.lean,
             fixed: self
                 .choice
                 .iter()
@@ -326,8 +331,9 @@ fn shrink_time(text: &str) -> Result<Duration, DurationError> {
 }
 
 /// The flags from which a plan is generated. They conflict with `--plan`.
-pub(crate) const PLAN_FLAGS: [&str; 12] = [
+pub(crate) const PLAN_FLAGS: [&str; 13] = [
     "seed",
+    "lean",
     "nodes",
     "time",
     "workload",

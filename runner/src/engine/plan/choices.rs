@@ -20,6 +20,9 @@ const USUAL: [(&str, &[u64]); 3] = [
     (COLD_KEYS, &[0, 20, 100, 100, 400]),
     (VALUE_BYTES, &[0, 100, 100, 5_000, 100_000, 1 << 20, 3 << 20]),
 ];
+/// Those of a lean run, whose few writes must still lead to snapshots.
+const LEAN: [(&str, &[u64]); 3] =
+    [(SNAPSHOT_ENTRIES, &[20, 50, 100]), (COLD_KEYS, &[20, 50]), (VALUE_BYTES, &[100, 5_000])];
 /// A snapshot is taken at most once for this many bytes of the largest value per entry. A server
 /// would otherwise do little else.
 const BYTES_PER_ENTRY: u64 = 2_000;
@@ -34,10 +37,18 @@ pub(crate) enum ChoiceError {
     Value { name: String, value: String, expected: String },
 }
 
-fn with_usual(listed: &Choices) -> Choices {
-    let usual =
-        USUAL.map(|(name, all)| (name.to_owned(), all.iter().map(u64::to_string).collect()));
-    usual.into_iter().chain(listed.clone()).collect()
+fn with_defaults(defaults: &[(&str, &[u64])], listed: &Choices) -> Choices {
+    let all = defaults
+        .iter()
+        .map(|(name, all)| ((*name).to_owned(), all.iter().map(u64::to_string).collect()));
+    all.chain(listed.clone()).collect()
+}
+
+/// The choices of a lean run: little data, and the smallest listed cluster that can spare a node.
+pub(super) fn lean(listed: &Choices) -> Choices {
+    let sizes = listed.get(NODES).into_iter().flatten().filter_map(|it| it.parse::<u32>().ok());
+    let smallest = sizes.filter(|it| *it >= 3).min().map(|it| (NODES.into(), vec![it.to_string()]));
+    with_defaults(&LEAN, listed).into_iter().chain(smallest).collect()
 }
 
 /// Values become a part of the server's command, so only those that the target lists are accepted.
@@ -53,7 +64,7 @@ pub(super) fn validate(chosen: &Chosen, listed: &Choices) -> Result<(), ChoiceEr
             (None, None) => {
                 let hint = suggest_names(
                     &name,
-                    &Vec::from_iter(with_usual(listed).keys().map(String::as_str)),
+                    &Vec::from_iter(with_defaults(&USUAL, listed).keys().map(String::as_str)),
                 );
                 return Err(ChoiceError::Unknown { name, hint });
             }
@@ -68,7 +79,7 @@ pub(super) fn draw(seed: u64, listed: &Choices, fixed: &Chosen, is_short: bool) 
     let draw =
         |(name, values): (String, Vec<String>)| (name.clone(), stratified(seed, &name, &values));
     let mut chosen: Chosen =
-        with_usual(listed).into_iter().map(draw).chain(fixed.clone()).collect();
+        with_defaults(&USUAL, listed).into_iter().map(draw).chain(fixed.clone()).collect();
     let [entries, mut bytes] =
         [SNAPSHOT_ENTRIES, VALUE_BYTES].map(|name| number(&chosen, name).unwrap_or(0));
     let is_open = |name| !fixed.contains_key(name) && !listed.contains_key(name);

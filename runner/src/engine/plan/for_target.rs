@@ -37,6 +37,7 @@ pub(crate) const NO_FAULTS: &str = "none";
 pub(crate) struct PlanOptions {
     /// The size of the cluster, unless the target lists several and `fixed` has none.
     pub(crate) nodes: u32,
+    pub(crate) is_lean: bool,
     /// The choices that are not left to the seed.
     pub(crate) fixed: Chosen,
     pub(crate) time: Duration,
@@ -145,10 +146,15 @@ fn choose(
     options
         .fixed
         .extend(options.snapshot_entries.map(|it| (SNAPSHOT_ENTRIES.into(), it.to_string())));
+    let listed = if options.is_lean {
+        choices::lean(&capabilities.choices)
+    } else {
+        capabilities.choices.clone()
+    };
     let is_short = options.time < Duration::from_millis(FULL_RUN_MS);
     let mut chosen = match options.faults == [NO_FAULTS] || !options.objectives.is_empty() {
         true => choices::plain(&capabilities.choices, &options.fixed),
-        false => choices::draw(seed, &capabilities.choices, &options.fixed, is_short),
+        false => choices::draw(seed, &listed, &options.fixed, is_short),
     };
     options.nodes = chosen.remove(NODES).and_then(|it| it.parse().ok()).unwrap_or(options.nodes);
     if !options.fixed.contains_key(NODES) {
@@ -242,7 +248,8 @@ fn default_families(options: &PlanOptions, target: &dyn Target) -> Vec<String> {
         let (nodes, clients, reports_leader) =
             (options.nodes, options.clients, target.profile().tells.leads);
         let (admin, timing) = (AdminSupport::for_target(target), Timing::default());
-        let cluster = ClusterTraits { nodes, clients, reports_leader, admin, timing };
+        let cluster =
+            ClusterTraits { nodes, clients, reports_leader, admin, timing, is_lean: false };
         names.retain(|name| {
             !matches!(cluster.usable(name), Err(PlanError::FamilyNeedsNodes { .. }))
         });
@@ -298,6 +305,7 @@ fn generate_with_workload(
             custom_faults: target.custom_faults().into_iter().map(|fault| fault.name).collect(),
             is_timing_estimated: !(has_defaults && capabilities.has_known_timing),
             covered: options.covered.clone(),
+            is_lean: options.is_lean,
         },
     });
     let plan = plan.map_err(|error| SetupError::Usage(error.worded_for(options.started_by)))?;
@@ -519,6 +527,7 @@ mod tests {
         PlanOptions {
             started_by: StartedBy::Flags,
             nodes: 3,
+            is_lean: false,
             time: Duration::from_secs(120),
             workload: None,
             covered: FaultCoverage::default(),

@@ -121,6 +121,9 @@ pub(crate) struct Plan {
     /// Disables the simulator's background faults. This has no effect on real runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_calm: bool,
+    /// Whether it was generated with `--lean`, and so has weaker pass criteria.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_lean: bool,
     /// Whether the clients stop while a member lags between two sequences.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) idles_for_laggards: bool,
@@ -161,6 +164,8 @@ pub(crate) struct TargetFeatures {
     pub(crate) custom_faults: Vec<String>,
     /// Whether its timing is only an estimate, which the run must measure.
     pub(crate) is_timing_estimated: bool,
+    /// Whether other runs have the required faults.
+    pub(crate) is_lean: bool,
     /// What earlier runs of the target have covered.
     pub(crate) covered: FaultCoverage,
 }
@@ -262,8 +267,14 @@ impl Plan {
         workload.validate().map_err(PlanError::Workload)?;
         let clients = workload.clients;
         let reports_leader = settings.reports_leader;
-        let cluster =
-            ClusterTraits { nodes, clients, reports_leader, admin: features.admin, timing };
+        let cluster = ClusterTraits {
+            nodes,
+            clients,
+            reports_leader,
+            admin: features.admin,
+            timing,
+            is_lean: features.is_lean,
+        };
         let pools = cluster.pools(&families)?;
         let least_ms = opening::least_ms(cluster, &pools);
         if time_ms < least_ms {
@@ -307,6 +318,7 @@ impl Plan {
             objectives: Vec::new(),
             known: Vec::new(),
             is_calm: false,
+            is_lean: cluster.is_lean,
             idles_for_laggards: true,
             latency: Latency::default(),
             covered: provisional.features.covered.clone(),
@@ -331,7 +343,7 @@ impl Plan {
         let names = self.families.iter().chain(&self.extras);
         let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
         let mut new_families = Vec::new();
-        for pool in &pools {
+        for pool in pools.iter().filter(|_| !self.is_lean) {
             let name = pool[0].0.name;
             let wanted = if name == CUSTOM.name { custom_faults.len() } else { 1 };
             let in_opening = usize::from(self.families.iter().any(|it| it == name));
@@ -445,13 +457,16 @@ impl Plan {
             reports_leader: self.reports_leader(),
             admin: AdminSupport::default(),
             timing: Timing::default(),
+            is_lean: self.is_lean,
         }
     }
 
     /// Adds the requirements of the plan's families, unless the plan file already specifies them.
     pub(crate) fn with_family_requirements(mut self) -> Result<Self, PlanError> {
         let cluster = self.cluster();
-        requirements::complete(&mut self.requirements, &self.families, cluster)?;
+        if !self.is_lean {
+            requirements::complete(&mut self.requirements, &self.families, cluster)?;
+        }
         Ok(self)
     }
 

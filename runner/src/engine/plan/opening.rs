@@ -34,6 +34,9 @@ pub(super) fn faults(
     let mut rng = Stream::Opening.of(seed);
     let mut entries = by_role(cluster, pools, &mut rng);
     entries.extend(majority_kill(cluster, pools));
+    if cluster.is_lean {
+        entries = Vec::from_iter(only_fault(cluster, pools));
+    }
     let mut at_ms = rng.between(FIRST_MS.0, FIRST_MS.1);
     let duration_ms = cluster.observable_ms();
     let timing = cluster.timing;
@@ -94,6 +97,14 @@ fn by_role(
     (0..pools.len()).flat_map(turn).flatten().copied().collect()
 }
 
+/// The opening of a lean run, which is the same for every seed. A kill of the leader measures both an election and a restart.
+fn only_fault(cluster: ClusterTraits, pools: &[Vec<CatalogueEntry>]) -> Option<CatalogueEntry> {
+    leader_faults(cluster, pools)
+        .into_iter()
+        .chain(by_role(cluster, pools, &mut Stream::Opening.of(0)))
+        .next()
+}
+
 /// The faults on the leader that must each lead to a failover.
 fn leader_faults(cluster: ClusterTraits, pools: &[Vec<CatalogueEntry>]) -> Vec<CatalogueEntry> {
     let slugs = match cluster.clients >= CLIENTS_FOR_BOTH_SIDES {
@@ -123,6 +134,9 @@ pub(super) fn required(
     cluster: ClusterTraits,
     pools: &[Vec<CatalogueEntry>],
 ) -> Vec<RequiredFault> {
+    if let Some((_, fault)) = only_fault(cluster, pools).filter(|_| cluster.is_lean) {
+        return vec![RequiredFault::new(fault.slug, !leader_faults(cluster, pools).is_empty())];
+    }
     let failovers = leader_faults(cluster, pools).into_iter().map(|entry| (entry, true));
     let others = majority_kill(cluster, pools).into_iter().chain(lonely_minority(cluster, pools));
     let all = failovers.chain(others.map(|entry| (entry, false)));

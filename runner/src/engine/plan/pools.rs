@@ -29,6 +29,7 @@ pub(super) struct ClusterTraits {
     pub(super) reports_leader: bool,
     pub(super) admin: AdminSupport,
     pub(super) timing: Timing,
+    pub(super) is_lean: bool,
 }
 
 impl ClusterTraits {

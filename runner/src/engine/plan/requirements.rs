@@ -63,13 +63,15 @@ pub(super) fn for_families(
 ) -> Result<PassCriteria, PlanError> {
     let rate = if workload.rate == 0 { RATE_ASSUMED } else { u64::from(workload.rate) };
     let load = rate * time_ms / 1000;
+    // At the rate of a lean run, the usual numbers would take longer than its faults.
+    let divisor = if cluster.is_lean { 5 } else { 1 };
     let mut operations_ok_min = BTreeMap::new();
     for (kind, percent) in workload::kinds(workload) {
         let during = load * u64::from(percent) / 100 / DURING_SHARE;
         let minimum = PhaseMinimum {
-            before: EDGE_MINIMUM,
-            during: during.clamp(DURING_LIMITS.0, DURING_LIMITS.1),
-            after: EDGE_MINIMUM,
+            before: EDGE_MINIMUM / divisor,
+            during: during.clamp(DURING_LIMITS.0, DURING_LIMITS.1) / divisor,
+            after: EDGE_MINIMUM / divisor,
         };
         operations_ok_min.insert(kind.to_owned(), minimum);
     }
@@ -78,7 +80,7 @@ pub(super) fn for_families(
         cluster.reports_leader && pools.iter().flatten().any(|it| cluster.may_depose(*it));
     let mut general =
         Requirements { operations_ok_min, leader_replaced, ..Requirements::default() };
-    complete(&mut general, families, cluster)?;
+    complete(&mut general, if cluster.is_lean { &[] } else { families }, cluster)?;
     Ok(PassCriteria { general, faults: opening::required(cluster, &pools) })
 }
 

@@ -64,7 +64,7 @@ fn settings(nodes: u32, time_ms: u64, families: Vec<String>) -> PlanSettings {
 
 fn known(nodes: u32) -> ClusterTraits {
     let (admin, timing) = (AdminSupport::default(), Timing::default());
-    ClusterTraits { nodes, clients: 10, reports_leader: true, admin, timing }
+    ClusterTraits { nodes, clients: 10, reports_leader: true, admin, timing, is_lean: false }
 }
 
 /// The plan for a third-party server with every family, after its opening has measured this speed.

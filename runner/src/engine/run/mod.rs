@@ -58,6 +58,8 @@ pub(crate) use smoke_test::{Suspect, TestResults, smoke_test};
 /// The maximum number of connections to undeclared ports that a message lists.
 const UNDECLARED_SHOWN_MAX: usize = 3;
 
+const LEAN: &str = "this is a lean run: a pass requires only its first fault, and few operations";
+
 /// The stack size of a main thread. The futures of a run are large in debug builds.
 const STACK_BYTES: usize = 8 << 20;
 
@@ -205,6 +207,7 @@ async fn drive(
     }
     log.notes.extend(workload::adaptation_note(&config.plan.workload));
     log.notes.extend(config.plan.describe_choices());
+    log.notes.extend(config.plan.is_lean.then(|| LEAN.into()));
     log.notes.extend(context.target.warnings());
     log.notes.extend(context.router.iter().flat_map(|router| router.notes()));
     log.notes.extend(coverage::save(&config.plan, context).err().map(|error| format!("{error:#}")));
@@ -227,7 +230,10 @@ fn announce(plan: &Plan, context: &RunContext) {
         "{nodes}, {clients}, seed {seed}, {about}{faults} planned: {}",
         folder.display()
     ));
-    plan.describe_choices().iter().for_each(|note| progress.info(note));
+    plan.describe_choices()
+        .into_iter()
+        .chain(plan.is_lean.then(|| LEAN.into()))
+        .for_each(|note| progress.info(&note));
     progress.info(&context.environment.fault_tier);
     workload::adaptation_note(&plan.workload).iter().for_each(|note| progress.info(note));
 }

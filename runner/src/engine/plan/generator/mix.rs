@@ -42,6 +42,8 @@ const RECOVERIES: Style =
     Style { shares: [10, 5, 8, 75], core_weight: 1, armed_crashes: [6, 16], has_noise: true };
 const CRASHING: Style =
     Style { shares: [40, 33, 10, 15], core_weight: 8, armed_crashes: [16, 40], has_noise: true };
+const LEAN: Style =
+    Style { shares: [38, 6, 4, 50], core_weight: 8, armed_crashes: [0, 6], has_noise: false };
 const STYLES: [Style; 8] = [BROAD, BROAD, BROAD, BROAD, BROAD, NEIGHBOURS, RECOVERIES, CRASHING];
 
 #[derive(Clone, Debug)]
@@ -56,15 +58,15 @@ pub(in crate::engine::plan) struct Mix {
 }
 
 impl Mix {
-    pub(super) fn from_seed(seed: u64) -> Self {
+    pub(super) fn from_seed(seed: u64, is_lean: bool) -> Self {
         let rng = &mut Stream::Mix.of(seed);
-        let style = stratified(seed, "style", &STYLES);
+        let style = if is_lean { LEAN } else { stratified(seed, "style", &STYLES) };
         let sources = [Source::Library, Source::Crashes, Source::Mutated, Source::Grid];
         Self {
             shares: sources.into_iter().zip(style.shares).chain([(Source::Single, 2)]).collect(),
             families: FAMILIES.iter().map(|it| (it.name, rng.choose(&[1, 2, 4]))).collect(),
             style,
-            has_flood: stratified(seed, "flood", &[false, true]),
+            has_flood: !is_lean && stratified(seed, "flood", &[false, true]),
         }
     }
 }

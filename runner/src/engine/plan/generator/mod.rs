@@ -84,7 +84,7 @@ impl<'a> Generator<'a> {
         pools: &'a [Vec<CatalogueEntry>],
         covered: &'a FaultCoverage,
     ) -> Self {
-        let (mix, rng) = (Mix::from_seed(seed), Stream::Schedule.of(seed));
+        let (mix, rng) = (Mix::from_seed(seed, cluster.is_lean), Stream::Schedule.of(seed));
         let count = |name: String| {
             3 * covered.cells.get(&name).map_or(0, |it| *it.min(&1))
                 + covered.aimed.get(&name).map_or(0, |it| *it.min(&1_000_000))
