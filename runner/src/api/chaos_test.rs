@@ -60,6 +60,7 @@ impl ChaosTest {
             started_by: StartedBy::Test,
             nodes: 3,
             is_lean: false,
+            tries_sizes: false,
             time: Duration::from_secs(30),
             workload: None,
             covered: Default::default(),

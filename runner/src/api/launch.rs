@@ -145,6 +145,7 @@ impl Settings {
         plan.configure(&*target);
         let is_plain = self.parts.is_empty() && self.checks.is_empty() && self.scenario.is_none();
         let options = RunOptions {
+            is_size_on_trial: false,
             runs_dir: harness
                 .runs_dir
                 .clone()

@@ -58,7 +58,7 @@ pub(crate) struct RunResult {
 impl RunResult {
     /// Builds the result from the process's exit status, stdout and stderr.
     fn from_output(output: &Output) -> Self {
-        let folder = String::from_utf8_lossy(&output.stdout).lines().find_map(|line| {
+        let folder = String::from_utf8_lossy(&output.stdout).lines().rev().find_map(|line| {
             let event: Value = serde_json::from_str(line).ok()?;
             event["run"].as_str().map(PathBuf::from)
         });

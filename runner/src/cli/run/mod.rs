@@ -13,6 +13,7 @@ use whitewater_checker::internal::Checked;
 use whitewater_checker::store::run_folder::REPORT;
 use whitewater_checker::{Options, Verdict};
 use whitewater_reports::Control;
+use whitewater_target::choices::NODES;
 
 use crate::campaign::{child_run, shrink};
 use crate::console::ci::Github;
@@ -23,7 +24,8 @@ use crate::console::run_options::{recipe_arguments, run_config};
 use crate::console::{invocation, terminal};
 use crate::engine::phases::{CancelReason, Ending};
 use crate::engine::run::deterministic::{self, Job, Stopped};
-use crate::engine::run::{self, Cancellation, FinishedRun, RunEvent, relative_to_cwd};
+use crate::engine::run::size::UnfitSize;
+use crate::engine::run::{self, Cancellation, FinishedRun, RunConfig, RunEvent, relative_to_cwd};
 use crate::sim::conformance;
 use display::Display;
 use interrupt::Interrupt;
@@ -84,8 +86,36 @@ pub(crate) fn continue_under_tracer() {
 
 fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
     arguments.tier.acquire_privileges()?;
-    let mut config = run_config(&search::resolved(arguments)?)?;
+    let arguments = search::resolved(arguments)?;
+    // A control must fail for its own reason, and the canary's violation would hide any other.
+    let is_open = arguments.plan.is_none()
+        && arguments.expect.is_none()
+        && !arguments.plan_options().fixed.contains_key(NODES);
+    let mut config = run_config(&RunArguments { tries_sizes: is_open, ..arguments.clone() })?;
+    let (own, usual, seed) = (config.target.capabilities(), arguments.nodes, config.plan.seed);
+    config.options.is_size_on_trial = is_open
+        && config.plan.nodes != usual
+        && !own.choices.contains_key(NODES)
+        && own.hosts.is_none();
     arguments.tier.leave_host_network()?;
+    let unfit = match execute_config(config, &arguments) {
+        Err(error) => error.downcast::<UnfitSize>()?,
+        finished => return finished,
+    };
+    let warning = format!(
+        "{unfit}, so the run was repeated with {usual}; list the sizes that must work under [choices] in the target file, as in \
+         `nodes = [{usual}]`"
+    );
+    print_error(&format!("warning: {warning}"));
+    let mut finished = execute_config(
+        run_config(&RunArguments { seed: Some(seed), ..arguments.clone() })?,
+        &arguments,
+    )?;
+    finished.warnings.push(warning);
+    Ok(finished)
+}
+
+fn execute_config(mut config: RunConfig, arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
     let display = Arc::new(Mutex::new(Display::new(arguments.verbosity())));
     if arguments.journal {
         let display = display.clone();
@@ -106,6 +136,7 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
     if let (Err(error), Some(folder)) = (&result, &display.folder)
         && Exit::from_error(error) == Exit::Internal
         && !error.is::<Stopped>()
+        && !error.is::<UnfitSize>()
     {
         let folder = folder.display().to_string();
         let check = invocation::command(["check", &folder]);

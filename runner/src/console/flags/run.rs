@@ -34,7 +34,10 @@ use crate::engine::workload;
 pub(crate) struct RunArguments {
     #[command(flatten)]
     pub(crate) given: ExplicitFlags,
-    /// Number of nodes in the cluster. Without it, the seed chooses if the target lists several sizes
+    /// Whether the seed may choose a size that the target has not listed. The caller must handle a target that rejects it.
+    #[arg(skip)]
+    pub(crate) tries_sizes: bool,
+    /// Number of nodes in the cluster. Without it, the seed chooses 3 to 5, or one of the sizes that the target lists
     #[arg(long, env = "WHITEWATER_NODES", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64), help_heading = "Cluster")]
     pub(crate) nodes: u32,
     /// Length of the fault phase, such as 20s or 5m
@@ -225,6 +228,7 @@ impl RunArguments {
             started_by: StartedBy::Flags,
             nodes: self.nodes,
             is_lean: self.lean,
+            tries_sizes: self.tries_sizes,
             fixed: self
                 .choice
                 .iter()
@@ -251,6 +255,7 @@ impl RunArguments {
 
     pub(crate) fn run_options(&self) -> RunOptions {
         RunOptions {
+            is_size_on_trial: false,
             runs_dir: self.store.runs_dir.clone(),
             keep_data: self.keep_data,
             tier: self.tier,

@@ -37,6 +37,8 @@ pub(crate) const NO_FAULTS: &str = "none";
 pub(crate) struct PlanOptions {
     /// The size of the cluster, unless the target lists several and `fixed` has none.
     pub(crate) nodes: u32,
+    /// Whether the seed also chooses the size if the target lists none.
+    pub(crate) tries_sizes: bool,
     pub(crate) is_lean: bool,
     /// The choices that are not left to the seed.
     pub(crate) fixed: Chosen,
@@ -139,13 +141,19 @@ fn choose(
     target: &dyn Target,
     seed: u64,
 ) -> Result<(PlanOptions, Chosen), SetupError> {
-    let (mut options, capabilities) = (options.clone(), target.capabilities());
+    let (mut options, mut capabilities) = (options.clone(), target.capabilities());
     choices::validate(&options.fixed, &capabilities.choices).map_err(usage_error)?;
     options.snapshot_entries =
         options.snapshot_entries.or(number(&options.fixed, SNAPSHOT_ENTRIES));
     options
         .fixed
         .extend(options.snapshot_entries.map(|it| (SNAPSHOT_ENTRIES.into(), it.to_string())));
+    if options.tries_sizes && capabilities.hosts.is_none() {
+        capabilities
+            .choices
+            .entry(NODES.into())
+            .or_insert(["5", "5", "3", "3", "4"].map(Into::into).into());
+    }
     let listed = if options.is_lean {
         choices::lean(&capabilities.choices)
     } else {
@@ -528,6 +536,7 @@ mod tests {
             started_by: StartedBy::Flags,
             nodes: 3,
             is_lean: false,
+            tries_sizes: false,
             time: Duration::from_secs(120),
             workload: None,
             covered: FaultCoverage::default(),

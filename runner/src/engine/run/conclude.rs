@@ -153,6 +153,9 @@ pub(super) async fn conclude(
             Analysis::from_checks(vec![error_check("run", "the run was recorded", reason)])
         }
     };
+    if config.options.is_size_on_trial {
+        super::size::check(config.plan.nodes, &folder, &ending, &analysis)?;
+    }
     let inputs = RecordInputs {
         folder: &folder,
         plan: &config.plan,
@@ -175,13 +178,7 @@ pub(super) async fn conclude(
     record.settings.families_left_out.extend(omitted_fault(config));
     let store = Store::new(config.options.runs_dir.clone());
     store.complete(&folder, &record)?;
-    if !keeps_data(config, record.verdict) {
-        if let Err(error) = removal::remove_tree(&folder.join(DATA)) {
-            warn(&format!("warning: some of the nodes' data was not deleted: {error}"));
-        }
-    } else if let Err(error) = save_data() {
-        warn(&format!("warning: the nodes' data could not be saved: {error}"));
-    }
+    keep_or_remove_data(config, &folder, record.verdict, save_data).iter().for_each(|it| warn(it));
     masking::mask_data(&folder, warn);
     let reports = whitewater_reports::write_all(&folder.path)
         .context("write the reports")
@@ -281,12 +278,22 @@ fn error_check(name: &str, title: &str, explanation: String) -> CheckResult {
     }
 }
 
-fn keeps_data(config: &RunConfig, verdict: Verdict) -> bool {
-    match config.options.keep_data {
-        KeepData::Always => true,
-        KeepData::Never => false,
-        KeepData::Failed => verdict != Verdict::Pass,
-    }
+/// Returns a warning if that has failed.
+fn keep_or_remove_data(
+    config: &RunConfig,
+    folder: &RunFolder,
+    verdict: Verdict,
+    save: impl FnOnce() -> io::Result<()>,
+) -> Option<String> {
+    Some(match (config.options.keep_data, verdict) {
+        (KeepData::Never, _) | (KeepData::Failed, Verdict::Pass) => {
+            format!(
+                "warning: some of the nodes' data was not deleted: {}",
+                removal::remove_tree(&folder.join(DATA)).err()?
+            )
+        }
+        _ => format!("warning: the nodes' data could not be saved: {}", save().err()?),
+    })
 }
 
 /// The lines below the verdict: the seed and the path of the report.

@@ -19,6 +19,7 @@ pub(crate) mod record_builder;
 pub(crate) mod script;
 mod script_driver;
 mod setup;
+pub(crate) mod size;
 #[cfg(feature = "cli")]
 mod smoke_test;
 

@@ -65,6 +65,8 @@ pub(crate) type ExtraCheck = Box<dyn FnOnce(&Path, &Options) -> anyhow::Result<(
 #[derive(Clone, Debug)]
 pub(crate) struct RunOptions {
     pub(crate) runs_dir: PathBuf,
+    /// Whether the target may be written for another number of nodes.
+    pub(crate) is_size_on_trial: bool,
     pub(crate) keep_data: KeepData,
     pub(crate) tier: Tier,
     /// The nodes' addresses, or `None` for any free block.

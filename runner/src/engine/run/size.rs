@@ -1,0 +1,52 @@
+//! Recognizes a target that works only with its usual number of nodes.
+//!
+//! A file that lists no sizes may still depend on one, through a fixed quorum or a fixed number of replicas. A smaller
+//! cluster then does not start, or cannot spare a node. Neither can make it unsafe, so any other finding stands.
+
+use std::fs;
+use std::path::PathBuf;
+
+use whitewater_checker::Verdict;
+use whitewater_checker::store::run_folder::{DATA, STORED_FAULTS};
+use whitewater_history::analysis::Analysis;
+
+use crate::engine::phases::Ending;
+use crate::engine::store::{RunFolder, removal};
+
+/// The folder of the latest such attempt, beside the runs.
+const REJECTED: &str = "rejected-size";
+
+#[derive(Debug, thiserror::Error)]
+#[error("a cluster of {nodes} nodes {trouble} (see {})", super::relative_to_cwd(folder).display())]
+pub(crate) struct UnfitSize {
+    nodes: u32,
+    trouble: &'static str,
+    folder: PathBuf,
+}
+
+/// Sets the run aside if its size may be why it has not passed.
+pub(super) fn check(
+    nodes: u32,
+    run: &RunFolder,
+    ending: &Ending,
+    analysis: &Analysis,
+) -> Result<(), UnfitSize> {
+    let faults = STORED_FAULTS.read_leniently(&run.path, &mut Vec::new());
+    let has = |failover| faults.iter().any(|it| it.failed_over == Some(failover));
+    let breaks_only = |checks: &[&str]| analysis.broken().iter().all(|it| checks.contains(&&**it));
+    let trouble = match ending {
+        _ if analysis.verdict == Verdict::Pass || ending.signal().is_some() => return Ok(()),
+        Ending::Environment(_) if faults.is_empty() && breaks_only(&["processes"]) => {
+            "did not start"
+        }
+        _ if has(false) && !has(true) && breaks_only(&["liveness", "recovery"]) => {
+            "never served without one of them"
+        }
+        _ => return Ok(()),
+    };
+    let aside = run.path.with_file_name(REJECTED);
+    // Only the logs have had their secrets removed. If the folder cannot be moved, it stays as an unfinished run.
+    let _ = (removal::remove_tree(&run.join(DATA)), removal::remove_tree(&aside));
+    let folder = if fs::rename(&run.path, &aside).is_ok() { aside } else { run.path.clone() };
+    Err(UnfitSize { nodes, trouble, folder })
+}
