@@ -83,6 +83,11 @@ impl NamedEffect {
         super::find(self.slug).expect("every effect is in the catalogue").0
     }
 
+    /// Whether some work stands still until the fault ends.
+    pub(crate) fn suspends(&self) -> bool {
+        ["disk-hang", HALT, STALL].contains(&self.slug)
+    }
+
     pub(crate) fn slows_disk(&self) -> bool {
         self.impact == Prolongation && self.family().name == super::DISK.name
     }

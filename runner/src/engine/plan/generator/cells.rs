@@ -85,8 +85,11 @@ impl Generator<'_> {
         // Crashes and partitions expose most bugs, and a family of partitions has many effects.
         let weight = |it: &Cell| match it.second.scope {
             _ if !is_wanted(it) => 0,
-            Scope::ProcessDown | Scope::LinksCut => 3,
-            _ => 1,
+            Scope::ProcessDown => 6,
+            // Only a crash is quick enough for a recovery at full speed.
+            _ if it.prolongation.is_none() => 1,
+            Scope::LinksCut => 8,
+            _ => 2,
         };
         let weights = Vec::from_iter(self.cells.iter().map(|it| weight(&it.0)));
         let candidates = Vec::from_iter(
@@ -167,7 +170,11 @@ impl Generator<'_> {
         let elections = if release.is_empty() { 2.5 } else { 1.0 };
         let within_ms =
             200 + self.available.cluster.timing.boot_ms + self.elections_ms(elections, elections);
-        let on = |event: &str| format!("on {event} within {within_ms}ms anyway");
+        // A small catch-up is no burst, and would be long over.
+        let is_small = |event: &str| event == "catch-up" && cell.recovery != Recovery::Snapshot;
+        let on = |event: &str| {
+            format!("on {event} within {}ms anyway", if is_small(event) { 40 } else { within_ms })
+        };
         let crashes_node = second.impact == Impact::Crash && cell.victim == Victim::Node;
         let slow = cell
             .prolongation
@@ -195,7 +202,12 @@ impl Generator<'_> {
             (Scope::Members, "minority") if self.available.cluster.nodes >= 5 => "others",
             (_, role) => role,
         };
-        let after_ms = 1 + self.short_delay_ms() / if cell.prolongation.is_some() { 1 } else { 32 };
+        let after_ms = match cell.prolongation {
+            // A poll has time to show the recovery, and the node's other threads to act on its half-done work.
+            Some(it) if it.suspends() => self.rng.between(20, 250),
+            Some(_) => 1 + self.short_delay_ms() / 3,
+            None => 1 + self.short_delay_ms() / 32,
+        };
         let is_long = second.impact != Impact::Request
             && self.rng.one_in(if cell.victim == Victim::Partner { 2 } else { 5 });
         let for_ms = if is_long { self.elections_ms(1.0, 2.2) } else { 60 + self.short_delay_ms() };

@@ -43,7 +43,7 @@ const RECOVERIES: Style =
 const CRASHING: Style =
     Style { shares: [40, 33, 10, 15], core_weight: 8, armed_crashes: [16, 40], has_noise: true };
 const LEAN: Style =
-    Style { shares: [38, 6, 4, 50], core_weight: 8, armed_crashes: [0, 6], has_noise: false };
+    Style { shares: [38, 6, 4, 50], core_weight: 8, armed_crashes: [0, 4], has_noise: false };
 const STYLES: [Style; 8] = [BROAD, BROAD, BROAD, BROAD, BROAD, NEIGHBOURS, RECOVERIES, CRASHING];
 
 #[derive(Clone, Debug)]

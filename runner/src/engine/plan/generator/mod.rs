@@ -84,7 +84,10 @@ impl<'a> Generator<'a> {
         pools: &'a [Vec<CatalogueEntry>],
         covered: &'a FaultCoverage,
     ) -> Self {
-        let (mix, rng) = (Mix::from_seed(seed, cluster.is_lean), Stream::Schedule.of(seed));
+        let (mut mix, rng) = (Mix::from_seed(seed, cluster.is_lean), Stream::Schedule.of(seed));
+        // A heavy load has not been enough for this server. It may also be unable to show its snapshots, so this ends.
+        let tries = covered.aimed.keys().filter(|it| it.starts_with("snapshot")).count();
+        mix.has_flood |= (1..40).contains(&tries) && covered.reached("snapshot").count() < 2;
         let count = |name: String| {
             3 * covered.cells.get(&name).map_or(0, |it| *it.min(&1))
                 + covered.aimed.get(&name).map_or(0, |it| *it.min(&1_000_000))

@@ -8,21 +8,18 @@ use whitewater_checker::recording::fault::Scope;
 
 use super::recoveries::{Period, Recoveries};
 use super::signs::{Records, is_absence};
-use crate::engine::nemesis::effects::{Impact, NamedEffect};
+use crate::engine::nemesis::effects::Impact;
 use crate::engine::nemesis::grid::{Cell, Recovery, SECOND, Victim};
 use crate::engine::nemesis::{Requirement, family};
 
-/// The effect of each planned fault that is one of the language's, by id.
-pub(super) type Effects = BTreeMap<u32, &'static NamedEffect>;
-
-pub(super) fn all(records: &Records, effects: &Effects) -> Vec<CellHit> {
+pub(super) fn all(records: &Records) -> Vec<CellHit> {
     let (recoveries, mut hits) = (Recoveries::new(records), BTreeMap::new());
     for period in recoveries.all() {
         let first = records.faults.partition_point(|it| it.started_at_ns <= Some(period.from_ns));
         for fault in
             records.faults[first..].iter().take_while(|it| it.started_at_ns <= Some(period.to_ns))
         {
-            for cell in cells(fault, &period, (records, &recoveries), effects).unwrap_or_default() {
+            for cell in cells(fault, &period, records, &recoveries).unwrap_or_default() {
                 let (cell, nodes, recovery_ns) =
                     (cell.to_string(), period.nodes.names(), (period.from_ns, period.to_ns));
                 // The periods of an interrupted recovery overlap.
@@ -40,13 +37,13 @@ pub(super) fn all(records: &Records, effects: &Effects) -> Vec<CellHit> {
 fn cells(
     fault: &StoredFault,
     period: &Period,
-    (records, recoveries): (&Records, &Recoveries<'_>),
-    effects: &Effects,
+    records: &Records,
+    recoveries: &Recoveries<'_>,
 ) -> Option<Vec<Cell>> {
     let (second, started_ns, recovery) =
         (family(&fault.kind)?, fault.started_at_ns?, period.recovery);
     let hit = NodeSet::all_named(&fault.nodes);
-    let is_second = match effects.get(&fault.planned_id()) {
+    let is_second = match records.effect(fault) {
         Some(effect) => SECOND.contains(&effect.impact),
         None => is_absence(fault) || second.needs == Requirement::Requests,
     };
@@ -83,7 +80,7 @@ fn cells(
         Recovery::Boot => NodeSet::all_named(&it.nodes).meets(period.nodes),
         _ => NodeSet::all_named(&it.nodes).meets(period.nodes | recoveries.leader_at(started_ns)),
     };
-    let ways = active.filter(is_involved).filter_map(|it| effects.get(&it.planned_id()).copied());
+    let ways = active.filter(is_involved).filter_map(|it| records.effect(it));
     let cell = |prolongation| Cell { recovery, prolongation, second, victim };
     let prolonged = Vec::from_iter(
         ways.filter(|it| it.impact == Impact::Prolongation)

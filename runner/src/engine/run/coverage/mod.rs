@@ -14,7 +14,6 @@ use whitewater_checker::store::statistics::Recording;
 
 use super::progress::Progress;
 use super::setup::RunContext;
-use crate::engine::nemesis::effects;
 use crate::engine::nemesis::grid::Cell;
 use crate::engine::plan::Plan;
 use crate::engine::store::RunFolder;
@@ -78,8 +77,7 @@ fn add_grid(
             .entry(prolongation.into())
             .or_default() += 1;
     }
-    let effects = plan.faults.iter().filter_map(|it| Some((it.id, effects::of_slug(&it.fault)?)));
-    coverage.hits = hits::all(&Records::read(&folder.path, recording), &effects.collect());
+    coverage.hits = hits::all(&Records::read(plan, &folder.path, recording));
     coverage.hits.retain(|it| names.contains(&it.cell));
     coverage.hits.iter().for_each(|it| *coverage.cells.entry(it.cell.clone()).or_default() += 1);
     if !coverage.is_empty() {

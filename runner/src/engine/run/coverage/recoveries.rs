@@ -14,6 +14,8 @@ use crate::engine::nemesis::grid::Recovery;
 
 /// A new leader that nobody asks has taken up its work after this time.
 const SETTLING_NS: u64 = 100 * MILLISECOND;
+/// A durability step this soon after an event belongs to it.
+const STEP_NS: u64 = 10 * MILLISECOND;
 /// Signs that are further from a node's return than this are about something else.
 const CATCH_UP_MAX_NS: u64 = 30_000 * MILLISECOND;
 /// The interval of the polls, if the target has no status that would show it.
@@ -143,14 +145,11 @@ impl<'a> Recoveries<'a> {
     fn catch_up(&self, nodes: NodeSet, from_ns: u64) -> Option<Period> {
         let records = self.records;
         let earlier = records.signs_in(from_ns.saturating_sub(CATCH_UP_MAX_NS)..from_ns);
-        let goal = earlier
-            .iter()
-            .filter(|it| it.kind != EventKind::Boot && it.node != nodes)
-            .map(|it| it.position)
-            .max()?;
+        let goal = earlier.iter().filter(|it| it.node != nodes).map(|it| it.position).max()?;
         let mut end_ns = from_ns + CATCH_UP_MAX_NS;
         // A log may say nothing when the node has caught up.
-        if !earlier.iter().any(|it| it.is_status() && it.position > 0) {
+        let is_polled = earlier.iter().any(|it| it.is_status() && it.position > 0);
+        if !is_polled {
             end_ns = records.served_around(from_ns)[1]
                 .iter()
                 .take_while(|it| it.0 < end_ns)
@@ -168,16 +167,32 @@ impl<'a> Recoveries<'a> {
                 recovery = Recovery::Truncation;
             }
             if (1..goal).contains(&sign.position)
+                || (1..goal).contains(&sign.last_index)
                 || matches!(sign.kind, EventKind::Truncate | EventKind::SnapshotInstalled)
             {
-                to_ns = Some(sign.after_ns);
+                to_ns = to_ns
+                    .max(Some(sign.after_ns))
+                    .max(self.held_until(sign).filter(|_| !is_polled));
             }
-            // The log of a boot may be long only because it conflicts.
-            if sign.position >= goal.max(1) && sign.kind != EventKind::Boot {
+            if sign.position >= goal.max(1) {
                 break;
             }
         }
         Some(Period { recovery, nodes, from_ns, to_ns: to_ns? })
+    }
+
+    /// The end of a fault that has held the node's disk at the step which followed a truncation or a snapshot.
+    fn held_until(&self, sign: &Sign) -> Option<u64> {
+        let holds = |it: &&StoredFault| {
+            it.step.is_some()
+                && self.records.effect(it).is_some_and(|it| it.suspends())
+                && NodeSet::all_named(&it.nodes) == sign.node
+                && it
+                    .started_at_ns
+                    .is_some_and(|it| (sign.after_ns..sign.at_ns + STEP_NS).contains(&it))
+        };
+        matches!(sign.kind, EventKind::Truncate | EventKind::SnapshotInstalled).then_some(())?;
+        self.records.faults.iter().find(holds)?.healed_at_ns
     }
 
     /// Whether a status shows another node's snapshot, from beyond the end of the node's previous log.

@@ -1,5 +1,6 @@
 //! Reads the records that can show a recovery, and keeps only what that needs.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
@@ -12,8 +13,12 @@ use whitewater_checker::store::run_folder::{EVENTS, STORED_FAULTS, traces};
 use whitewater_checker::store::statistics::{Outcome, Recording};
 use whitewater_raft::event::{Record, Role};
 
+use crate::engine::nemesis::effects::{self, NamedEffect};
+use crate::engine::plan::Plan;
+
 /// Most lines of a trace are about single entries, and matching this is cheaper than parsing them.
-const WANTED: &str = r#""(status|boot|pre_vote|campaign|leader|truncate|snapshot_\w+|config)""#;
+const WANTED: &str =
+    r#""(status|boot|pre_vote|campaign|vote|leader|truncate|snapshot_\w+|config)""#;
 
 /// A status or a Raft event. A number that it does not have is 0.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +33,7 @@ pub(super) struct Sign {
     pub(super) leads: bool,
     pub(super) campaigns: bool,
     pub(super) knows_leader: bool,
-    /// How far the node had come in the log.
+    /// How much of the log the node had applied.
     pub(super) position: u64,
     pub(super) last_index: u64,
     pub(super) last_term: u64,
@@ -42,8 +47,6 @@ impl Sign {
         let event = Some(&record.event).filter(|it| it.group.is_none())?;
         let position = match event.kind {
             Status => event.applied.or(event.commit),
-            // A restart may lower the other two, although the node has lost nothing.
-            Boot => event.last_index,
             SnapshotWritten | SnapshotInstalled => event.index,
             _ => None,
         };
@@ -78,6 +81,8 @@ pub(super) struct Records {
     pub(super) signs: Vec<Sign>,
     /// Those that had an effect.
     pub(super) faults: Vec<StoredFault>,
+    /// The effect of each planned fault that is one of the language's, by id.
+    pub(super) effects: BTreeMap<u32, &'static NamedEffect>,
     pub(super) processes: Vec<ProcessEvent>,
     /// The completion and the node of each successful operation.
     pub(super) served: Vec<(u64, NodeSet)>,
@@ -85,7 +90,7 @@ pub(super) struct Records {
 
 impl Records {
     /// The checks report unreadable lines. Here they can only hide a recovery.
-    pub(super) fn read(folder: &Path, recording: &Recording) -> Self {
+    pub(super) fn read(plan: &Plan, folder: &Path, recording: &Recording) -> Self {
         let (mut signs, remarks) = (Vec::new(), &mut Vec::new());
         let wanted = regex::bytes::Regex::new(&format!(r#""event":{WANTED}"#))
             .expect("the pattern is valid");
@@ -123,7 +128,16 @@ impl Records {
         let mut faults = STORED_FAULTS.read_leniently(folder, remarks);
         faults.retain(|it| it.effective);
         faults.sort_by_key(|it| it.started_at_ns);
-        Self { signs, faults, processes: recording.processes.clone(), served }
+        let effects = plan
+            .faults
+            .iter()
+            .filter_map(|it| Some((it.id, effects::of_slug(&it.fault)?)))
+            .collect();
+        Self { signs, faults, effects, processes: recording.processes.clone(), served }
+    }
+
+    pub(super) fn effect(&self, fault: &StoredFault) -> Option<&'static NamedEffect> {
+        self.effects.get(&fault.planned_id()).copied()
     }
 
     pub(super) fn signs_in(&self, span_ns: Range<u64>) -> &[Sign] {

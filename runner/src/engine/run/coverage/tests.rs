@@ -2,17 +2,17 @@
 
 use serde_json::{Value, json};
 use whitewater_checker::internal::timeline::NodeSet;
-use whitewater_checker::internal::{MILLISECOND, StoredFault};
+use whitewater_checker::internal::{CrashPoint, MILLISECOND, Side, StoredFault};
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent};
 use whitewater_checker::recording::raft_event::{EventRecord, Source};
 
-use super::hits::{self, Effects};
+use super::hits;
 use super::signs::{Records, Sign};
 use crate::engine::nemesis::effects;
 
 #[derive(Default)]
-struct Run(Records, Effects);
+struct Run(Records);
 
 impl Run {
     fn led_by_n1() -> Self {
@@ -41,7 +41,7 @@ impl Run {
 
     /// The times are the fault's start, its effect and its end. A request is about n2.
     fn fault(mut self, word: &str, node: &str, times_ms: [u64; 3]) -> Self {
-        let (effect, id) = (effects::named(word).unwrap(), self.1.len() as u32);
+        let (effect, id) = (effects::named(word).unwrap(), self.0.faults.len() as u32);
         let [started_at_ns, effective_at_ns, healed_at_ns] =
             times_ms.map(|it| Some(it * MILLISECOND));
         let (kind, scope, nodes) =
@@ -57,7 +57,7 @@ impl Run {
             ..Default::default()
         };
         self.0.faults.push(StoredFault { subject: Some("n2".into()), ..record.into() });
-        self.1.insert(id, effect);
+        self.0.effects.insert(id, effect);
         self
     }
 
@@ -68,9 +68,9 @@ impl Run {
 
     /// The cells that a pause at this time reaches.
     fn paused(self, node: &str, at_ms: u64) -> String {
-        let Run(mut records, effects) = self.fault("pause", node, [at_ms, at_ms, at_ms + 5]);
+        let Run(mut records) = self.fault("pause", node, [at_ms, at_ms, at_ms + 5]);
         records.faults.sort_by_key(|it| it.started_at_ns);
-        let cells = hits::all(&records, &effects).into_iter().map(|it| it.cell);
+        let cells = hits::all(&records).into_iter().map(|it| it.cell);
         cells.filter(|it| it.contains("pause")).collect()
     }
 }
@@ -131,6 +131,20 @@ fn a_log_shows_them_too_unless_the_node_had_served_before() {
         };
         assert_eq!(run().paused("n1", 800), format!("{recovery}, none, pause, partner"));
         assert_eq!(run().served(300, "n2").paused("n1", 800), "");
+    }
+}
+
+#[test]
+fn a_logged_truncation_lasts_while_its_sync_hangs() {
+    for (hangs_ms, expected) in [(302, "truncation, hang-disk, pause, partner"), (350, "")] {
+        let run = Run::led_by_n1().fault("isolate", "n2", [100, 100, 200]).sign(
+            300,
+            2,
+            json!({"event": "truncate", "index": 7}),
+        );
+        let mut run = run.fault("hang-disk", "n2", [hangs_ms, hangs_ms, 600]);
+        run.0.faults[1].step = Some(CrashPoint { step: Default::default(), side: Side::Before });
+        assert_eq!(run.paused("n1", 500), expected);
     }
 }
 
