@@ -488,7 +488,9 @@ impl ActiveFault {
             return;
         }
         // In a sequence, the wait only paces the lines, and no majority may be left.
-        let is_test = self.has_waited && !self.planned.in_program && !self.counts_writes();
+        let Statement { in_program, repeats, roles, line, .. } = &self.planned;
+        let is_alone = !in_program || repeats.is_some() && roles.is_empty() && *line == 0;
+        let is_test = self.has_waited && is_alone && !self.counts_writes();
         let failed_over = is_test.then_some(self.failover_ns.is_some());
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,

@@ -40,7 +40,7 @@ pub(crate) use catalogue::{
     without_replacements,
 };
 pub(crate) use execution::Healer;
-pub(crate) use interpreter::Interpreter;
+pub(crate) use interpreter::{Interpreter, RETRIES_MAX};
 pub(crate) use outage_wait::LivenessDemand;
 pub(crate) use real::RealBackend;
 pub(crate) use roles::Role;

@@ -240,13 +240,20 @@ pub(crate) fn script_plan(
         time: Duration::from_mins(10),
         ..options.clone()
     };
-    let plan = complete_plan(generate_plan(&calm, target, seed)?, &calm, target)?;
+    let mut plan = complete_plan(generate_plan(&calm, target, seed)?, &calm, target)?;
     let families = match options.faults.is_empty() {
         true => nemesis::families_by_default(target, options.tier),
         false => options.faults.clone(),
     };
     check_fits(&Plan { families: families.clone(), ..plan.clone() }, target, options.tier)?;
-    Ok(plan.for_script(families, options.time.as_millis() as u64))
+    // There are no bursts, so the script's calls can have that client's process numbers.
+    (plan.workload.probing.burst_clients, plan.workload.probing.flood_clients) = (1, 0);
+    Ok(Plan {
+        extras: families,
+        time_ms: options.time.as_millis() as u64,
+        is_scripted: true,
+        ..plan
+    })
 }
 
 fn default_families(options: &PlanOptions, target: &dyn Target) -> Vec<String> {

@@ -17,14 +17,13 @@ mod latency;
 mod old_format;
 mod opening;
 mod pools;
-mod repeats;
 pub(crate) mod requirements;
 mod schedule;
-mod scripted;
 mod server_settings;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod unmet;
 
 use std::fmt;
 
@@ -53,7 +52,6 @@ pub(crate) use from_program::ProgramFile;
 use generator::Generator;
 use latency::Latency;
 use pools::ClusterTraits;
-pub(crate) use repeats::REPEATS_MAX;
 use requirements::PassCriteria;
 use schedule::Schedule;
 pub(crate) use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings};

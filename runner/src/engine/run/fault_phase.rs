@@ -13,8 +13,10 @@ use whitewater_processes::monotonic_ns;
 use whitewater_target::Target;
 
 use super::setup::{Measured, RunContext};
-use crate::engine::nemesis::{FaultUpdate, Interpreter, LivenessDemand, RealBackend, Statement};
-use crate::engine::plan::{Plan, REPEATS_MAX};
+use crate::engine::nemesis::{
+    FaultUpdate, Interpreter, LivenessDemand, RETRIES_MAX, RealBackend, Statement,
+};
+use crate::engine::plan::Plan;
 use crate::engine::proxy::DialStats;
 use crate::engine::record::Recorder;
 use crate::engine::timing::{Samples, Timing};
@@ -73,11 +75,7 @@ impl FaultPhase {
     /// Returns when all these faults are over.
     async fn inject(&self, interpreter: &mut Interpreter, faults: &[Statement]) {
         interpreter.demand(self.demand());
-        // A repeat takes the place of its original in the tree.
-        let by_id = faults.iter().map(|it| (it.repeats.unwrap_or(it.id), it)).collect();
-        let mut program = self.plan.program.clone();
-        program.retain_mut(|it| it.relink(&by_id));
-        interpreter.add(faults, &program);
+        interpreter.add(faults, &self.plan.program);
         self.backend
             .run(interpreter, &self.recorder, &self.folder.join(TRACES), &self.updates)
             .await;
@@ -85,17 +83,16 @@ impl FaultPhase {
 
     async fn repeat_what_is_lacking(&self, interpreter: &mut Interpreter) {
         let end_ms = self.elapsed_ms() + self.plan.extension_ms();
-        for round in 1..=REPEATS_MAX {
+        for round in 1..=RETRIES_MAX {
             let now_ms = self.elapsed_ms();
-            let repeats = self.plan.repeats(&interpreter.outcomes, round, now_ms);
+            let repeats = self.plan.unmet(&interpreter.outcomes, round);
             // After an outage beyond the bound, the run cannot pass whatever follows.
             let is_decided = interpreter.is_stopped() || interpreter.has_exceeded_bound();
             if repeats.is_empty() || is_decided || now_ms >= end_ms {
                 return;
             }
-            let names = repeats
-                .iter()
-                .filter_map(|it| Some(format!("fault {} as fault {}", it.repeats?, it.id)));
+            let names =
+                repeats.iter().flat_map(|it| &it.faults).map(|it| format!("fault {}", it.id));
             let text = format!(
                 "the run repeats {}, because it would otherwise be undecided",
                 Vec::from_iter(names).join(", ")
@@ -103,7 +100,10 @@ impl FaultPhase {
             self.recorder.event(Fact::Note { text: text.clone() }.event());
             // The receiver may be gone.
             let _ = self.updates.send(FaultUpdate::Info(text));
-            self.inject(interpreter, &repeats).await;
+            for block in repeats {
+                interpreter.retry(block);
+                self.inject(interpreter, &[]).await;
+            }
         }
     }
 

@@ -18,7 +18,7 @@ use whitewater_target::ClientError;
 
 use super::script::{Command, Script};
 use super::setup::{Measured, RunContext};
-use crate::engine::nemesis::{FaultUpdate, Interpreter, Statement};
+use crate::engine::nemesis::{FaultUpdate, Interpreter, Statement, find};
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
 use crate::engine::timing::Timing;
@@ -115,8 +115,23 @@ impl<'a> ScriptDriver<'a> {
     /// Stores the plan of what the script did.
     pub(super) fn finish(mut self) {
         self.record_load("usual");
-        let faults = std::mem::take(&mut self.interpreter.executed);
-        let plan = self.plan.clone().after_script(faults, self.elapsed_ms().max(1));
+        let mut faults = std::mem::take(&mut self.interpreter.executed);
+        faults.sort_by_key(|fault| fault.id);
+        let families = BTreeSet::from_iter(
+            faults.iter().filter_map(|it| Some(find(&it.fault)?.0.name.to_owned())),
+        );
+        let (families, time_ms) = (Vec::from_iter(families), self.elapsed_ms().max(1));
+        let plan = Plan {
+            faults,
+            families,
+            time_ms,
+            extras: Vec::new(),
+            is_scripted: false,
+            ..self.plan.clone()
+        };
+        // Each of its families must have had an effect, but it need not have had any load.
+        let mut plan = plan.with_attainable_requirements();
+        plan.requirements.operations_ok_min.values_mut().for_each(|minimum| minimum.during = 0);
         if let Err(error) = self.context.folder.write_json(PLAN, &plan) {
             self.give_up(format!("the plan of the scenario could not be saved: {error:#}"));
         }
@@ -185,8 +200,9 @@ impl<'a> ScriptDriver<'a> {
     fn call(&mut self, call: ScriptedCall, reply: Sender<Result<Reply, ClientError>>) {
         // A connection of an earlier call may have been broken by a fault since.
         let mut connections = self.context.connections(0);
+        let clients = self.plan.workload.clients + self.plan.workload.probing.extra_clients();
         let (process, recorder) =
-            (self.plan.script_process(self.calls), self.context.recorder.clone());
+            ((self.calls + 1) * u64::from(clients) - 1, self.context.recorder.clone());
         let time =
             Duration::from_millis(self.plan.workload.operation_deadline_ms.max(CALL_WITHIN_MS));
         self.calls += 1;

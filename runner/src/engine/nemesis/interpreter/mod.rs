@@ -29,6 +29,7 @@ use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::timing::Samples;
 use crate::engine::workload::Load;
 use cursor::Cursor;
+pub(crate) use outcomes::RETRIES_MAX;
 use outcomes::{Attempt, Retries};
 use scopes::Scopes;
 use waiting::Waiting;

@@ -11,7 +11,7 @@ use crate::engine::nemesis::active_fault::ActiveFault;
 use crate::engine::nemesis::catalogue::SkipReason;
 use crate::engine::nemesis::{Block, FaultBackend, FaultUpdate, Statement};
 
-const RETRIES_MAX: u32 = 3;
+pub(crate) const RETRIES_MAX: u32 = 3;
 /// The time for the further tries of all sequences. The fault phase may overrun by more than this.
 const RETRY_BUDGET_NS: u64 = 45_000 * MILLISECOND;
 
@@ -153,7 +153,7 @@ impl Interpreter {
 
     /// Counts a sequence that has ended, and queues it again if it has missed by chance.
     pub(super) fn conclude(&mut self, attempt: Attempt, now_ns: u64) {
-        let Attempt { mut block, misses, .. } = attempt;
+        let Attempt { block, misses, .. } = attempt;
         self.concluded
             .extend(block.name().map(|it| (it.into(), attempt.proven == block.faults.len())));
         let spent_ns = self.retries.spent_ns + (now_ns - attempt.begun_ns);
@@ -171,11 +171,18 @@ impl Interpreter {
         }
         self.notes
             .push(FaultUpdate::Info(format!("trying the sequence again, because {}", misses[0])));
+        (self.retries.count, self.retries.spent_ns, self.last_hit) =
+            (self.retries.count + 1, spent_ns, attempt.last_hit);
+        self.retry(block);
+    }
+
+    /// Makes a sequence the next one again. Its statements get new ids.
+    pub(crate) fn retry(&mut self, mut block: Block) {
         block.faults.iter_mut().for_each(|it| it.repeats = it.repeats.or(Some(it.id)));
         let first = self.retries.last_id + 1;
         self.retries.last_id += block.faults.len() as u32;
-        (self.retries.count, self.retries.spent_ns, self.last_hit) =
-            (self.retries.count + 1, spent_ns, attempt.last_hit);
-        self.queued.push_front(block.numbered_from(first));
+        if !self.is_stopped {
+            self.queued.push_front(block.numbered_from(first));
+        }
     }
 }

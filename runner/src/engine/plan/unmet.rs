@@ -1,8 +1,4 @@
-//! Chooses the faults to repeat if the schedule has ended without meeting the pass criteria.
-//!
-//! A fault can miss by chance: a short partition meets no traffic, or the leader changes just before
-//! it. That says nothing about the server, so the run tries again instead of ending undecided. The
-//! repeats follow from the plan and the outcomes alone, and need no random choice.
+//! Finds the faults that a pass still lacks when the schedule has ended. The interpreter then tries them again.
 
 use std::collections::BTreeSet;
 
@@ -10,68 +6,37 @@ use whitewater_checker::internal::{MILLISECOND, SkipCause, StoredFault};
 use whitewater_checker::recording::fault::Scope;
 
 use super::Plan;
-use crate::engine::nemesis::{Statement, Step, find};
+use crate::engine::nemesis::{Block, Statement, find};
 
-/// How often a fault is repeated at most.
-pub(crate) const REPEATS_MAX: u32 = 3;
 /// Each repeat lasts twice as long as the previous try, but is not lengthened beyond these limits.
 const DURATION_MS: (u64, u64) = (500, 4_000);
-/// The time in which the cluster can recover before a repeat.
-const GAP_MS: u64 = 1_000;
 
 impl Plan {
-    /// The faults of one `round` of repeats, which count from 1. `outcomes` has all faults so far,
-    /// and `now_ms` is the time into the fault phase.
-    pub(crate) fn repeats(
-        &self,
-        outcomes: &[StoredFault],
-        round: u32,
-        now_ms: u64,
-    ) -> Vec<Statement> {
+    /// The sequences for one `round` of retries, which count from 1. `outcomes` has all faults so far.
+    pub(crate) fn unmet(&self, outcomes: &[StoredFault], round: u32) -> Vec<Block> {
         // Another fault could destroy the data of a second node, or repair what the checks must see.
         let is_unhealed = |it: &StoredFault| {
             it.started_at_ns.is_some() && it.healed_at_ns.is_none()
                 || matches!(it.skip, Some(SkipCause::NotRecovered { .. }))
         };
-        if outcomes.iter().any(is_unhealed) {
-            return Vec::new();
-        }
         // The interpreter has already tried a user's sequences again.
-        if self.faults.iter().any(Statement::is_written) {
+        if outcomes.iter().any(is_unhealed) || self.faults.iter().any(Statement::is_written) {
             return Vec::new();
         }
         let lacking = self.lacking(outcomes);
-        // A statement depends on the earlier ones, so its whole sequence is repeated.
-        let whole = self.program.iter().filter(|it| it.ids().any(|id| lacking.contains(&id)));
-        let whole = BTreeSet::from_iter(whole.flat_map(Step::ids));
-        let chosen = self
-            .faults
-            .iter()
-            .filter(|it| lacking.contains(&it.id) || it.in_program && whole.contains(&it.id));
-        let last_id = outcomes
-            .iter()
-            .map(|it| it.id)
-            .chain(self.faults.iter().map(|it| it.id))
-            .max()
-            .unwrap_or(0);
-        let mut repeats: Vec<Statement> = Vec::new();
-        for (fault, id) in chosen.zip(last_id + 1..) {
-            let longer_ms = (fault.duration_ms.max(DURATION_MS.0) << round).min(DURATION_MS.1);
-            repeats.push(Statement {
-                id,
-                repeats: Some(fault.id),
-                at_ms: repeats.last().map_or(now_ms, Statement::end_ms) + GAP_MS,
-                duration_ms: fault.duration_ms.max(if lacking.contains(&fault.id) {
-                    longer_ms
-                } else {
-                    0
-                }),
-                optional: false,
-                hits_same_node: false,
-                ..fault.clone()
-            });
+        let timed = self.faults.iter().filter(|it| !it.in_program).cloned().map(Block::single);
+        let mut blocks = Vec::from_iter(
+            timed.chain(self.blocks()).filter(|it| lacking.iter().any(|id| it.has(*id))),
+        );
+        for fault in blocks.iter_mut().flat_map(|it| &mut it.faults) {
+            (fault.optional, fault.hits_same_node) = (false, false);
+            if lacking.contains(&fault.id) {
+                fault.duration_ms = (fault.duration_ms.max(DURATION_MS.0) << round)
+                    .min(DURATION_MS.1)
+                    .max(fault.duration_ms);
+            }
         }
-        repeats
+        blocks
     }
 
     /// For each unmet requirement, the id of the first planned fault that could meet it.
@@ -139,8 +104,8 @@ mod tests {
 
     use super::*;
 
-    /// The repeats, as `(id, planned id, duration)`, after `change` has spoiled a flawless run.
-    fn repeated(round: u32, change: impl Fn(&mut Vec<StoredFault>)) -> Vec<(u32, u32, u64)> {
+    /// The repeats, as `(id, duration)`, after `change` has spoiled a flawless run.
+    fn repeated(round: u32, change: impl Fn(&mut Vec<StoredFault>)) -> Vec<(u32, u64)> {
         let plan = br#"{"seed": 1, "nodes": 3, "time_ms": 5000, "families": ["pause"],
             "workload": {"name": "register", "clients": 4, "keys": 2, "rate": 100,
                 "operation_deadline_ms": 1000, "operations_per_key": 300, "unknown_per_key": 20},
@@ -160,16 +125,19 @@ mod tests {
         };
         let mut outcomes = vec![outcome(1), outcome(2)];
         change(&mut outcomes);
-        let repeats = plan.repeats(&outcomes, round, 5_000);
-        repeats.iter().map(|it| (it.id, it.repeats.unwrap(), it.duration_ms)).collect()
+        plan.unmet(&outcomes, round)
+            .iter()
+            .flat_map(|it| &it.faults)
+            .map(|it| (it.id, it.duration_ms))
+            .collect()
     }
 
     #[test]
     fn only_what_a_pass_lacks_is_repeated_and_for_longer_each_time() {
         assert_eq!(repeated(1, |_| {}), []);
-        assert_eq!(repeated(1, |all| all[1].record.effective = false), [(3, 2, 1_000)]);
-        assert_eq!(repeated(3, |all| all[1].record.leader_hit = None), [(3, 2, 4_000)]);
-        assert_eq!(repeated(1, |all| all[0].failed_over = Some(false)), [(3, 1, 1_000)]);
+        assert_eq!(repeated(1, |all| all[1].record.effective = false), [(2, 1_000)]);
+        assert_eq!(repeated(3, |all| all[1].record.leader_hit = None), [(2, 4_000)]);
+        assert_eq!(repeated(1, |all| all[0].failed_over = Some(false)), [(1, 1_000)]);
     }
 
     #[test]
@@ -178,7 +146,7 @@ mod tests {
             all[0].record.status = FaultStatus::Skipped { reason: String::new() };
             (all[0].record.effective, all[0].skip) = (false, Some(SkipCause::NoLeader));
         };
-        assert_eq!(repeated(1, skip), [(3, 1, 1_000)]);
+        assert_eq!(repeated(1, skip), [(1, 1_000)]);
         let made_up = |all: &mut Vec<StoredFault>| {
             all.push(StoredFault {
                 repeats: Some(1),
@@ -206,6 +174,6 @@ mod tests {
             })
         };
         assert_eq!(after(14_000), []);
-        assert_eq!(after(20_000), [(3, 1, 1_000)]);
+        assert_eq!(after(20_000), [(1, 1_000)]);
     }
 }
