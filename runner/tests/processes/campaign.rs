@@ -18,7 +18,7 @@ fn runs_of(record: &Path) -> Vec<Value> {
 /// Kills a campaign after its first run and resumes it. Returns the outcome, and the record of the
 /// first run before and after resuming.
 fn killed_and_resumed(bench: &Bench, name: &str) -> (Outcome, [Value; 2]) {
-    let words = format!("nightly --night {name} --seeds 1 --time 4s --time-budget 10m");
+    let words = format!("nightly --night {name} --seeds 2 --time 4s --time-budget 10m");
     let record = bench.path(&format!("runs/nights/{name}/shard-1-of-1.json"));
     let mut child = bench.command(&words).current_dir(bench.path("")).spawn().unwrap();
     let first = until("the first run of the campaign", || {
@@ -48,7 +48,15 @@ fn a_killed_campaign_resumes_and_reports_its_controls() {
     let folder = bench.path("runs/nights/n1");
     let runs = runs_of(&folder.join("shard-1-of-1.json"));
     let names: Vec<&str> = runs.iter().filter_map(|run| run["scenario"].as_str()).collect();
-    assert_eq!(names, ["canary", "clean", "mutant", "kills"]);
+    assert_eq!(names, ["canary", "clean", "mutant", "kills", "kills"]);
+    let plan = |run: &Value| {
+        fs::read_to_string(
+            bench.path("runs").join(run["ended"]["run"].as_str().unwrap()).join("plan.json"),
+        )
+        .unwrap()
+    };
+    assert_eq!([3, 4].map(|at| plan(&runs[at]).contains("is_lean")), [false, true]);
+    assert!(fs::read_to_string(bench.path("runs/index.html")).unwrap().contains("on its partner"));
     assert!(runs.iter().all(|run| !run["ended"]["run"].is_null()), "{runs:?}");
     assert!(outcome.stdout.contains("in all campaigns: "), "{}", outcome.stdout);
     let junit = fs::read_to_string(folder.join("shard-1-of-1.xml")).unwrap();

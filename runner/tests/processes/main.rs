@@ -16,6 +16,7 @@ mod deterministic;
 mod elections;
 mod errors;
 mod evidence;
+mod grid;
 mod grpc;
 mod harness;
 mod hosts;

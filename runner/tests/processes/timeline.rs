@@ -182,3 +182,35 @@ fn a_write_is_given_the_whole_bound_before_its_server_is_called_stuck() {
     assert_ne!(exit, 1, "{found:?}");
     assert_finds(with("thorough 3600"), 1, "liveness/no-change");
 }
+
+#[test]
+fn a_target_that_needs_five_nodes_passes_unless_a_smaller_size_was_asked_for() {
+    let Some(bench) = bench() else { return };
+    let _slots = one_core();
+    let store = include_str!("../targets/raft_store.py");
+    fs::write(bench.path("raft_variants.py"), include_str!("../targets/raft_variants.py")).unwrap();
+    fs::write(bench.path("t.toml"), TARGET.replace("VARIANT", "correct")).unwrap();
+    let fixed_quorum = store.replace("> len(self.voters)", "> 5");
+    let refusing = store.replace("self.options = ", "assert len(self.peers) == 4; self.options = ");
+    for (text, flags, exit, nodes, warning) in [
+        (store, "", 0, 3, None),
+        (&refusing, "", 0, 5, Some("3 nodes did not start")),
+        (&fixed_quorum, "", 0, 5, Some("3 nodes never served without one")),
+        (&fixed_quorum, "--nodes 3", 1, 3, None),
+    ] {
+        fs::write(bench.path("raft_store.py"), text).unwrap();
+        let line = format!(
+            "run --target t.toml --deterministic --lean --faults pause --time 4s --seed 1 {flags}"
+        );
+        let outcome =
+            finish(bench.command(&line).current_dir(bench.path("")).spawn().unwrap(), &line)
+                .expect(exit);
+        assert_eq!(bench.record()["settings"]["nodes"], nodes);
+        assert_eq!(
+            outcome.stdout.contains(warning.unwrap_or("was repeated")),
+            warning.is_some(),
+            "{outcome:?}"
+        );
+    }
+    assert!(bench.path("runs/rejected-size/logs").is_dir());
+}

@@ -759,3 +759,61 @@ fn a_program_that_would_hang_or_drop_a_fault_is_refused() {
         assert!(error.contains(message), "{error}");
     }
 }
+
+fn lean(seed: u64, nodes: u32, covered: &FaultCoverage) -> Plan {
+    let extras = ["link", "membership", "transfer", "power", "disk"].map(str::to_owned).to_vec();
+    let features = TargetFeatures { is_lean: true, covered: covered.clone(), ..Default::default() };
+    Plan::new(PlanSettings {
+        seed,
+        extras,
+        features,
+        ..settings(nodes, 120_000, default_families())
+    })
+    .unwrap()
+}
+
+fn aimed_cells(plan: &Plan) -> Vec<String> {
+    plan.blocks()
+        .iter()
+        .filter_map(|it| it.name())
+        .filter(|it| it.contains('_'))
+        .map(|it| it.replace('_', ", "))
+        .collect()
+}
+
+#[test]
+fn runs_that_know_their_coverage_aim_at_other_cells() {
+    let distinct = |remembers: bool| {
+        let (mut covered, nothing) = (FaultCoverage::default(), FaultCoverage::default());
+        for (seed, nodes) in (0..18).zip([3, 4, 5].into_iter().cycle()) {
+            let cells =
+                aimed_cells(&lean(seed, nodes, if remembers { &covered } else { &nothing }));
+            let recoveries = BTreeSet::from_iter(cells.iter().map(|it| it.split(',').next()));
+            assert_eq!(recoveries.len(), 7, "seed {seed}: {recoveries:?}");
+            covered.cells.extend(cells.into_iter().map(|it| (it, 1)));
+        }
+        covered.cells.len()
+    };
+    let [with, without] = [true, false].map(distinct);
+    assert!(10 * with > 12 * without, "{with} and {without}");
+}
+
+#[test]
+fn a_lean_run_requires_one_failover_and_floods_only_a_server_that_has_sent_no_snapshot() {
+    let floods = |plan: Plan| {
+        plan.faults.iter().any(|it| it.load == Some(crate::engine::workload::Load::Flood))
+    };
+    let plan = lean(1, 3, &FaultCoverage::default()).with_family_requirements().unwrap();
+    assert!(
+        plan.requirements
+            .faults
+            .iter()
+            .map(|it| (&*it.fault, it.failover))
+            .eq([("kill-leader", true)])
+    );
+    assert!(plan.requirements.families.is_empty() && plan.faults[1].in_program);
+    let aimed = aimed_cells(&plan).into_iter().map(|it| (it, 1)).collect();
+    let missed = FaultCoverage { aimed, ..Default::default() };
+    let reached = FaultCoverage { cells: missed.aimed.clone(), ..missed.clone() };
+    assert_eq!([plan, lean(1, 3, &missed), lean(1, 3, &reached)].map(floods), [false, true, false]);
+}
