@@ -372,7 +372,8 @@ mod tests {
         assert!(
             plan.faults
                 .iter()
-                .all(|it| find(&it.fault).unwrap().1.victims.aim != Targeting::ByRole)
+                .all(|it| it.is_wait()
+                    || find(&it.fault).unwrap().1.victims.aim != Targeting::ByRole)
         );
         assert_eq!(check_fits(&plan, &Plain, Tier::Auto), Ok(()));
         let append = parse("whitewater run --workload append");

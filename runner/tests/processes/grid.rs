@@ -27,7 +27,7 @@ fn a_cell_counts_only_if_its_fault_was_inside_the_recovery() {
     std::fs::write(bench.path("it.faults"), program).unwrap();
     for target in ["black-box", "bundled"] {
         let flags =
-            "--deterministic --nodes 3 --seed 1 --rate 100 --workload append --snapshot-entries 20";
+            "--deterministic --nodes 3 --seed 1 --rate 100 --workload append --snapshot-entries 80";
         bench
             .call(&format!(
                 "run {flags} --target {target} --program {}",
@@ -62,7 +62,7 @@ fn a_lean_run_hits_several_kinds_of_recovery_and_its_command_repeats_it() {
         BTreeSet::from_iter(cells.iter().map(|it| it.split(',').next())).len() >= 2,
         "{cells:?}"
     );
-    let command = bench.record()["command"].to_string();
+    let command = bench.record()["settings"]["command"].to_string();
     assert!(
         command.contains("--lean") && command.contains("--clients 4 --keys 6 --rate 60"),
         "{command}"

@@ -74,6 +74,19 @@ impl Cell {
         all
     }
 
+    /// The name of a sequence that aims at it.
+    pub(crate) fn sequence_name(&self) -> String {
+        self.to_string().replace(", ", "_")
+    }
+
+    pub(crate) fn has_family(&self, name: &str) -> bool {
+        let requests =
+            [(Recovery::Transfer, TRANSFER.name), (Recovery::Membership, MEMBERSHIP.name)];
+        self.second.name == name
+            || self.prolongation.is_some_and(|it| it.slug.starts_with(name))
+            || requests.contains(&(self.recovery, name))
+    }
+
     pub(crate) fn is_possible(&self) -> bool {
         use Recovery::*;
         let prolongs = self.prolongation.is_none_or(|it| match self.recovery {
@@ -103,12 +116,5 @@ impl fmt::Display for Cell {
         serde::Serialize::serialize(&self.recovery, &mut *f)?;
         write!(f, ", {}, {}, ", self.prolongation.map_or("none", |it| it.word), self.second.name)?;
         serde::Serialize::serialize(&self.victim, f)
-    }
-}
-
-impl Cell {
-    /// The name of a sequence that aims at it.
-    pub(crate) fn sequence_name(&self) -> String {
-        self.to_string().replace(", ", "_")
     }
 }

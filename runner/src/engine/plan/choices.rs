@@ -20,9 +20,9 @@ const USUAL: [(&str, &[u64]); 3] = [
     (COLD_KEYS, &[0, 20, 100, 100, 400]),
     (VALUE_BYTES, &[0, 100, 100, 5_000, 100_000, 1 << 20, 3 << 20]),
 ];
-/// Those of a lean run, whose few writes must still lead to snapshots.
+/// Those of a lean run, whose few writes must still lead to snapshots. With fewer entries, their steps would not count as rare.
 const LEAN: [(&str, &[u64]); 3] =
-    [(SNAPSHOT_ENTRIES, &[20, 50, 100]), (COLD_KEYS, &[20, 50]), (VALUE_BYTES, &[100, 5_000])];
+    [(SNAPSHOT_ENTRIES, &[40, 60, 80]), (COLD_KEYS, &[20, 50]), (VALUE_BYTES, &[100, 5_000])];
 /// A snapshot is taken at most once for this many bytes of the largest value per entry. A server
 /// would otherwise do little else.
 const BYTES_PER_ENTRY: u64 = 2_000;

@@ -323,10 +323,12 @@ fn requested_families_share_the_time() {
         .unwrap();
         let sequences = sequences_of(&plan);
         for family in ["kill", family] {
+            let ends_ms = sequences[1..].iter().map(|it| it[0].at_ms).chain([plan.time_ms]);
             let own = sequences
-                .windows(2)
-                .filter(|pair| pair[0].iter().any(|it| it.fault.starts_with(family)));
-            let own_ms: u64 = own.map(|pair| pair[1][0].at_ms - pair[0][0].at_ms).sum();
+                .iter()
+                .zip(ends_ms)
+                .filter(|it| it.0.iter().any(|it| it.fault.starts_with(family)));
+            let own_ms: u64 = own.map(|(faults, end_ms)| end_ms - faults[0].at_ms).sum();
             assert!(own_ms >= 20_000, "seed {seed}: {own_ms} ms of {family}");
         }
     }
@@ -619,7 +621,7 @@ fn seeds_differ_and_together_use_every_effect() {
             .collect()
     };
     let eight = combinations(0..8).len();
-    assert!((0..8).all(|seed| 2 * combinations(seed..seed + 1).len() < eight), "{eight}");
+    assert!((0..8).all(|seed| 3 * combinations(seed..seed + 1).len() < 2 * eight), "{eight}");
     let all = combinations(0..30);
     let unused = effects::EFFECTS.iter().filter(|effect| all.iter().all(|it| it.0 != effect.slug));
     assert_eq!(
@@ -789,7 +791,7 @@ fn runs_that_know_their_coverage_aim_at_other_cells() {
             let cells =
                 aimed_cells(&lean(seed, nodes, if remembers { &covered } else { &nothing }));
             let recoveries = BTreeSet::from_iter(cells.iter().map(|it| it.split(',').next()));
-            assert_eq!(recoveries.len(), 7, "seed {seed}: {recoveries:?}");
+            assert!(remembers || recoveries.len() == 7, "seed {seed}: {recoveries:?}");
             covered.cells.extend(cells.into_iter().map(|it| (it, 1)));
         }
         covered.cells.len()

@@ -89,7 +89,7 @@ impl NamedEffect {
     }
 
     pub(crate) fn slows_disk(&self) -> bool {
-        self.impact == Prolongation && self.family().name == super::DISK.name
+        self.impact == Prolongation && self.slug.starts_with(super::DISK.name)
     }
 }
 

@@ -76,22 +76,19 @@ const APPROACHES: [Approach; 8] = [
     Approach { cause: "load heavy|usual\nstart cause: remove chosen for reads|absence", ..REQUEST },
 ];
 
+/// Crashes and partitions expose most bugs, and the family of partitions has many effects.
+pub(super) fn weight(cell: &Cell) -> u64 {
+    match cell.second.scope {
+        Scope::ProcessDown => 6,
+        // Only a crash is quick enough for a recovery at full speed.
+        _ if cell.prolongation.is_none() => 1,
+        Scope::LinksCut => 8,
+        _ => 2,
+    }
+}
+
 impl Generator<'_> {
-    pub(super) fn next_cell(
-        &mut self,
-        is_wanted: impl Fn(&Cell) -> bool,
-        floods: bool,
-    ) -> Option<Chain> {
-        // Crashes and partitions expose most bugs, and a family of partitions has many effects.
-        let weight = |it: &Cell| match it.second.scope {
-            _ if !is_wanted(it) => 0,
-            Scope::ProcessDown => 6,
-            // Only a crash is quick enough for a recovery at full speed.
-            _ if it.prolongation.is_none() => 1,
-            Scope::LinksCut => 8,
-            _ => 2,
-        };
-        let weights = Vec::from_iter(self.cells.iter().map(|it| weight(&it.0)));
+    pub(super) fn next_cell(&mut self, weights: &[u64], floods: bool) -> Option<Chain> {
         let candidates = Vec::from_iter(
             (0..CANDIDATES).filter_map(|_| self.rng.weighted(weights.iter().copied())),
         );

@@ -94,7 +94,10 @@ impl<'a> Generator<'a> {
         };
         let cells = Cell::all(|family| pools.iter().any(|pool| pool[0].0.name == family.name));
         Self {
-            cells: cells.into_iter().map(|it| (it, count(it.to_string()))).collect(),
+            cells: cells
+                .into_iter()
+                .map(|it| (it, if covered.is_empty() { 0 } else { count(it.to_string()) }))
+                .collect(),
             mix,
             available: Available { cluster, pools },
             covered,
@@ -136,14 +139,7 @@ impl<'a> Generator<'a> {
     /// The next chain, with a fault of `family` if that is given. It is a single fault if the source has none.
     pub(super) fn next(&mut self, source: Source, family: Option<&'static str>) -> Chain {
         let is_wanted = |it: &Block| family.is_none_or(|name| families(it).any(|own| own == name));
-        let has_family = |it: &Cell| {
-            family.is_none_or(|name| {
-                [Some(it.second), it.prolongation.map(NamedEffect::family)]
-                    .iter()
-                    .flatten()
-                    .any(|it| it.name == name)
-            })
-        };
+        let has_family = |it: &Cell| family.is_none_or(|name| it.has_family(name));
         let is_crash = |it: &Cell| {
             crashes_node(it)
                 && matches!(it.recovery, Recovery::Boot | Recovery::Snapshot)
@@ -175,7 +171,13 @@ impl<'a> Generator<'a> {
     }
 
     fn cell(&mut self, is_wanted: impl Fn(&Cell) -> bool, floods: bool) -> Option<Chain> {
-        (0..TRIES).find_map(|_| self.next_cell(&is_wanted, floods))
+        let weights = Vec::from_iter(
+            self.cells.iter().map(|it| if is_wanted(&it.0) { cells::weight(&it.0) } else { 0 }),
+        );
+        weights
+            .iter()
+            .any(|it| *it > 0)
+            .then(|| (0..TRIES).find_map(|_| self.next_cell(&weights, floods)))?
     }
 
     /// A flood is expensive, so half of them go to the cells that can hit its snapshot several times.
@@ -273,7 +275,7 @@ impl<'a> Generator<'a> {
             }
             (_, false) => 200 + self.rng.between(0, cluster.observable_ms()),
         };
-        let takeover = self.read("run takeover").pop().filter(|_| self.rng.one_in(3));
+        let takeover = self.rng.one_in(3).then(|| self.read("run takeover").concat());
         [vec![Block::single(fault)], takeover.unwrap_or_default()].concat()
     }
 
