@@ -354,6 +354,10 @@ fn workload_plan(
         consistency: None,
         ..WorkloadPlan::named(workload)
     };
+    // A flood from fewer clients would take a third of the run.
+    if options.is_lean {
+        workload.probing.flood_clients = workload::Probing::from_seed(seed, u32::MAX).flood_clients;
+    }
     // Each client of a shim is a process. Other models than registers may be too slow to check with so many writers.
     if capabilities.restarts_client_on_timeout || !workload.has_registers() {
         workload.probing.flood_clients = 0;

@@ -341,10 +341,10 @@ impl Plan {
         let names = self.families.iter().chain(&self.extras);
         let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
         let mut new_families = Vec::new();
-        for pool in pools.iter().filter(|_| !self.is_lean) {
+        for pool in &pools[..if self.is_lean { self.families.len() } else { pools.len() }] {
             let name = pool[0].0.name;
             let wanted = if name == CUSTOM.name { custom_faults.len() } else { 1 };
-            let in_opening = usize::from(self.families.iter().any(|it| it == name));
+            let in_opening = usize::from(self.faults.iter().any(|it| it.fault.starts_with(name)));
             new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
         }
         let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
@@ -359,6 +359,7 @@ impl Plan {
             let schedule = Schedule {
                 generator,
                 library: &names,
+                is_lean: self.is_lean,
                 timing: cluster.timing,
                 timeline,
                 missing: new_families,
@@ -462,9 +463,7 @@ impl Plan {
     /// Adds the requirements of the plan's families, unless the plan file already specifies them.
     pub(crate) fn with_family_requirements(mut self) -> Result<Self, PlanError> {
         let cluster = self.cluster();
-        if !self.is_lean {
-            requirements::complete(&mut self.requirements, &self.families, cluster)?;
-        }
+        requirements::complete(&mut self.requirements, &self.families, cluster)?;
         Ok(self)
     }
 

@@ -80,7 +80,7 @@ pub(super) fn for_families(
         cluster.reports_leader && pools.iter().flatten().any(|it| cluster.may_depose(*it));
     let mut general =
         Requirements { operations_ok_min, leader_replaced, ..Requirements::default() };
-    complete(&mut general, if cluster.is_lean { &[] } else { families }, cluster)?;
+    complete(&mut general, families, cluster)?;
     Ok(PassCriteria { general, faults: opening::required(cluster, &pools) })
 }
 
@@ -128,7 +128,8 @@ pub(super) fn complete(
 ) -> Result<(), PlanError> {
     for family in families {
         let pool = cluster.usable(family)?;
-        let [leader_hit, leader_spared] = [true, false].map(|it| !with_role(&pool, it).is_empty());
+        let [leader_hit, leader_spared] =
+            [true, false].map(|it| !cluster.is_lean && !with_role(&pool, it).is_empty());
         let minimum = FamilyMinimum { leader_hit, leader_spared };
         requirements.families.entry(family.clone()).or_insert(minimum);
     }

@@ -29,6 +29,7 @@ pub(super) struct Schedule<'a> {
     /// The names of the library's sequences.
     pub(super) library: &'a BTreeSet<String>,
     pub(super) timing: Timing,
+    pub(super) is_lean: bool,
     pub(super) timeline: Timeline,
     /// The families that have yet to appear, once for each fault that they need.
     pub(super) missing: Vec<&'a [CatalogueEntry]>,
@@ -83,7 +84,8 @@ impl Schedule<'_> {
                 [spent_ms.get_mut(&source), family.and_then(|it| self.shared_ms.get_mut(it))];
             accounts.into_iter().flatten().for_each(|ms| *ms += self.timeline.at_ms - start_ms);
         }
-        self.add_missing(extended_ms);
+        // The families that a lean run still lacks are required ones.
+        self.add_missing(if self.is_lean { u64::MAX } else { extended_ms });
         let span_ms = from_ms.min(end_ms)..self.timeline.at_ms.min(end_ms);
         let background =
             if time_ms >= FULL_RUN_MS { self.generator.background(span_ms) } else { Vec::new() };

@@ -813,7 +813,16 @@ fn a_lean_run_requires_one_failover_and_floods_only_a_server_that_has_sent_no_sn
             .map(|it| (&*it.fault, it.failover))
             .eq([("kill-leader", true)])
     );
-    assert!(plan.requirements.families.is_empty() && plan.faults[1].in_program);
+    assert!(
+        plan.requirements.families.values().all(|it| !it.leader_spared)
+            && plan.faults[1].in_program
+    );
+    for family in default_families() {
+        assert!(
+            plan.faults.iter().any(|it| !it.optional && it.fault.starts_with(&family)),
+            "{family}"
+        );
+    }
     let aimed = aimed_cells(&plan).into_iter().map(|it| (it, 1)).collect();
     let missed = FaultCoverage { aimed, ..Default::default() };
     let reached = FaultCoverage { cells: missed.aimed.clone(), ..missed.clone() };

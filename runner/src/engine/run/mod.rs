@@ -59,7 +59,7 @@ pub(crate) use smoke_test::{Suspect, TestResults, smoke_test};
 /// The maximum number of connections to undeclared ports that a message lists.
 const UNDECLARED_SHOWN_MAX: usize = 3;
 
-const LEAN: &str = "this is a lean run: a pass requires only its first fault, and few operations";
+const LEAN: &str = "this is a lean run: a pass requires only one failover, one fault of each required family, and few operations";
 
 /// The stack size of a main thread. The futures of a run are large in debug builds.
 const STACK_BYTES: usize = 8 << 20;

@@ -93,7 +93,9 @@ impl Generator<'_> {
             (0..CANDIDATES).filter_map(|_| self.rng.weighted(weights.iter().copied())),
         );
         let at = candidates.into_iter().min_by_key(|at| {
-            let (own, count) = self.cells[*at];
+            let (own, aimed, is_reached) = self.cells[*at];
+            // A cell that the target never shows must not take all turns.
+            let count = aimed + 3 * u64::from(is_reached);
             let row = self.cells.iter().filter(|it| it.0.recovery == own.recovery);
             (
                 count,

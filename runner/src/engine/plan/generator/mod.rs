@@ -71,8 +71,8 @@ pub(super) struct Generator<'a> {
     rng: SeededRng,
     /// The library's chains that the current round has not had yet, with their weights.
     unused: BTreeMap<Source, Vec<(Chain, u64)>>,
-    /// The grid, and how often each cell has been reached or aimed at. One that the target never shows must not take all turns.
-    cells: Vec<(Cell, u64)>,
+    /// Each cell, how often it has been aimed at, and whether it has been reached.
+    cells: Vec<(Cell, u64, bool)>,
     /// The sources that had nothing for a family. Asking again would make planning slow.
     barren: BTreeSet<(Source, Option<&'static str>)>,
 }
@@ -87,17 +87,18 @@ impl<'a> Generator<'a> {
         let (mut mix, rng) = (Mix::from_seed(seed, cluster.is_lean), Stream::Schedule.of(seed));
         // A heavy load has not been enough for this server. It may also be unable to show its snapshots, so this ends.
         let tries = covered.aimed.keys().filter(|it| it.starts_with("snapshot")).count();
-        mix.has_flood |= (1..40).contains(&tries) && covered.reached("snapshot").count() < 2;
-        let count = |name: String| {
-            3 * covered.cells.get(&name).map_or(0, |it| *it.min(&1))
-                + covered.aimed.get(&name).map_or(0, |it| *it.min(&1_000_000))
+        mix.has_flood |= (2 + 4 * covered.reached("snapshot").count()..60).contains(&tries);
+        let count = |cell: Cell| {
+            let name = if covered.is_empty() { String::new() } else { cell.to_string() };
+            (
+                cell,
+                covered.aimed.get(&name).map_or(0, |it| *it.min(&1_000_000)),
+                covered.cells.contains_key(&name),
+            )
         };
         let cells = Cell::all(|family| pools.iter().any(|pool| pool[0].0.name == family.name));
         Self {
-            cells: cells
-                .into_iter()
-                .map(|it| (it, if covered.is_empty() { 0 } else { count(it.to_string()) }))
-                .collect(),
+            cells: cells.into_iter().map(count).collect(),
             mix,
             available: Available { cluster, pools },
             covered,
