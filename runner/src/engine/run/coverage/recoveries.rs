@@ -68,9 +68,7 @@ impl<'a> Recoveries<'a> {
         all.extend((0..self.records.processes.len()).filter_map(|at| self.boot(at)));
         for fault in &self.records.faults {
             let returned = fault.nodes.iter().filter(|_| is_absence(fault));
-            all.extend(
-                returned.filter_map(|it| self.catch_up(NodeSet::named(it), fault.healed_at_ns?)),
-            );
+            all.extend(returned.filter_map(|it| self.catch_up(NodeSet::named(it), fault)));
             all.extend(self.transfer(fault));
             all.extend(self.change(fault, fault.started_at_ns, fault.effective_at_ns));
             all.extend(self.change(fault, fault.rejoins_at_ns, fault.healed_at_ns));
@@ -142,11 +140,12 @@ impl<'a> Recoveries<'a> {
     }
 
     /// From a node's return until the last sign that it lacked what the others had then.
-    fn catch_up(&self, nodes: NodeSet, from_ns: u64) -> Option<Period> {
-        let records = self.records;
+    fn catch_up(&self, nodes: NodeSet, absence: &StoredFault) -> Option<Period> {
+        let (records, from_ns) = (self.records, absence.healed_at_ns?);
         let earlier = records.signs_in(from_ns.saturating_sub(CATCH_UP_MAX_NS)..from_ns);
         let goal = earlier.iter().filter(|it| it.node != nodes).map(|it| it.position).max()?;
-        let mut end_ns = from_ns + CATCH_UP_MAX_NS;
+        let mut end_ns =
+            self.next_setback(nodes, absence).unwrap_or(u64::MAX).min(from_ns + CATCH_UP_MAX_NS);
         // A log may say nothing when the node has caught up.
         let is_polled = earlier.iter().any(|it| it.is_status() && it.position > 0);
         if !is_polled {
@@ -154,7 +153,7 @@ impl<'a> Recoveries<'a> {
                 .iter()
                 .take_while(|it| it.0 < end_ns)
                 .find(|it| it.1 == nodes)
-                .map_or(end_ns, |it| it.0 + self.poll_ns);
+                .map_or(end_ns, |it| end_ns.min(it.0 + self.poll_ns));
         }
         let (mut recovery, mut to_ns) = (Recovery::CatchUp, None);
         let own = records.signs_in(from_ns..end_ns).iter().filter(|it| it.node == nodes);
@@ -179,6 +178,25 @@ impl<'a> Recoveries<'a> {
             }
         }
         Some(Period { recovery, nodes, from_ns, to_ns: to_ns? })
+    }
+
+    /// When a later fault has left the node with more to recover than this absence did. Signs after that are about it.
+    fn next_setback(&self, node: NodeSet, absence: &StoredFault) -> Option<u64> {
+        let served =
+            |time_ns: Option<u64>| self.records.served_around(time_ns.unwrap_or(u64::MAX))[0].len();
+        let missed =
+            |it: &StoredFault| served(it.healed_at_ns).saturating_sub(served(it.started_at_ns));
+        let faults = &self.records.faults;
+        faults[faults.partition_point(|it| it.started_at_ns < absence.healed_at_ns)..]
+            .iter()
+            .find_map(|it| match it.rejoins_at_ns {
+                Some(at_ns) => (NodeSet::named(it.subject.as_ref()?) == node).then_some(at_ns),
+                None => it.healed_at_ns.filter(|_| {
+                    is_absence(it)
+                        && NodeSet::all_named(&it.nodes).meets(node)
+                        && missed(it) > missed(absence)
+                }),
+            })
     }
 
     /// The end of a fault that has held the node's disk at the step which followed a truncation or a snapshot.

@@ -131,6 +131,11 @@ fn a_log_shows_them_too_unless_the_node_had_served_before() {
         };
         assert_eq!(run().paused("n1", 800), format!("{recovery}, none, pause, partner"));
         assert_eq!(run().served(300, "n2").paused("n1", 800), "");
+        assert_eq!(
+            run().fault("kill", "n2", [500, 500, 700]).served(600, "n1").paused("n1", 400),
+            "",
+            "the kill has caused it"
+        );
     }
 }
 
