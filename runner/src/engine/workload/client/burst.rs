@@ -45,6 +45,9 @@ impl Client {
             true => (None, &[Load::Flood], (now_ns + 1).next_multiple_of(FLOOD_POLL_NS)),
             false => (context.shared.burst, &[Load::Heavy, Load::Flood], now_ns + POLL_NS),
         };
+        // Clients that wake up together cost less. Those of older plans keep their times.
+        let until_ns =
+            until_ns - if self.setup.probing.heavy_times > 0 { until_ns % POLL_NS } else { 0 };
         let wait = Instruction::Wait { until_ns };
         let (node, deadline_ns) = match self.next_in_burst(now_ns, burst) {
             Some((node, deadline_ns)) => (Some(node), deadline_ns),
