@@ -146,6 +146,7 @@ impl Settings {
         let is_plain = self.parts.is_empty() && self.checks.is_empty() && self.scenario.is_none();
         let options = RunOptions {
             is_size_on_trial: false,
+            size_warning: None,
             runs_dir: harness
                 .runs_dir
                 .clone()

@@ -4,11 +4,12 @@
 //! read from its run folder. Ctrl-C is forwarded to the current run, which heals its faults and
 //! stops its servers; then the parent command exits too. A run that hangs is terminated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -22,6 +23,7 @@ use whitewater_processes::{OWN_PROGRAM, helper_command};
 
 use crate::console::exit::Exit;
 use crate::console::flags::{self, Flag, PLAN_FLAGS, SERVER_FLAGS};
+use crate::console::progress::print_error;
 use crate::console::signals::Signals;
 use crate::engine::error as error_message;
 
@@ -142,7 +144,18 @@ async fn wait_for(
         let _ = id.map(|id| kill(id, signal));
         is_stopping = true;
     };
+    relay_warnings(&String::from_utf8_lossy(&output.stderr));
     Ok(RunResult { took: begun.elapsed(), interrupted, ..RunResult::from_output(&output) })
+}
+
+/// Nobody else sees a child's output. Most runs of a series have the same warnings, so each is printed once.
+fn relay_warnings(stderr: &str) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut printed = PRINTED.lock().unwrap_or_else(PoisonError::into_inner);
+    stderr
+        .lines()
+        .filter(|it| it.starts_with("warning: ") && printed.insert((*it).into()))
+        .for_each(print_error);
 }
 
 /// The command for a child run. If this process is killed, the child gets a signal and cleans up.

@@ -213,4 +213,12 @@ fn a_target_that_needs_five_nodes_passes_unless_a_smaller_size_was_asked_for() {
         );
     }
     assert!(bench.path("runs/rejected-size/logs").is_dir());
+
+    let scenario = "[scenarios.a]\ntarget = 't.toml'\ndeterministic = true\nlean = true\nfaults = 'pause'\ntime = '4s'\n";
+    fs::write(bench.path("whitewater.toml"), scenario).unwrap();
+    let line = "nightly --night n --seeds 2";
+    let outcome =
+        finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line).expect(0);
+    assert_eq!(outcome.stderr.matches("never served without").count(), 1, "{outcome:?}");
+    assert!(bench.record().to_string().contains("never served without"));
 }

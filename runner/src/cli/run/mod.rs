@@ -107,10 +107,9 @@ fn execute(arguments: &RunArguments) -> anyhow::Result<FinishedRun> {
          `nodes = [{usual}]`"
     );
     print_error(&format!("warning: {warning}"));
-    let mut finished = execute_config(
-        run_config(&RunArguments { seed: Some(seed), ..arguments.clone() })?,
-        &arguments,
-    )?;
+    let mut config = run_config(&RunArguments { seed: Some(seed), ..arguments.clone() })?;
+    config.options.size_warning = Some(warning.clone());
+    let mut finished = execute_config(config, &arguments)?;
     finished.warnings.push(warning);
     Ok(finished)
 }

@@ -256,6 +256,7 @@ impl RunArguments {
     pub(crate) fn run_options(&self) -> RunOptions {
         RunOptions {
             is_size_on_trial: false,
+            size_warning: None,
             runs_dir: self.store.runs_dir.clone(),
             keep_data: self.keep_data,
             tier: self.tier,

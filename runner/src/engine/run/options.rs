@@ -67,6 +67,8 @@ pub(crate) struct RunOptions {
     pub(crate) runs_dir: PathBuf,
     /// Whether the target may be written for another number of nodes.
     pub(crate) is_size_on_trial: bool,
+    /// Why an earlier attempt with another number was set aside.
+    pub(crate) size_warning: Option<String>,
     pub(crate) keep_data: KeepData,
     pub(crate) tier: Tier,
     /// The nodes' addresses, or `None` for any free block.
