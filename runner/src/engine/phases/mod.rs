@@ -224,6 +224,8 @@ enum Awaited {
     Beginning,
     Started,
     Health,
+    /// The start of the clients.
+    Clients,
     Service,
     /// Waiting for the plan to finish. Its times are relative to this timestamp.
     Plan(u64),
@@ -290,7 +292,7 @@ impl<'a> Phases<'a> {
 
     /// Whether the nodes have started, but the faults have not.
     pub(crate) fn is_warming_up(&self) -> bool {
-        matches!(self.awaited, Awaited::Health | Awaited::Service)
+        matches!(self.awaited, Awaited::Health | Awaited::Clients | Awaited::Service)
     }
 
     /// The time elapsed in the fault phase, or `None` in any other phase.
@@ -331,6 +333,12 @@ impl<'a> Phases<'a> {
                 self.warm_up(&input, false, shared, history)
             }
             Awaited::Health => self.warm_up(&input, is_late, shared, history),
+            // Learning the responses of a slow server must not use up the time for the warm-up.
+            Awaited::Clients => {
+                let until_ns = now_ns + self.timing.starts_within_ms() * MILLISECOND;
+                (self.awaited, self.until_ns) = (Awaited::Service, until_ns);
+                self.faults(&input, false, shared, history)
+            }
             Awaited::Service => self.faults(&input, is_late, shared, history),
             Awaited::Plan(origin_ns) => self.heal_when_done(&input, origin_ns, is_late, shared),
             Awaited::Healing => self.recover(input, shared, history),
@@ -421,8 +429,7 @@ impl<'a> Phases<'a> {
         }
         self.log.begin("warm-up", None, history);
         shared.work = Work::Load;
-        let until_ns = input.now_ns + self.timing.starts_within_ms() * MILLISECOND;
-        Some(self.order(PhaseCommand::Work(None), Awaited::Service, until_ns))
+        Some(self.order(PhaseCommand::Work(None), Awaited::Clients, 0))
     }
 
     /// A cluster has started if a write has stopped it, or if its leaders come and go. Those are results about the server.
