@@ -1,12 +1,15 @@
 //! Recognizes a target that works only with its usual number of nodes.
 //!
 //! A file that lists no sizes may still depend on one, through a fixed quorum or a fixed number of replicas. A smaller
-//! cluster then does not start, or cannot spare a node. Neither can make it unsafe, so any other finding stands.
+//! cluster then does not start, cannot spare a node, or lacks one that a command names. None of this can make it unsafe,
+//! so any other finding stands.
 
 use std::fs;
 use std::path::PathBuf;
 
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::StoredFault;
+use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::store::run_folder::{DATA, STORED_FAULTS};
 use whitewater_history::analysis::Analysis;
 
@@ -34,6 +37,12 @@ pub(super) fn check(
     let faults = STORED_FAULTS.read_leniently(&run.path, &mut Vec::new());
     let has = |failover| faults.iter().any(|it| it.failed_over == Some(failover));
     let breaks_only = |checks: &[&str]| analysis.broken().iter().all(|it| checks.contains(&&**it));
+    // Only these faults run the file's own commands, which may name a node.
+    let never_works = |fault: &StoredFault| {
+        matches!(fault.scope(), Scope::Other | Scope::Members | Scope::Leadership)
+            && fault.started_at_ns.is_some()
+            && faults.iter().all(|it| it.kind != fault.kind || !it.effective)
+    };
     let trouble = match ending {
         _ if analysis.verdict == Verdict::Pass || ending.signal().is_some() => return Ok(()),
         Ending::Environment(_) if faults.is_empty() && breaks_only(&["processes"]) => {
@@ -41,6 +50,9 @@ pub(super) fn check(
         }
         _ if has(false) && !has(true) && breaks_only(&["liveness", "recovery"]) => {
             "never served without one of them"
+        }
+        _ if analysis.verdict == Verdict::Undecided && faults.iter().any(never_works) => {
+            "could not get one of the target's own faults"
         }
         _ => return Ok(()),
     };
