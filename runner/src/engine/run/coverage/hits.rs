@@ -69,10 +69,10 @@ fn cells(
         return None;
     }
     let victim = match recovery {
-        _ if hit.meets(period.nodes) => Victim::Node,
+        _ if hit.meets(recoveries.nodes_at(period, started_ns)) => Victim::Node,
         Recovery::Election if hit == recoveries.leader_at(period.from_ns - 1) => Victim::Rest,
         Recovery::Election => Victim::Partner,
-        _ if hit.meets(recoveries.leader_at(started_ns)) => Victim::Partner,
+        _ if hit.meets(recoveries.leader_in_office(started_ns)) => Victim::Partner,
         _ => Victim::Rest,
     };
     let is_involved = |it: &&StoredFault| match recovery {

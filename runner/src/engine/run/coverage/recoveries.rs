@@ -18,6 +18,8 @@ const SETTLING_NS: u64 = 100 * MILLISECOND;
 const STEP_NS: u64 = 10 * MILLISECOND;
 /// Signs that are further from a node's return than this are about something else.
 const CATCH_UP_MAX_NS: u64 = 30_000 * MILLISECOND;
+/// A prolongation delays a boot by at most this time before the second fault comes.
+const BOOT_DELAY_NS: u64 = 500 * MILLISECOND;
 /// The interval of the polls, if the target has no status that would show it.
 const USUAL_POLL_NS: u64 = 75 * MILLISECOND;
 
@@ -65,7 +67,7 @@ impl<'a> Recoveries<'a> {
     pub(super) fn all(&self) -> Vec<Period> {
         let mut all =
             Vec::from_iter(self.leaders.windows(2).filter_map(|it| self.election(&it[0], &it[1])));
-        all.extend((0..self.records.processes.len()).filter_map(|at| self.boot(at)));
+        all.extend(self.boots());
         for fault in &self.records.faults {
             let returned = fault.nodes.iter().filter(|_| is_absence(fault));
             all.extend(returned.filter_map(|it| self.catch_up(NodeSet::named(it), fault)));
@@ -79,6 +81,38 @@ impl<'a> Recoveries<'a> {
     pub(super) fn leader_at(&self, time_ns: u64) -> NodeSet {
         let known = &self.leaders[..self.leaders.partition_point(|it| it.at_ns <= time_ns)];
         known.last().map_or(NodeSet::EMPTY, |it| it.node)
+    }
+
+    /// Like [`Self::leader_at`], but empty once that node is known to have stepped down.
+    pub(super) fn leader_in_office(&self, time_ns: u64) -> NodeSet {
+        let node = self.leader_at(time_ns);
+        let mut earlier = self.records.signs_in(0..time_ns + 1).iter();
+        let last = earlier.rfind(|it| {
+            it.node == node
+                && (it.is_status() || it.leads || it.campaigns || it.kind == EventKind::Boot)
+        });
+        if last.is_some_and(|it| it.leads) { node } else { NodeSet::EMPTY }
+    }
+
+    /// The nodes that were recovering at this time. The winner of an election may have stood only later.
+    pub(super) fn nodes_at(&self, period: &Period, time_ns: u64) -> NodeSet {
+        let signs = self.records.signs_in(period.from_ns..time_ns + 1).iter();
+        let standing = signs.filter(|it| {
+            period.recovery == Recovery::Election
+                && (it.campaigns || it.leads)
+                && period.nodes.meets(it.node)
+        });
+        standing.map(|it| it.node).reduce(|all, it| all | it).unwrap_or(period.nodes)
+    }
+
+    /// A process may have booted and still have no status, so a much longer silence than usual proves nothing.
+    fn boots(&self) -> impl Iterator<Item = Period> {
+        let mut all =
+            Vec::from_iter((0..self.records.processes.len()).filter_map(|at| self.boot(at)));
+        let length_ns = |it: &Period| it.to_ns.saturating_sub(it.from_ns);
+        all.sort_by_key(length_ns);
+        let most_ns = 2 * all.get(all.len() / 2).map_or(0, length_ns) + BOOT_DELAY_NS;
+        all.into_iter().map(move |it| Period { to_ns: it.to_ns.min(it.from_ns + most_ns), ..it })
     }
 
     /// From the first candidacy after the cluster has stopped serving, until the winner serves.

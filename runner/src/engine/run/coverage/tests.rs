@@ -36,7 +36,8 @@ impl Run {
         node: u64,
         [applied, last_index, last_term, snapshot]: [u64; 4],
     ) -> Self {
-        self.sign(at_ms, node, json!({"event": "status", "applied": applied, "last_index": last_index, "last_term": last_term, "snapshot_index": snapshot}))
+        let role = if node == 1 { "leader" } else { "follower" };
+        self.sign(at_ms, node, json!({"event": "status", "role": role, "applied": applied, "last_index": last_index, "last_term": last_term, "snapshot_index": snapshot}))
     }
 
     /// The times are the fault's start, its effect and its end. A request is about n2.
@@ -203,4 +204,32 @@ fn a_transfer_is_about_the_named_successor_whoever_wins() {
         )
     };
     assert_eq!([150, 350].map(|it| run().paused("n2", it)), ["transfer, none, pause, node", ""]);
+}
+
+#[test]
+fn a_victim_has_the_role_of_that_moment() {
+    let campaign = || json!({"event": "campaign", "term": 2});
+    let election = Run::led_by_n1().sign(200, 2, campaign()).sign(
+        300,
+        3,
+        json!({"event": "leader", "term": 3}),
+    );
+    assert_eq!(election.paused("n3", 250), "election, none, pause, partner");
+    let deposed = Run::led_by_n1().fault("remove", "n2", [100, 300, 900]).sign(150, 1, campaign());
+    assert_eq!(deposed.paused("n1", 200), "membership, none, pause, rest");
+}
+
+#[test]
+fn a_long_silence_after_a_start_is_no_boot() {
+    let mut run = Run::led_by_n1();
+    let changes = [ProcessChange::Started, ProcessChange::Ready].into_iter().cycle();
+    for (at_ms, change) in [0, 200, 300, 500, 600, 9_000].into_iter().zip(changes) {
+        run.0.processes.push(ProcessEvent {
+            node: "n2".into(),
+            time_ns: at_ms * MILLISECOND,
+            pid: 1,
+            change,
+        });
+    }
+    assert_eq!(run.paused("n2", 5_000), "");
 }
