@@ -140,7 +140,7 @@ pub(super) async fn conclude(
     let extra_check = config.extra_check.take();
     let config = &config;
     let options = options(config, &ending);
-    let analysis = match unrecorded {
+    let mut analysis = match unrecorded {
         None => {
             check_folder(extra_check, config.started_by, &folder, &ending, options.clone()).await?
         }
@@ -156,6 +156,7 @@ pub(super) async fn conclude(
     if config.options.is_size_on_trial {
         super::size::check(config.plan.nodes, &folder, &ending, &analysis)?;
     }
+    config.options.size_warning.iter().for_each(|it| super::size::note(it, &mut analysis));
     let inputs = RecordInputs {
         folder: &folder,
         plan: &config.plan,

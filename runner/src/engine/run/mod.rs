@@ -210,7 +210,6 @@ async fn drive(
     log.notes.extend(config.plan.describe_choices());
     log.notes.extend(config.plan.is_lean.then(|| LEAN.into()));
     log.notes.extend(context.target.warnings());
-    log.notes.extend(config.options.size_warning.clone());
     log.notes.extend(context.router.iter().flat_map(|router| router.notes()));
     log.notes.extend(coverage::save(&config.plan, context).err().map(|error| format!("{error:#}")));
     log.note(&ending, &mut context.recorder.clone());

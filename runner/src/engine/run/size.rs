@@ -62,3 +62,10 @@ pub(super) fn check(
     let folder = if fs::rename(&run.path, &aside).is_ok() { aside } else { run.path.clone() };
     Err(UnfitSize { nodes, trouble, folder })
 }
+
+/// Mentions the attempt in the repeated run's record. A note in its history would make a deterministic replay differ.
+pub(super) fn note(warning: &str, analysis: &mut Analysis) {
+    for check in analysis.checks.iter_mut().filter(|it| it.name == "run") {
+        check.summary += &format!("; {warning}");
+    }
+}
