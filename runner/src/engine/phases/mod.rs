@@ -333,10 +333,11 @@ impl<'a> Phases<'a> {
                 self.warm_up(&input, false, shared, history)
             }
             Awaited::Health => self.warm_up(&input, is_late, shared, history),
-            // Learning the responses of a slow server must not use up the time for the warm-up.
+            // Learning the responses of a slow server must leave the clients half of the warm-up. With all of it, a
+            // setup that never serves would exceed the liveness bound, and be reported as a violation.
             Awaited::Clients => {
-                let until_ns = now_ns + self.timing.starts_within_ms() * MILLISECOND;
-                (self.awaited, self.until_ns) = (Awaited::Service, until_ns);
+                let until_ns = now_ns + self.timing.starts_within_ms() * MILLISECOND / 2;
+                (self.awaited, self.until_ns) = (Awaited::Service, until_ns.max(self.until_ns));
                 self.faults(&input, false, shared, history)
             }
             Awaited::Service => self.faults(&input, is_late, shared, history),
@@ -429,7 +430,8 @@ impl<'a> Phases<'a> {
         }
         self.log.begin("warm-up", None, history);
         shared.work = Work::Load;
-        Some(self.order(PhaseCommand::Work(None), Awaited::Clients, 0))
+        let until_ns = input.now_ns + self.timing.starts_within_ms() * MILLISECOND;
+        Some(self.order(PhaseCommand::Work(None), Awaited::Clients, until_ns))
     }
 
     /// A cluster has started if a write has stopped it, or if its leaders come and go. Those are results about the server.
