@@ -18,7 +18,7 @@ fn a_cell_counts_only_if_its_fault_was_inside_the_recovery() {
     let _slots = one_core();
     let sequence = |pause: &str, fault: &str| {
         format!(
-            "sequence {{\nload heavy\nstart down: kill chosen for 1s at-once\nload usual\n\
+            "sequence {{\nload heavy\nstart down: isolate chosen for 1s\nload usual\n\
              start slow: hang-disk chosen on next-step replacing down\n{pause}\n{fault} for 200ms\n}}\n"
         )
     };
