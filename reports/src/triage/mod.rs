@@ -278,7 +278,7 @@ fn describe_progress(runs: &[(u64, u64)]) -> Option<String> {
         _ => (added.to_string(), "a longer campaign is likely to reach more"),
     };
     Some(format!(
-        "{} runs reached {reached} (a fault in a state of the cluster). {last} ({time}) added {added}, so {advice}.",
+        "{} runs reached {reached} (a fault inside a recovery). {last} ({time}) added {added}, so {advice}.",
         runs.len()
     ))
 }
@@ -292,9 +292,11 @@ mod tests {
         let of = |added: &[u64]| {
             describe_progress(&Vec::from_iter(added.iter().map(|it| (*it, 30_000))))
         };
-        assert!(of(&[60, 30, 20, 10, 7]).unwrap().contains(
-            "127 cells (a fault in a state of the cluster). The last 2 runs (60.0 s) added 17"
-        ));
+        assert!(
+            of(&[60, 30, 20, 10, 7]).unwrap().contains(
+                "127 cells (a fault inside a recovery). The last 2 runs (60.0 s) added 17"
+            )
+        );
         assert!(
             of(&[60, 30, 20, 10])
                 .unwrap()
