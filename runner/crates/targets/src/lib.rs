@@ -505,7 +505,7 @@ pub struct NoResponse {
 
 /// Queries nodes directly, bypassing the proxies.
 pub trait Probe: Send + Sync {
-    /// Tells the probe, before a poll, which process of the node is running.
+    /// Records, before a poll, which process of the node is running.
     #[doc(hidden)]
     fn note_process(&self, _node: u32, _pid: Option<u32>) {}
 
