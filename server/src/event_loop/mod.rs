@@ -540,6 +540,10 @@ impl Effects for RealEffects {
         clock::wall_ms()
     }
 
+    fn has_trace(&self) -> bool {
+        self.trace.is_some()
+    }
+
     fn trace(&mut self, records: &[Record]) {
         let Some((path, file)) = &mut self.trace else { return };
         if let Err(source) = file.write(records) {

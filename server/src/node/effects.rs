@@ -21,6 +21,10 @@ pub trait Effects {
     fn wall_ms(&self) -> u64;
     /// Writes trace records. They must be written before any later effect.
     fn trace(&mut self, records: &[Record]);
+    /// Whether there is a trace. A record is not made otherwise, because its time costs a system call.
+    fn has_trace(&self) -> bool {
+        true
+    }
     /// Writes an event to the human-readable log.
     fn log(&mut self, event: &Traced);
     /// Sends a request or reply to a peer. May be lost.

@@ -28,7 +28,7 @@ impl<E: Effects> Node<E> {
         for traced in events {
             (self.term, self.role) = (traced.term, traced.role);
             self.effects.log(traced);
-            records.push(self.record(traced.clone()));
+            records.extend(self.effects.has_trace().then(|| self.record(traced.clone())));
         }
         self.effects.trace(&records);
     }
