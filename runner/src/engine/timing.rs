@@ -8,6 +8,12 @@ use std::time::Duration;
 use whitewater_checker::recording::bounds::LivenessBounds;
 use whitewater_target::Target;
 
+/// The time until the next multiple of `period`. Polls that fall on the same instant share one wake-up, and wake-ups are
+/// most of the cost of a deterministic run.
+pub(crate) fn until_next_poll(period: Duration) -> Duration {
+    period - Duration::from_nanos(whitewater_processes::monotonic_ns() % period.as_nanos() as u64)
+}
+
 /// Minimum timeouts, in milliseconds. They apply even to fast servers, because the machine may be
 /// busy.
 const START_LEAST_MS: u64 = 30_000;

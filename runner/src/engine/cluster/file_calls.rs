@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use tokio::sync::Notify;
 use whitewater_checker::internal::{DurabilityStep, StepCoverage};
 use whitewater_processes::monotonic_ns;
 use whitewater_redirect::{Answer, FileEffect, Halt, Syncs};
@@ -22,11 +23,15 @@ const HALT: Duration = Duration::from_secs(1);
 /// The time in which a fault that holds a thread has to take over from the halt.
 const HANDOVER: Duration = Duration::from_millis(50);
 
+/// How often to look whether a halted thread has stopped.
+const STOP_POLL: Duration = Duration::from_millis(1);
+
 /// The state that all nodes share.
 #[derive(Debug, Default)]
 pub(crate) struct FileCalls {
     sync_latency: Duration,
     state: Mutex<State>,
+    halts: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -49,7 +54,7 @@ impl FileCalls {
     /// `earlier` are the steps that earlier runs have covered.
     pub(crate) fn new(earlier: &[StepCoverage], sync_latency: Duration) -> Self {
         let state = State { steps: DurabilitySteps::new(earlier), ..State::default() };
-        Self { sync_latency, state: Mutex::new(state) }
+        Self { sync_latency, state: Mutex::new(state), halts: Notify::new() }
     }
 
     /// The handler for a process that is about to start.
@@ -76,6 +81,12 @@ impl FileCalls {
         if state.wait != wait {
             (state.wait, state.has_halted, state.halted) = (wait, false, None);
         }
+    }
+
+    /// Waits until [`Self::take_halted`] may have a node.
+    pub(crate) async fn next_halt(&self) {
+        let is_stopping = self.state().halted.is_some();
+        if is_stopping { tokio::time::sleep(STOP_POLL).await } else { self.halts.notified().await }
     }
 
     /// The node that has reached its crash point since the last call, if any.
@@ -175,6 +186,7 @@ impl Syncs for NodeCalls {
         };
         state.latest.insert(self.node, (Instant::now(), point.clone(), thread));
         (state.has_halted, state.halted) = (true, Some((self.node, thread, point)));
+        self.all.halts.notify_one();
         Some(halt)
     }
 }

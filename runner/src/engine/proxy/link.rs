@@ -20,6 +20,7 @@ use whitewater_redirect::connections_dropped;
 use super::connection::{Path, proxy_connection, to_reset};
 use super::half_close::HalfCloses;
 use crate::engine::rng::SeededRng;
+use crate::engine::timing::until_next_poll;
 
 /// The maximum number of open connections on one link, far more than a client pool or a peer needs.
 /// A caller that keeps reconnecting during a block is reset once it exceeds this.
@@ -262,7 +263,7 @@ impl Listening {
             while let Some(all) = watched.upgrade() {
                 all.poll();
                 drop(all);
-                tokio::time::sleep(LISTENER_POLL_INTERVAL).await;
+                tokio::time::sleep(until_next_poll(LISTENER_POLL_INTERVAL)).await;
             }
         });
         all

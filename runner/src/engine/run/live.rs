@@ -26,7 +26,7 @@ use crate::engine::observe::ClusterView;
 use crate::engine::phases::{Ending, PhaseCommand, PhaseInput, PhaseInstruction, PhaseLog, Phases};
 use crate::engine::plan::Plan;
 use crate::engine::record::HistoryWriter;
-use crate::engine::timing::Timing;
+use crate::engine::timing::{Timing, until_next_poll};
 use crate::engine::workload::{ClientPool, ColdKeys, DataKinds, DataProbe};
 
 /// The polling interval while waiting for a condition.
@@ -140,7 +140,8 @@ pub(super) async fn live(
                     }
                 }
                 let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
-                sleep(left.min(if run.script_driver.is_some() { SCRIPT_POLL } else { POLL })).await;
+                let period = if run.script_driver.is_some() { SCRIPT_POLL } else { POLL };
+                sleep(left.min(until_next_poll(period))).await;
             }
             PhaseInstruction::Over(ending) => return ending,
         }

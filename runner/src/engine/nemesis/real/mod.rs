@@ -29,7 +29,7 @@ use crate::engine::node::node_name;
 use crate::engine::observe::{ClusterView, LeaderChange, Observer};
 use crate::engine::proxy::{Network, Rule, TrafficCounters};
 use crate::engine::record::{HistoryWriter, Recorder};
-use crate::engine::timing::Timing;
+use crate::engine::timing::{Timing, until_next_poll};
 use sources::{TriggerSources, next_file_event};
 use whitewater_processes::{ClockChange, ClockReading};
 use whitewater_target::{AdminClient, AdminRequest, CustomFault, Members, Rejoin};
@@ -100,7 +100,7 @@ impl RealBackend {
             for (node, reason) in restarted {
                 recorder.nemesis("restart", json!({ "node": node_name(node), "reason": reason }));
             }
-            tokio::time::sleep(SUPERVISE_EVERY).await;
+            tokio::time::sleep(until_next_poll(SUPERVISE_EVERY)).await;
         }
     }
 
@@ -152,7 +152,8 @@ impl RealBackend {
             self.cluster.file_calls.wait_for(interpreter.awaited_step());
             let mut again_ns = IDLE_NS + monotonic_ns();
             let awaited: Vec<TriggerKind> = interpreter.awaited().collect();
-            if awaited.is_empty() {
+            // A crash may wait for its step throughout a run, so steps are not polled.
+            if awaited.iter().all(|it| it.is_step()) {
                 (sources, files) = (None, None);
             } else {
                 sources.get_or_insert_with(|| {
@@ -175,6 +176,7 @@ impl RealBackend {
             again_ns = step_ns.map_or(again_ns, |step_ns| step_ns.min(again_ns));
             tokio::select! {
                 () = sleep_until(again_ns) => {}
+                () = self.cluster.file_calls.next_halt() => {}
                 () = self.stop_requested.notified() => interpreter.stop(),
                 trigger_event = next_file_event(&mut files) => file_event = Some(trigger_event),
             }
