@@ -18,6 +18,7 @@ use whitewater_checker::store::run_folder::night::{CampaignRun, KnownFailure, Sh
 use crate::campaign::configuration::{CONTROLS, Scenario};
 use crate::console::exit::{Exit, SetupError};
 use crate::console::flags::CANARY;
+use crate::console::run_options;
 use crate::engine::nemesis::PARTITION;
 
 /// The time that a run needs outside its fault phase: startup, recovery, final reads, checking and
@@ -83,8 +84,7 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
     // At a low rate, five seconds have too few operations for a pass.
     let rate = like.text("rate").and_then(|it| it.parse::<u64>().ok());
     let needed_s = rate.and_then(|it| CONTROL_OPERATIONS.checked_div(it)).unwrap_or(0);
-    let time =
-        format!("{}ms", Duration::from_secs(needed_s).min(like.time()).as_millis().max(5_000));
+    let time_ms = Duration::from_secs(needed_s).min(like.time()).as_millis().max(5_000);
     let calm = |name: &str, expect: &str| {
         let mut scenario = like.clone();
         // Settings meant for runs with faults do not apply to a short fault-free run.
@@ -92,7 +92,11 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
             scenario.settings.remove(key);
         }
         scenario.name = name.to_owned();
-        scenario.with("faults", "none").with("time", &time).with("expect", expect)
+        let scenario = scenario.with("faults", "none").with("expect", expect);
+        let lasting = |factor| scenario.clone().with("time", &format!("{}ms", factor * time_ms));
+        // How many cas operations succeed also depends on the clients and the keys.
+        let is_valid = |it: &Scenario| run_options::validate(&it.run_args(false)).is_ok();
+        [1, 2, 4].into_iter().map(lasting).find(is_valid).unwrap_or_else(|| lasting(1))
     };
     let [canary, clean, mutant] = CONTROLS;
     let with_mutant = Scenario { name: mutant.to_owned(), ..Scenario::default() };
@@ -660,5 +664,14 @@ mod tests {
         let ended =
             Some(CampaignRunResult { chosen_seed: Some(9), ..CampaignRunResult::default() });
         assert_eq!((new.plan_seed(), CampaignRun { ended, ..new }.plan_seed()), (7, 9));
+    }
+
+    #[test]
+    fn the_controls_have_enough_operations_at_any_rate() {
+        for rate in ["60", "100", "200"] {
+            for control in controls(&Scenario::default().with("rate", rate)) {
+                assert!(run_options::validate(&control.run_args(false)).is_ok(), "{control:?}");
+            }
+        }
     }
 }
