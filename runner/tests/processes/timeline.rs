@@ -221,4 +221,11 @@ fn a_target_that_needs_five_nodes_passes_unless_a_smaller_size_was_asked_for() {
         finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line).expect(0);
     assert_eq!(outcome.stderr.matches("never served without").count(), 1, "{outcome:?}");
     assert!(bench.record().to_string().contains("never served without"));
+
+    fs::write(bench.path("raft_store.py"), store).unwrap();
+    let fault = "\n[faults.fifth]\nstart = { run = 'test -d {dir}/../n5' }\n";
+    fs::write(bench.path("t.toml"), TARGET.replace("VARIANT", "correct") + fault).unwrap();
+    let line = "run --target t.toml --deterministic --lean --faults custom --time 4s --seed 1";
+    finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line).expect(0);
+    assert!(bench.record().to_string().contains("could not get one of the target's own faults"));
 }

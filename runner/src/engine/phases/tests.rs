@@ -26,6 +26,8 @@ struct Cluster {
     /// A violation becomes certain in this phase.
     certain_in: Option<&'static str>,
     rest_ns: u64,
+    /// How long the clients take to start.
+    learning_ns: u64,
     timing: Timing,
     workload: &'static str,
     agrees: bool,
@@ -53,6 +55,7 @@ impl Default for Cluster {
             trouble: Vec::new(),
             certain_in: None,
             rest_ns: 0,
+            learning_ns: 0,
             timing: Timing::default(),
             workload: "register",
             agrees: true,
@@ -133,7 +136,12 @@ impl Cluster {
             }
             let sight = self.sight(&phase, shared.work == Work::Load);
             match phases.step(sight, &mut shared, &mut History(self)) {
-                PhaseInstruction::Do(order) => self.orders.push(order),
+                PhaseInstruction::Do(order) => {
+                    if order == PhaseCommand::Work(None) {
+                        self.now_ns += std::mem::take(&mut self.learning_ns);
+                    }
+                    self.orders.push(order);
+                }
                 PhaseInstruction::Wait { until_ns } => {
                     assert!(until_ns > self.now_ns, "a wait ends in the future: {phase}");
                     self.now_ns = until_ns.min(self.now_ns + 100 * MILLISECOND);
@@ -200,6 +208,14 @@ fn a_good_run_goes_through_every_phase_and_nothing_is_noted() {
     );
     assert_eq!(cluster.facts("end").len(), 1);
     assert_eq!(cluster.facts("phase")[3]["deadline_ms"], 10_000);
+}
+
+#[test]
+fn clients_that_are_slow_to_start_do_not_use_up_the_warm_up() {
+    assert_eq!(
+        Cluster { learning_ns: 100 * SECOND, ..Cluster::default() }.execute().0,
+        Ending::Complete
+    );
 }
 
 #[test]
