@@ -16,6 +16,8 @@ pub(crate) enum Role {
     Minority,
     /// The followers that form an equally large minority with the leader, or with the chosen one.
     Others,
+    /// The follower that has none of those roles. Only a cluster of an even size has one.
+    Spare,
     /// All nodes except the leader.
     Followers,
     All,
@@ -26,11 +28,12 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    pub(crate) const ALL: [Role; 8] = [
+    pub(crate) const ALL: [Role; 9] = [
         Role::Leader,
         Role::Chosen,
         Role::Minority,
         Role::Others,
+        Role::Spare,
         Role::Followers,
         Role::All,
         Role::CurrentLeader,
@@ -52,6 +55,8 @@ impl Role {
         match roles {
             [Role::Leader] => "the original leader",
             [Role::Chosen] => "the chosen follower",
+            [Role::Chosen, Role::Spare] => "the chosen follower and any spare one",
+            [Role::Leader, Role::Spare] => "the original leader and any spare follower",
             [Role::Minority] => "a minority of followers",
             [Role::Followers] => "all followers",
             [Role::Leader, Role::Others] => "the original leader's minority",
@@ -96,6 +101,7 @@ impl Roles {
             Role::Chosen => voters.get(1..2),
             Role::Minority => voters.get(2..2 + minority),
             Role::Others => voters.get(2 + minority..1 + 2 * minority),
+            Role::Spare => voters.get(2.max(1 + 2 * minority)..),
             Role::Followers => voters.get(1..),
             Role::All => voters.get(..),
             Role::CurrentLeader => Some(self.current_leader.as_slice()),
@@ -125,6 +131,9 @@ mod tests {
                 assert!(!cut.contains(&2));
             }
             assert!(first.iter().all(|node| !second.contains(node)));
+            let shared =
+                voters.iter().copied().filter(|it| !first.contains(it) && !second.contains(it));
+            assert_eq!(Vec::from_iter(shared), roles.nodes(&[Chosen, Spare]));
         }
     }
 

@@ -20,7 +20,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::engine::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        2868592829,
+        3605144263,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -703,6 +703,32 @@ fn a_cluster_of_an_even_size_is_split_in_half() {
         };
         assert!(plan(seed, nodes, 30_000).faults.iter().any(is_split), "seed {seed}");
     }
+}
+
+#[test]
+fn a_cluster_of_an_even_size_lacks_only_the_sequences_that_halt_the_deciding_node() {
+    let [odd, even] =
+        [5, 4].map(|nodes| lean(1, nodes, &FaultCoverage::default()).covered.sequences);
+    assert_eq!(
+        Vec::from_iter(odd.keys().filter(|it| it.ends_with("-decides") && !even.contains_key(*it))),
+        ["crash-at-step-decides", "crashed-follower-decides", "crashed-leader-decides"]
+    );
+    assert!(even.contains_key("long-tail-campaigns"));
+}
+
+#[test]
+fn some_recoveries_must_finish_without_the_victim_of_the_second_fault() {
+    let mut recoveries = BTreeSet::new();
+    for block in (1..=12).flat_map(|seed| lean(seed, 3, &FaultCoverage::default()).blocks()) {
+        // Only the second fault has a delay.
+        if block.faults.iter().any(|it| it.after_ms > 0 && it.until_failover.is_some()) {
+            recoveries.extend(block.name().and_then(|it| Some(it.split_once('_')?.0.to_owned())));
+        }
+    }
+    assert_eq!(
+        Vec::from_iter(recoveries),
+        ["boot", "catch-up", "election", "snapshot", "transfer", "truncation"]
+    );
 }
 
 /// Loads a plan whose faults are pauses with these further fields.

@@ -131,7 +131,15 @@ impl Generator<'_> {
             }
         });
         let cause = cause.replace("AWAY", away.map_or("kill", |it| it.word));
-        let (opening, mut inside) = self.inside(cell, approach, second);
+        // A victim that returns soon finishes the recovery, and so hides a node that could not have finished without it.
+        // A change of members may need every node.
+        let stays_away = matches!(second.impact, Impact::Crash | Impact::Absence)
+            && cell.recovery != Recovery::Membership
+            && (cell.victim != Victim::Node
+                || matches!(cell.recovery, Recovery::Election | Recovery::Transfer))
+            && self.rng.one_in(2);
+        let (opening, mut inside) = self.lead_in(cell, approach, second);
+        inside += &self.second_fault(cell, approach, second, stays_away);
         let is_request = events.is_none() || second.impact == Impact::Request;
         // A request needs a working cluster to finish, and a removed node returns last.
         if is_request && cell.second.scope != Scope::Members {
@@ -140,6 +148,7 @@ impl Generator<'_> {
         let active = if release.is_empty() { "second+cause" } else { "second" };
         // A cluster usually repairs a damaged node before any client can notice.
         let ending = match self.rng.below(if is_request { 2 } else { 6 }) {
+            _ if stays_away => String::new(),
             0 | 2 => format!("wait {}\nrun takeover", roles[0]),
             3 => format!(
                 "load usual\nisolate-each or pause or kill minority|leader+others|chosen+others until write plus reads replacing {active}"
@@ -162,24 +171,29 @@ impl Generator<'_> {
         )
     }
 
-    /// The line before the recovery begins, and those beside it.
-    fn inside(&mut self, cell: Cell, approach: Approach, second: &NamedEffect) -> (String, String) {
-        let Approach { roles: [node, .., slowed], release, events, cause, .. } = approach;
-        // A leader backs off from a follower that was away, for up to about an election.
-        let elections = if release.is_empty() { 2.5 } else { 1.0 };
-        let within_ms =
-            200 + self.available.cluster.timing.boot_ms + self.elections_ms(elections, elections);
-        // A small catch-up is no burst, and would be long over.
-        let is_small = |event: &str| event == "catch-up" && cell.recovery != Recovery::Snapshot;
-        let on = |event: &str| {
-            format!("on {event} within {}ms anyway", if is_small(event) { 40 } else { within_ms })
+    /// The clause that waits for an event of the recovery.
+    fn on(&self, event: &str, recovery: Recovery) -> String {
+        let timing = self.available.cluster.timing;
+        let within_ms = match recovery {
+            Recovery::Election => 200 + timing.boot_ms + timing.election_ms * 5 / 2,
+            // A small catch-up is no burst, and would be long over.
+            _ if event == "catch-up" && recovery != Recovery::Snapshot => 40,
+            // A leader backs off from a follower that was away, for up to about an election.
+            _ => 200 + timing.boot_ms + timing.election_ms,
         };
+        format!("on {event} within {within_ms}ms anyway")
+    }
+
+    /// The line before the recovery begins, and the one that ends when it is in progress.
+    fn lead_in(&self, cell: Cell, approach: Approach, second: &NamedEffect) -> (String, String) {
+        let Approach { roles: [.., slowed], release, events, .. } = approach;
+        let on = |event| self.on(event, cell.recovery);
         let crashes_node = second.impact == Impact::Crash && cell.victim == Victim::Node;
         let slow = cell
             .prolongation
             .map(|it| format!("start slow: {} {slowed}", it.word))
             .unwrap_or_default();
-        let (opening, mut lines) = match (events, cell.prolongation) {
+        match (events, cell.prolongation) {
             (None, _) => (slow, String::new()),
             (Some([_, step]), Some(it)) if it.slows_disk() => {
                 (String::new(), format!("{slow} {}", on(step)))
@@ -195,7 +209,18 @@ impl Generator<'_> {
                     on(if crashes_node && way.is_none() { step } else { event })
                 ),
             ),
-        };
+        }
+    }
+
+    /// The lines that follow those. If the victim `stays_away`, it returns only after the others have served.
+    fn second_fault(
+        &mut self,
+        cell: Cell,
+        approach: Approach,
+        second: &NamedEffect,
+        stays_away: bool,
+    ) -> String {
+        let Approach { roles: [node, ..], release, events, cause, .. } = approach;
         let victim = match (cell.second.scope, approach.roles[cell.victim as usize]) {
             (Scope::Leadership, _) => "chosen",
             (Scope::Members, "minority") if self.available.cluster.nodes >= 5 => "others",
@@ -208,23 +233,29 @@ impl Generator<'_> {
             None => 1 + self.short_delay_ms() / 32,
         };
         let is_long = second.impact != Impact::Request
-            && self.rng.one_in(if cell.victim == Victim::Partner { 2 } else { 5 });
+            && self.rng.one_in(if cell.victim == Victim::Partner && !stays_away { 3 } else { 5 });
         let for_ms = if is_long { self.elections_ms(1.0, 2.2) } else { 60 + self.short_delay_ms() };
         // Without writes, no new entry or newer snapshot repairs the node.
-        let load = if events.is_some() && second.impact != Impact::Request {
+        let load = if events.is_some() && second.impact != Impact::Request && !stays_away {
             "usual|usual|heavy|read-only"
         } else {
             "usual"
         };
         let (word, at_once) =
             (second.word, if second.impact == Impact::Crash { "at-once" } else { "" });
-        lines += &format!(
-            "\nload {load}\nparallel {{\nstart second: {word} {victim} after {after_ms}ms for {for_ms}ms {at_once}\n"
+        let until = if stays_away { "until write plus reads" } else { "" };
+        let mut lines = format!(
+            "\nload {load}\nparallel {{\nstart second: {word} {victim} after {after_ms}ms for {for_ms}ms {until} {at_once}\n"
         );
-        if cell.prolongation.is_some() {
+        // In an election, the victim may leave no majority without the old leader.
+        let ended = [
+            cell.prolongation.map(|_| "slow"),
+            (stays_away && release.is_empty()).then_some("cause"),
+        ];
+        for label in ended.into_iter().flatten() {
             // The recovery goes on just after the second fault, or after its consequences.
             lines += &format!(
-                "repeat 1 {{\nwait for {}ms|{}ms\nstop slow\n}}\n",
+                "repeat 1 {{\nwait for {}ms|{}ms\nstop {label}\n}}\n",
                 after_ms + 60,
                 after_ms + for_ms
             );
@@ -232,14 +263,15 @@ impl Generator<'_> {
         lines += "}\n";
         // An interrupted recovery begins again, so one cause serves several crashes.
         if let Some([_, step]) = events.filter(|_| {
-            crashes_node && matches!(cell.recovery, Recovery::Boot | Recovery::Snapshot)
+            super::crashes_node(&cell)
+                && matches!(cell.recovery, Recovery::Boot | Recovery::Snapshot)
         }) {
             let again = format!(
                 "start second: {word} {node} {} for moment at-once replacing second\n",
-                on(step)
+                self.on(step, cell.recovery)
             );
             lines += &again.repeat(self.rng.index(4) + if cause == FLOOD { 3 } else { 0 });
         }
-        (opening, lines)
+        lines
     }
 }

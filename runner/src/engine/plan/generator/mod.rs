@@ -319,11 +319,11 @@ fn endangers_rejoin(sequence: &Block) -> bool {
             .any(|it| !sequence.faults.iter().filter(lasts).eq([it]))
 }
 
-/// Whether the sequence damages the one node that two bare majorities share. In a cluster of even size they share two, and
-/// the other one repairs the damage. The two cuts alone are a takeover, which either of the two nodes may win.
+/// Whether the sequence crashes the one node that two bare majorities share, at a step. In a cluster of even size they share
+/// the spare node too, which repairs the damage. Other faults can hit both nodes, but a step halts only one.
 fn needs_odd_size(sequence: &Block) -> bool {
     let cuts = || with_scope(sequence, Scope::LinksCut);
-    sequence.faults.len() > 2
+    with_scope(sequence, Scope::ProcessDown).any(Statement::awaits_step)
         && cuts().any(|it| it.roles == [Role::Minority])
         && cuts().any(|it| it.roles.contains(&Role::Others))
 }
