@@ -75,12 +75,19 @@ fn etcd_that_reads_from_any_member_is_caught() {
     run(&format!("{line} --rate 200{etcd}"), 1);
 }
 
+/// PySyncObj does not survive every schedule: a repeated append truncates a follower's log (see the track record). The
+/// elections of a busy machine can cause that too, so both the faults and the timing are fixed.
 #[test]
 fn pysyncobj_passes_a_run_with_partitions() {
     let variable = "WHITEWATER_TEST_PYSYNCOBJ";
     let Some(python) = installed(variable, "python3", &["-c", "import pysyncobj"]) else { return };
+    let Some(bench) = crate::deterministic::bench() else { return };
+    let faults = bench.faults(
+        "sequence {\nisolate leader until write\n}\nsequence {\nisolate chosen for 1s\n}\n",
+    );
     // It serves about 40 operations per second, so too few cas operations would succeed on registers.
-    let line = "--target pysyncobj --nodes 3 --time 16s --seed 2 --workload append --faults partition \
+    let line = "--target pysyncobj --deterministic --nodes 3 --time 16s --seed 2 --workload append \
                 --clients 6 --rate 80";
-    run(&format!("{line}{python}"), 0);
+    let verdict = run(&format!("{line} {faults}{python}"), 0);
+    assert_eq!(verdict["faults_effective"]["partition"], 2, "{verdict}");
 }
