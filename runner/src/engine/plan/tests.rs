@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
 use whitewater_checker::run::strength::FamilyMinimum;
 use whitewater_checker::store::run_folder::{PLAN, PlanOutline, write_json};
+use whitewater_history::Newer;
 
 use super::*;
 use crate::engine::nemesis::{Targeting, default_families, family_names};
