@@ -223,7 +223,8 @@ pub(super) fn cut(
     };
     let is_cut_off = |client: &u32| cut == Cut::WithClients && is_inside(client);
     let (with, without): (Vec<u32>, Vec<u32>) = (0..roster.clients).partition(is_cut_off);
-    let far = roster.nodes.iter().copied().filter(|node| !nodes.contains(node));
+    // A learner or a removed node that reached both sides would tell each of the other's term.
+    let far = (1..=roster.size).filter(|node| !nodes.contains(node));
     let far: Vec<Endpoint> = far.map(Endpoint::Node).collect();
     if far.is_empty() {
         return Err(SkipReason::NothingToCut);

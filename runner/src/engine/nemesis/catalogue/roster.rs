@@ -166,7 +166,7 @@ impl Roster {
     }
 
     pub(super) fn links(&self, node: u32) -> Vec<DirectedLink> {
-        both_ways(node, self.nodes.iter().copied().filter(|other| *other != node))
+        both_ways(node, (1..=self.size).filter(|other| *other != node))
     }
 }
 

@@ -228,3 +228,12 @@ fn the_healthy_nodes_are_those_that_no_fault_affects() {
     assert_eq!(nodes("kill-healthy-followers"), [3, 5]);
     assert!(matches!(nodes("kill-healthy-follower")[..], [3 | 5]));
 }
+
+#[test]
+fn a_non_voter_does_not_bridge_a_partition() {
+    let roster = Roster { size: 4, subject: Some(2), ..roster(3) };
+    for slug in ["partition-isolate-leader", "partition-isolate-each"] {
+        let acts = resolve(slug, &roster, 1).unwrap().acts;
+        assert!(acts[0].links().contains(&(Endpoint::Node(4), Endpoint::Node(2))), "{slug}");
+    }
+}
