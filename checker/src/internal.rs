@@ -44,6 +44,7 @@ pub mod secrets {
 /// The state of the cluster, and the facts from which it is built.
 pub mod timeline {
     pub use crate::recording::cluster_fact::{ClusterFact, Cut, Footprint};
+    pub use crate::recording::member_change::{ChangeOutcome, ChangeRequest, MemberChange};
     pub use crate::recording::node_set::NodeSet;
     pub use crate::recording::starvation::BUSY_SLOWDOWN;
     pub use crate::timeline::Exemption;

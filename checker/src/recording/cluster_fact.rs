@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use whitewater_history::event::{Event, EventType, Process};
 
+use super::member_change::{ChangeOutcome, ChangeRequest};
 use super::node_set::NodeSet;
 
 /// One fact. The variant is the event's `f`, and its fields are the event's `value`.
@@ -33,6 +34,16 @@ pub enum ClusterFact {
     Voters {
         /// The new voters.
         nodes: NodeSet,
+    },
+    /// The runner asked for a membership change.
+    ChangeRequested(ChangeRequest),
+    /// Such a request has ended. There is no such fact if the runner stopped waiting before that.
+    ChangeAnswered {
+        /// The request.
+        #[serde(flatten)]
+        request: ChangeRequest,
+        /// How it ended.
+        outcome: ChangeOutcome,
     },
     /// The runner deleted the data of nodes that were down.
     Wiped {
@@ -90,7 +101,9 @@ fn is_empty(nodes: &NodeSet) -> bool {
 }
 
 impl ClusterFact {
-    const NAMES: [&str; 7] = [
+    const NAMES: &[&str] = &[
+        "change-requested",
+        "change-answered",
         "footprint",
         "in-force",
         "voters",

@@ -12,6 +12,7 @@ pub(crate) mod exit;
 pub mod fact;
 pub mod fault;
 pub(crate) mod legacy;
+pub(crate) mod member_change;
 pub(crate) mod node_set;
 pub mod observation;
 pub mod raft_event;

@@ -89,3 +89,21 @@ pub enum Rejoin {
     /// It must be wiped and added, and can only then be started.
     AddThenStartEmpty,
 }
+
+/// What an admin client can do beyond the requests that [`crate::AdminClient::supports`] knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AdminFeatures {
+    /// A node that is added stays a learner until it is promoted.
+    pub has_learners: bool,
+    /// One request makes a voter a learner.
+    pub demotes: bool,
+    /// The leader accepts its own removal.
+    pub removes_leader: bool,
+}
+
+/// Those of the bundled server.
+impl Default for AdminFeatures {
+    fn default() -> Self {
+        Self { has_learners: true, demotes: false, removes_leader: true }
+    }
+}

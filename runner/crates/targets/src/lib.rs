@@ -589,6 +589,23 @@ pub trait AdminClient: Send + Sync {
         true
     }
 
+    /// What else the target can do.
+    #[doc(hidden)]
+    fn features(&self) -> faults::AdminFeatures {
+        faults::AdminFeatures::default()
+    }
+
+    /// Asks a node to make `member` a learner. The released [`AdminRequest`] has no such variant.
+    #[doc(hidden)]
+    fn demote(
+        &self,
+        _node: u32,
+        _member: u32,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Err("the target has no `demote` request".into())))
+    }
+
     /// How a removed node becomes a member again.
     fn rejoin(&self) -> Rejoin {
         Rejoin::WithData

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use whitewater_target::internal::AdminFeatures;
 use whitewater_target::{AdminClient, AdminRequest, BoxFuture, Members, Rejoin};
 
 use super::thread::{Callback, CallbackError, Callbacks};
@@ -111,6 +112,20 @@ impl AdminClient for Operator {
             _ => self.code.membership.is_some(),
         };
         is_own || self.file().is_ok_and(|file| file.supports(request))
+    }
+
+    fn features(&self) -> AdminFeatures {
+        let own = self.file().map(AdminClient::features).unwrap_or_default();
+        AdminFeatures { has_learners: own.has_learners || self.code.membership.is_some(), ..own }
+    }
+
+    fn demote(
+        &self,
+        node: u32,
+        member: u32,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move { self.file()?.demote(node, member, within).await })
     }
 
     fn rejoin(&self) -> Rejoin {

@@ -25,12 +25,14 @@ pub(crate) const SNAPSHOT: &str = "snapshot";
 /// The admin requests and custom faults of a target file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AdminSection {
-    /// The requests `add`, `promote`, `remove` and `transfer`, if given.
+    /// The requests that change the members or the leader, by their keys.
     pub(crate) requests: BTreeMap<&'static str, Exchange>,
     pub(crate) members: Option<MembersSource>,
     pub(crate) rejoin: Rejoin,
     /// Whether an empty node becomes a voter without `add` and `promote`.
     pub(crate) joins_by_itself: bool,
+    /// Whether the leader refuses its own removal.
+    pub(crate) keeps_leader: bool,
     /// Extra arguments for every start of a node after it was wiped.
     pub(crate) rejoin_arguments: Option<Arguments>,
     pub(crate) faults: Vec<FaultRequests>,
@@ -67,7 +69,8 @@ impl Reader<'_> {
         let Some(value) = top.get("admin") else {
             return Ok(AdminSection { faults, ..AdminSection::default() });
         };
-        let keys = "add promote remove transfer snapshot members rejoin rejoin_arguments";
+        let keys = "add promote demote remove transfer transfer_any snapshot members rejoin \
+                    rejoin_arguments removes_leader";
         let table = self.table(value, keys)?;
         let members = optional(table, "members", |members| self.members(members, status))?;
         if let Some(request) = table.get(SNAPSHOT) {
@@ -80,10 +83,14 @@ impl Reader<'_> {
             faults.push(FaultRequests { fault, start, stop: None });
         }
         let mut requests = BTreeMap::new();
-        for name in ["add", "promote", "remove", "transfer"] {
+        for name in ["add", "promote", "demote", "remove", "transfer", "transfer_any"] {
             let Some(request) = table.get(name) else { continue };
             let exchange = self.admin_request(name, request, members.is_some(), fields)?;
             requests.insert(name, exchange);
+        }
+        if let Some(demote) = table.get("demote").filter(|_| !table.contains_key("promote")) {
+            let error = self.error(demote.span(), "`demote` needs `promote`");
+            return Err(error.with_help("add the request that makes a learner a voter again"));
         }
         let rejoins = [
             ("with-data", Rejoin::WithData),
@@ -95,6 +102,7 @@ impl Reader<'_> {
         Ok(AdminSection {
             requests,
             members,
+            keeps_leader: optional(table, "removes_leader", |it| self.boolean(it))? == Some(false),
             joins_by_itself: table.get("rejoin").and_then(|it| it.get_ref().as_str())
                 == Some(AUTOMATIC),
             rejoin: optional(table, "rejoin", |it| self.choice(it, &rejoins))?.unwrap_or_default(),
@@ -119,7 +127,7 @@ impl Reader<'_> {
                 "needs a status that reports the leader",
                 "add [status.http] or another status source, with `leads`",
             )
-        } else if !has_members && (name != "transfer" || exchange.needs_members()) {
+        } else if !has_members && (!name.starts_with("transfer") || exchange.needs_members()) {
             ("needs the cluster's members", "add [admin.members], which says how to list them")
         } else {
             return Ok(exchange);
