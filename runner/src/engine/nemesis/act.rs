@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use whitewater_disk::LossKind;
 
+use super::membership::{Membership, Place};
 use crate::engine::cluster::DiskFault;
 use crate::engine::proxy::{Endpoint, Rule};
 use whitewater_processes::ClockChange;
@@ -61,7 +62,7 @@ impl Act {
         matches!(self, Act::Admin(_))
     }
 
-    /// Whether the two acts would undo each other, or leave a state that neither of them models.
+    /// Whether this new act and an active one would undo each other, or leave a state that neither of them models.
     pub(super) fn conflicts_with(&self, other: &Act) -> bool {
         match (self, other) {
             (Act::Disk(one, _), Act::Disk(two, _)) | (Act::Custom(one, _), Act::Custom(two, _)) => {
@@ -70,6 +71,15 @@ impl Act {
             // Each would roll the files back in its own way.
             (Act::Disk(one, fault), Act::CutPower(two, _))
             | (Act::CutPower(two, _), Act::Disk(one, fault)) => one == two && fault.ends_node(),
+            // A wipe must not meet another request.
+            (Act::Admin(AdminOperation::Replace(_)), _)
+            | (_, Act::Admin(AdminOperation::Replace(_))) => self.member() == other.member(),
+            (Act::Admin(AdminOperation::RequestMove(..)), _)
+            | (_, Act::Admin(AdminOperation::RequestMove(..))) => false,
+            (
+                Act::Admin(AdminOperation::Move(_, Place::Removed)),
+                Act::Admin(AdminOperation::Move(_, Place::Learner)),
+            ) => false,
             _ => self.member().is_some() && self.member() == other.member(),
         }
     }
@@ -77,7 +87,9 @@ impl Act {
     /// The node that its admin request is about.
     pub(super) fn subject(&self) -> Option<u32> {
         match *self {
-            Act::Admin(AdminOperation::Transfer(node)) => node,
+            Act::Admin(AdminOperation::Transfer(node) | AdminOperation::RequestTransfer(node)) => {
+                node
+            }
             _ => self.member(),
         }
     }
@@ -91,36 +103,38 @@ impl Act {
     }
 }
 
-/// An admin operation, which the nemesis retries until it takes effect.
+/// An admin operation. One that is about a member is undone by making that node a voter again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AdminOperation {
     /// Transfers leadership to this node, or to any node. There is nothing to undo.
     Transfer(Option<u32>),
     /// Transfers leadership to a node that cannot take over. There is nothing to undo.
     FailTransfer(u32),
-    /// Removes the node from the cluster; undone by `Add`.
-    Remove(u32),
-    /// Adds the node again and promotes it to a voter.
-    Add(u32),
-    /// `Remove`, and then `Add`.
-    RemoveAndAdd(u32),
-    /// Removes the node, wipes its disk and starts it as a joining node; undone like `Remove`.
+    /// Asks for a transfer several times, and does not wait for it.
+    RequestTransfer(Option<u32>),
+    /// Removes or demotes the node.
+    Move(u32, Place),
+    /// Asks for that several times, and does not wait for it.
+    RequestMove(u32, Place),
+    /// Removes the node, wipes its disk and starts it as a joining node.
     Replace(u32),
-    /// Asks a leader that cannot commit to remove a node. If the change commits after all, it is
-    /// undone like `Remove`.
+    /// Asks a leader that cannot commit to remove a node.
     RemoveUncommitted { leader: u32, node: u32 },
 }
 
 impl AdminOperation {
     /// The node whose membership this request may change.
     pub(crate) fn member(self) -> Option<u32> {
+        self.placement().map(|it| it.0)
+    }
+
+    fn placement(self) -> Option<(u32, Place)> {
         match self {
-            AdminOperation::Remove(node)
-            | AdminOperation::Add(node)
-            | AdminOperation::RemoveAndAdd(node)
-            | AdminOperation::Replace(node)
-            | AdminOperation::RemoveUncommitted { node, .. } => Some(node),
-            AdminOperation::Transfer(_) | AdminOperation::FailTransfer(_) => None,
+            Self::Move(node, place) | Self::RequestMove(node, place) => Some((node, place)),
+            Self::Replace(node) | Self::RemoveUncommitted { node, .. } => {
+                Some((node, Place::Removed))
+            }
+            Self::Transfer(_) | Self::FailTransfer(_) | Self::RequestTransfer(_) => None,
         }
     }
 }
@@ -146,11 +160,7 @@ pub(crate) struct ActiveActs {
     pub(super) deferred_restarts: BTreeSet<u32>,
     /// Recent restarts as `(time, node)`. The interpreter drains this list.
     pub(super) started: Vec<(u64, u32)>,
-    /// Every node whose membership was ever changed. A change can take effect long after its fault
-    /// has ended.
-    pub(super) members: BTreeSet<u32>,
-    /// Removed nodes that are kept down until they may rejoin with an empty disk.
-    pub(super) removed: BTreeSet<u32>,
+    pub(super) members: Membership,
     /// Nodes that fail again after every restart, so that the supervisor has stopped trying.
     pub(super) given_up: BTreeSet<u32>,
     /// Acts that could not be undone, each with its node. They last until that node is started again.
@@ -159,7 +169,7 @@ pub(crate) struct ActiveActs {
 
 impl ActiveActs {
     pub(super) fn add(&mut self, fault: u32, act: &Act) {
-        self.members.extend(act.member());
+        self.members.changed.extend(act.member());
         self.acts.push((fault, act.clone()));
     }
 
@@ -175,22 +185,24 @@ impl ActiveActs {
         self.unhealed.retain(|(own, _)| *own != node);
     }
 
-    /// Keeps a removed node from being restarted until [`Self::release_removed`].
-    pub(super) fn hold_down(&mut self, fault: u32, node: u32) {
-        self.removed.insert(node);
-        if !self.acts.contains(&(fault, Act::Kill(node))) {
-            self.add(fault, &Act::Kill(node));
-        }
-    }
-
-    /// Ends the hold on a removed node. Returns false if there was none.
-    pub(super) fn release_removed(&mut self, fault: u32, node: u32) -> bool {
-        self.remove(fault, &Act::Kill(node));
-        self.deferred_restarts.remove(&node);
-        self.removed.remove(&node)
+    pub(super) fn desired_place(&self, node: u32) -> Place {
+        let wanted = self.acts.iter().filter_map(|(_, act)| match act {
+            Act::Admin(request) => request.placement().filter(|it| it.0 == node),
+            _ => None,
+        });
+        wanted.max().map_or(Place::Voter, |it| it.1)
     }
 
     pub(crate) fn desired_state(&self, node: u32) -> DesiredState {
+        if self.members.forbids_start(node) {
+            DesiredState::Down
+        } else {
+            self.state_by_faults(node)
+        }
+    }
+
+    /// The same without regard to the node's membership.
+    pub(super) fn state_by_faults(&self, node: u32) -> DesiredState {
         let wanted = self.acts.iter().map(|(_, act)| match act {
             Act::Kill(it) | Act::Swap(it) | Act::CutPower(it, _) if *it == node => {
                 DesiredState::Down

@@ -162,6 +162,11 @@ impl ActiveFault {
         })
     }
 
+    /// The nodes whose vote it may take.
+    pub(super) fn members(&self) -> impl Iterator<Item = u32> {
+        self.acts.iter().filter_map(Act::member)
+    }
+
     fn counts_writes(&self) -> bool {
         self.planned.until_failover.is_some_and(|it| it.writes.is_some())
     }
@@ -253,8 +258,14 @@ impl ActiveFault {
         active_acts: &mut ActiveActs,
         notes: &mut Vec<FaultUpdate>,
     ) -> Option<u64> {
-        let mut context =
-            Context { backend, active: active_acts, fault: self.number, at_once: self.at_once };
+        let is_patient = self.planned.is_patient();
+        let mut context = Context {
+            backend,
+            active: active_acts,
+            fault: self.number,
+            at_once: self.at_once,
+            is_patient,
+        };
         loop {
             let state = self.state;
             self.watch.poll(context.backend);

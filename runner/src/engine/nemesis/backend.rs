@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::io;
 
 use tokio::sync::oneshot;
+use whitewater_checker::internal::timeline::{ChangeRequest, ClusterFact, MemberChange};
 use whitewater_disk::LossKind;
+use whitewater_target::internal::AdminFeatures;
 
 use super::act::{Act, DirectedLink};
 use crate::engine::cluster::{ControlError, DiskEffect, NoDiskEffect};
@@ -50,6 +52,16 @@ pub(crate) enum AdminError {
 
 /// The pending response to an admin request. It may never arrive.
 pub(crate) type AdminResponse<T> = oneshot::Receiver<Result<T, AdminError>>;
+
+/// A change as the released type, which has no demotion.
+pub(super) fn admin_request(request: ChangeRequest) -> Option<AdminRequest> {
+    match request.change {
+        MemberChange::Add => Some(AdminRequest::AddLearner(request.member)),
+        MemberChange::Promote => Some(AdminRequest::Promote(request.member)),
+        MemberChange::Remove => Some(AdminRequest::Remove(request.member)),
+        MemberChange::Demote => None,
+    }
+}
 
 pub(crate) trait FaultBackend {
     fn now_ns(&self) -> u64;
@@ -171,6 +183,19 @@ pub(crate) trait FaultBackend {
     /// Sends an admin request to a node. The result is an error unless the node confirms it, and
     /// may never arrive.
     fn send_admin_request(&mut self, node: u32, request: AdminRequest) -> AdminResponse<()>;
+
+    /// The same for a membership change, whose response may take this long.
+    fn send_change(&mut self, request: ChangeRequest, _within_ns: u64) -> AdminResponse<()> {
+        admin_request(request)
+            .map_or_else(|| oneshot::channel().1, |it| self.send_admin_request(request.to, it))
+    }
+
+    fn admin_features(&self) -> AdminFeatures {
+        AdminFeatures::default()
+    }
+
+    /// Adds a fact to the history.
+    fn record(&mut self, fact: &ClusterFact);
 
     /// Asks any node for the members that it knows of. The result may never arrive.
     fn request_members(&mut self, _node: u32) -> AdminResponse<Members> {

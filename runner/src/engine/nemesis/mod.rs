@@ -17,6 +17,7 @@ mod execution;
 mod footprint;
 pub(crate) mod grid;
 mod interpreter;
+mod membership;
 mod outage_wait;
 mod real;
 mod recovery;

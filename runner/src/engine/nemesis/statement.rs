@@ -150,6 +150,11 @@ impl Statement {
         self.line > 0
     }
 
+    /// Whether its admin requests are repeated although the leader refuses them. A generated sequence goes on instead.
+    pub(super) fn is_patient(&self) -> bool {
+        !self.optional && (self.is_written() || !self.in_program || self.repeats.is_some())
+    }
+
     pub(crate) fn is_wait(&self) -> bool {
         self.fault == WAIT
     }

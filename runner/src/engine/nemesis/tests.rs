@@ -12,7 +12,7 @@ use super::*;
 use crate::engine::cluster::ProcessState;
 use crate::engine::observe::{ClusterView, LeaderChange, PollInterval};
 use crate::engine::proxy::{Endpoint, Rule, TrafficCounters};
-use whitewater_checker::internal::timeline::NodeSet;
+use whitewater_checker::internal::timeline::{ClusterFact, NodeSet};
 use whitewater_processes::{ClockChange, ClockReading};
 use whitewater_target::{AdminRequest, Members, NodeStatus, Rejoin};
 
@@ -222,6 +222,8 @@ impl FaultBackend for FakeBackend {
     fn unit(&self) -> &'static str {
         "messages"
     }
+
+    fn record(&mut self, _: &ClusterFact) {}
 
     fn send_admin_request(&mut self, _node: u32, request: AdminRequest) -> AdminResponse<()> {
         match (&mut self.membership, request) {

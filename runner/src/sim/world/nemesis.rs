@@ -444,6 +444,10 @@ impl FaultBackend for World<'_> {
         "messages"
     }
 
+    fn record(&mut self, fact: &ClusterFact) {
+        self.recording.at(self.now_ns).event(fact.event());
+    }
+
     fn send_admin_request(&mut self, node: u32, admin_request: AdminRequest) -> AdminResponse<()> {
         let (waiting, answer) = oneshot::channel();
         self.nemesis.requests_sent += 1;

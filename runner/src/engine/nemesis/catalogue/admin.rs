@@ -2,14 +2,20 @@
 //! that a target file defines.
 
 use whitewater_target::CustomFaultNodes;
+use whitewater_target::internal::AdminFeatures;
 
 use super::*;
 use crate::engine::nemesis::Statement;
 use crate::engine::nemesis::act::AdminOperation;
+use crate::engine::nemesis::membership::Place;
 
 /// The slug of the fault that wipes a node although it could rejoin with its data.
 pub(crate) const REPLACE: &str = "membership-replace-follower";
 pub(crate) const REMOVE: &str = "membership-remove-follower";
+pub(crate) const DEMOTE: &str = "membership-demote";
+pub(super) const REQUEST_REMOVE: &str = "membership-request-remove";
+pub(super) const REQUEST_DEMOTE: &str = "membership-request-demote";
+pub(super) const REQUEST_TRANSFER: &str = "transfer-request";
 pub(crate) const TRANSFER_ANY: &str = "transfer-any";
 pub(crate) const TRANSFER_CHOSEN: &str = "transfer-follower";
 pub(crate) const CUSTOM_BY_ROLE: &str = "custom-by-role";
@@ -28,8 +34,8 @@ pub(crate) static MEMBERSHIP: Family = Family {
         Fault {
             slug: REPLACE,
             victims: FOLLOWER,
-            effect: whole(3, "replace {} with an empty node", |roster, nodes, _| {
-                removal(roster, nodes, |node| Act::Admin(AdminOperation::Replace(node)))
+            effect: each(3, "replace {} with an empty node", |node| {
+                Act::Admin(AdminOperation::Replace(node))
             })
             .naming(1),
         },
@@ -44,7 +50,7 @@ pub(crate) static MEMBERSHIP: Family = Family {
                     let node = roster.followers(1, rng)?[0];
                     let request_act =
                         Act::Admin(AdminOperation::RemoveUncommitted { leader, node });
-                    let resolved = removal(roster, nodes, |_| request_act.clone())?;
+                    let resolved = roster.resolved(nodes, Vec::new());
                     let detail = format!("{} to remove n{node}", resolved.detail);
                     Ok(ResolvedFault {
                         detail,
@@ -55,25 +61,39 @@ pub(crate) static MEMBERSHIP: Family = Family {
             )
             .naming(1),
         },
+        Fault {
+            slug: DEMOTE,
+            victims: ANY_FOLLOWER,
+            effect: each(3, "make {} a learner", |node| {
+                Act::Admin(AdminOperation::Move(node, Place::Learner))
+            }),
+        },
+        Fault {
+            slug: REQUEST_REMOVE,
+            victims: ANY_FOLLOWER,
+            effect: each(3, "ask repeatedly to remove {}", |node| {
+                Act::Admin(AdminOperation::RequestMove(node, Place::Removed))
+            }),
+        },
+        Fault {
+            slug: REQUEST_DEMOTE,
+            victims: ANY_FOLLOWER,
+            effect: each(3, "ask repeatedly to demote {}", |node| {
+                Act::Admin(AdminOperation::RequestMove(node, Place::Learner))
+            }),
+        },
     ],
 };
 
-const REMOVED: Effect = whole(3, "remove {}, and add it again", |roster, nodes, _| {
-    removal(roster, nodes, |node| Act::Admin(AdminOperation::Remove(node)))
-})
-.naming(1);
+/// For statements that do not wait for a leader.
+const ANY_FOLLOWER: NodeSelector = NodeSelector {
+    choose: |roster, rng| roster.followers(1, rng).or_else(|_| Ok(roster.random_nodes(1, rng))),
+    ..BY_ROLES
+};
 
-/// A fault that removes nodes. It needs at least three voters.
-fn removal(
-    roster: &Roster,
-    nodes: Vec<u32>,
-    act: impl Fn(u32) -> Act,
-) -> Result<ResolvedFault, SkipReason> {
-    match roster.nodes.len() {
-        few @ 0..3 => Err(SkipReason::TooFewVoters(few)),
-        _ => Ok(roster.resolved_each(nodes, act)),
-    }
-}
+const REMOVED: Effect = each(3, "remove {}, and add it again", |node| {
+    Act::Admin(AdminOperation::Move(node, Place::Removed))
+});
 
 /// Leadership transfers, as before maintenance.
 ///
@@ -111,6 +131,18 @@ pub(crate) static TRANSFER: Family = Family {
                     Ok(transfer(roster, nodes, &format!("n{to}"), acts))
                 },
             )
+            .naming(1),
+        },
+        Fault {
+            slug: REQUEST_TRANSFER,
+            victims: ANY_FOLLOWER,
+            effect: whole(2, "ask repeatedly for a leadership transfer", |roster, nodes, _| {
+                // Naming the leader leaves the choice to the server.
+                let to = Some(nodes[0]).filter(|it| roster.leader() != Ok(*it));
+                let words = to.map_or("any node".into(), |it| format!("n{it}"));
+                let acts = vec![Act::Admin(AdminOperation::RequestTransfer(to))];
+                Ok(transfer(roster, roster.leader().map_or(nodes, |it| vec![it]), &words, acts))
+            })
             .naming(1),
         },
         Fault {
@@ -192,6 +224,7 @@ pub(crate) struct AdminSupport {
     pub(crate) rejoin: Rejoin,
     /// Whether a removed node may be wiped.
     pub(crate) replaces: bool,
+    pub(crate) features: AdminFeatures,
 }
 
 impl Default for AdminSupport {
@@ -202,6 +235,7 @@ impl Default for AdminSupport {
             transfers_to_chosen: true,
             rejoin: Rejoin::WithData,
             replaces: true,
+            features: AdminFeatures::default(),
         }
     }
 }
@@ -214,6 +248,7 @@ impl AdminSupport {
             transfers_to_any: admin.supports(AdminRequest::Transfer(None)),
             transfers_to_chosen: admin.supports(AdminRequest::Transfer(Some(1))),
             rejoin: admin.rejoin(),
+            features: admin.features(),
             replaces: replacement_omitted_reason(target).is_none(),
         }
     }
@@ -231,9 +266,16 @@ impl AdminSupport {
             }
             TRANSFER_ANY => self.transfers_to_any,
             REPLACE => self.replaces,
+            DEMOTE | REQUEST_DEMOTE => self.features.has_learners,
+            "membership-remove-leader" => self.features.removes_leader,
             _ => true,
         }
     }
+}
+
+/// The fewest voters from which a cluster can grow again. One voter cannot commit the addition of a second that is not running yet.
+pub(crate) fn voters_min(rejoin: Rejoin, features: AdminFeatures) -> usize {
+    if rejoin == Rejoin::AddThenStartEmpty && !features.has_learners { 2 } else { 1 }
 }
 
 /// Why no node of this target is replaced, if so. A wiped node has forgotten its votes and

@@ -1,6 +1,7 @@
 //! The effects of the fault language. Each can hit any nodes, and is stored in a plan under the slug of
 //! one fault that has it. The catalogue's other faults are shorthands for an effect with a choice of nodes.
 
+use super::admin::{DEMOTE, REQUEST_DEMOTE, REQUEST_REMOVE, REQUEST_TRANSFER};
 use super::process::PLAIN_KILL;
 use Impact::*;
 
@@ -71,6 +72,10 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("clock-back", "clock-jump-back", Degradation),
     effect("clock-speed", "clock-speed-random", Degradation),
     effect("remove", "membership-remove-follower", Request),
+    effect("demote", DEMOTE, Request),
+    effect("request-remove", REQUEST_REMOVE, Request),
+    effect("request-demote", REQUEST_DEMOTE, Request),
+    effect("request-transfer", REQUEST_TRANSFER, Request),
     effect("transfer-to", "transfer-follower", Request),
     effect("custom", "custom-random", Request),
     effect("replace", "membership-replace-follower", Exclusive),

@@ -50,6 +50,8 @@ pub(crate) enum SkipReason {
     NoVoters,
     #[error("there are only {0} voters")]
     TooFewVoters(usize),
+    #[error("too few voters would be left")]
+    LastVoter,
     #[error("there are no nodes on the other side")]
     NothingToCut,
     #[error("the target file does not define this fault")]
@@ -82,6 +84,7 @@ impl SkipReason {
             | Self::NoVoters
             | Self::TooFewVoters(_)
             | Self::NothingToCut
+            | Self::LastVoter
             | Self::UndefinedCustomFault
             | Self::Overlap(_)
             | Self::UnknownFault => SkipCause::Other,

@@ -1,8 +1,12 @@
 //! The inputs and the result of executing or undoing an act.
 
+use whitewater_checker::internal::timeline::MemberChange;
+use whitewater_target::Rejoin;
+
 use crate::engine::cluster::ProcessState;
 use crate::engine::nemesis::act::ActiveActs;
 use crate::engine::nemesis::backend::{BackendError, FaultBackend};
+use crate::engine::nemesis::membership::Rejoining;
 
 /// The observed result of executing or undoing an act.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +26,12 @@ impl Observation {
     }
 }
 
+/// An act that takes a series of admin requests.
+pub(crate) trait Operation: std::fmt::Debug + Send + Sync {
+    /// Polls, and sends the next request. Returns the result when the operation is over.
+    fn step(&mut self, context: &mut Context<'_>) -> Option<Observation>;
+}
+
 /// The backend and state that executions work on, and the fault they belong to.
 pub(crate) struct Context<'a> {
     pub(crate) backend: &'a mut dyn FaultBackend,
@@ -29,9 +39,19 @@ pub(crate) struct Context<'a> {
     pub(crate) fault: u32,
     /// Kill immediately, instead of at the node's next disk write.
     pub(crate) at_once: bool,
+    /// Repeat a refused request until its time limit, because a pass depends on it.
+    pub(crate) is_patient: bool,
 }
 
 impl Context<'_> {
+    /// Call this before each request, which may take effect at once.
+    pub(super) fn prepare_change(&mut self, change: MemberChange, node: u32) {
+        if change == MemberChange::Remove && self.backend.rejoin() != Rejoin::WithData {
+            self.active.members.rejoining.insert(node, Rejoining::Leaving);
+            self.backend.expect_exit(node);
+        }
+    }
+
     pub(super) fn start(&mut self, node: u32) -> Result<(), BackendError> {
         let is_down = matches!(self.backend.process(node), ProcessState::Down(_));
         self.backend.start(node)?;

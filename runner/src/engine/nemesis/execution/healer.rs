@@ -3,7 +3,7 @@
 use super::Execution;
 use super::context::Context;
 use crate::engine::cluster::ProcessState;
-use crate::engine::nemesis::act::{Act, ActiveActs};
+use crate::engine::nemesis::act::ActiveActs;
 use crate::engine::nemesis::backend::FaultBackend;
 
 /// Heals everything, even if the interpreter has died: undoes the active acts, starts nodes that are
@@ -19,16 +19,14 @@ pub(crate) struct Healer {
 impl Healer {
     pub(crate) fn new(backend: &mut dyn FaultBackend, active_acts: &mut ActiveActs) -> Self {
         let mut executions = Vec::new();
-        // Removed nodes that must rejoin empty stay down until the last stage.
-        let removed = active_acts.removed.clone();
-        active_acts.acts.retain(|(_, act)| {
-            !removed.iter().any(|node| *act == Act::Kill(*node) || act.member() == Some(*node))
-        });
+        // Members return in the last stage, when the cluster works again.
+        active_acts.acts.retain(|(_, act)| act.member().is_none());
+        active_acts.members.joiner = None;
         let mut acts = active_acts.acts.clone();
         acts.extend(active_acts.unhealed.drain(..).map(|(_, act)| (0, act)));
-        removed.into_iter().for_each(|node| active_acts.hold_down(0, node));
         for (fault, act) in acts {
-            let mut context = Context { backend, active: active_acts, fault, at_once: false };
+            let mut context =
+                Context { backend, active: active_acts, fault, at_once: false, is_patient: true };
             executions.push(Execution::undo(&act, &mut context));
         }
         Self { executions, stage: 0, failures: Vec::new() }
@@ -46,6 +44,7 @@ impl Healer {
                 active: &mut *active_acts,
                 fault: 0,
                 at_once: false,
+                is_patient: true,
             };
             let again_ns = self
                 .executions
@@ -68,7 +67,7 @@ impl Healer {
                     nodes.iter().map(|node| Execution::release(*node, true, &mut context)).collect()
                 }
                 2 => {
-                    let members = context.active.members.clone();
+                    let members = context.active.members.changed.clone();
                     members.iter().map(|node| Execution::bring_back(*node, &mut context)).collect()
                 }
                 _ => return None,

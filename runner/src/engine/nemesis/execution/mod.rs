@@ -1,24 +1,35 @@
 //! Executes and undoes acts. Each [`Execution`] issues a command, then polls until it sees the
 //! effect or times out.
 
-mod admin;
 mod context;
 mod healer;
+mod impatient;
+mod member;
 mod removal;
+mod replacement;
+mod requests;
+mod transfer;
 
 use std::fmt::Display;
 
 use tokio::sync::oneshot::error::TryRecvError;
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::timeline::MemberChange;
 use whitewater_processes::ClockChange;
 use whitewater_target::{CustomFault, Rejoin};
 
 use super::act::{Act, AdminOperation, DesiredState};
 use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
+use super::membership::Place;
 use crate::engine::cluster::{DiskFault, ProcessState};
-use admin::PendingRequest;
+use context::Operation;
 pub(super) use context::{Context, Observation};
 pub(crate) use healer::Healer;
+use impatient::{Impatient, Subject, UncommittedRemoval};
+use member::Move;
+use replacement::Replacement;
+use requests::Requests;
+use transfer::Transfer;
 
 /// The kernel delivers a signal within milliseconds, but a loaded machine can take longer.
 const SIGNAL_DEADLINE_NS: u64 = 5_000 * MILLISECOND;
@@ -43,7 +54,7 @@ pub(super) enum Execution {
         node: u32,
         since_ns: u64,
     },
-    Request(Box<PendingRequest>),
+    Request(Box<dyn Operation>),
     /// The start or stop request of a fault from the target file.
     Custom {
         node: u32,
@@ -130,12 +141,6 @@ impl Execution {
                 ProcessState::Down(_) => Execution::done(context, Vec::new()),
                 _ => Execution::custom(*node, fault, false, context),
             },
-            // The request could still commit at any time, and the node would then exit for good.
-            Act::Admin(AdminOperation::RemoveUncommitted { node, .. })
-                if context.backend.rejoin() != Rejoin::WithData =>
-            {
-                Execution::request(AdminOperation::RemoveAndAdd(*node), context)
-            }
             Act::Admin(request) => match request.member() {
                 Some(node) => Execution::bring_back(node, context),
                 None => Execution::done(context, Vec::new()),
@@ -143,21 +148,23 @@ impl Execution {
         }
     }
 
-    /// Starts a node if necessary, and makes it a voter again.
+    /// Starts a node if necessary, and gives it the place that the remaining faults want.
     pub(super) fn bring_back(node: u32, context: &mut Context<'_>) -> Execution {
-        if context.backend.rejoin() != Rejoin::WithData {
-            // The request decides when the node may start.
-            context.active.hold_down(context.fault, node);
-            return Execution::request(AdminOperation::Add(node), context);
-        }
         // If a replacement was interrupted, release its hold on the node.
         context.active.remove(context.fault, &Act::Kill(node));
-        if context.active.desired_state(node) == DesiredState::Up
+        if context.active.desired_place(node) == Place::Removed {
+            return Execution::done(
+                context,
+                vec![format!("n{node}: another fault keeps it removed")],
+            );
+        }
+        if context.backend.rejoin() == Rejoin::WithData
+            && context.active.desired_state(node) == DesiredState::Up
             && let Err(error) = context.start(node)
         {
             return Execution::no_effect(node, format!("start failed: {error}"));
         }
-        Execution::request(AdminOperation::Add(node), context)
+        Execution::Request(Box::new(Move::new(node, context.backend)))
     }
 
     /// Releases one fault's hold on a process. `was_killed` means that this fault killed it, so it
@@ -165,7 +172,13 @@ impl Execution {
     fn release(node: u32, was_killed: bool, context: &mut Context<'_>) -> Execution {
         let state = context.backend.process(node);
         let is_down = matches!(state, ProcessState::Down(_));
-        match context.active.desired_state(node) {
+        // A node that must not be started may still be resumed. The cluster may need it to commit its own removal.
+        let desired = if is_down {
+            context.active.desired_state(node)
+        } else {
+            context.active.state_by_faults(node)
+        };
+        match desired {
             DesiredState::Up => {}
             wanted => {
                 if was_killed && is_down {
@@ -218,7 +231,30 @@ impl Execution {
     }
 
     fn request(request: AdminOperation, context: &mut Context<'_>) -> Execution {
-        Execution::Request(Box::new(PendingRequest::new(request, context.backend)))
+        let backend = &*context.backend;
+        Execution::Request(match request {
+            AdminOperation::Transfer(to) => Box::new(Transfer::new(to, false, backend)),
+            AdminOperation::FailTransfer(to) => Box::new(Transfer::new(Some(to), true, backend)),
+            AdminOperation::Replace(node) if backend.rejoin() == Rejoin::WithData => {
+                Box::new(Replacement::new(node, backend))
+            }
+            AdminOperation::Replace(node) | AdminOperation::Move(node, _) => {
+                Box::new(Move::new(node, backend))
+            }
+            AdminOperation::RemoveUncommitted { leader, node } => {
+                Box::new(UncommittedRemoval { leader, node, requests: Requests::new(backend) })
+            }
+            AdminOperation::RequestTransfer(to) => {
+                Box::new(Impatient::new(Subject::Transfer(to), backend))
+            }
+            AdminOperation::RequestMove(node, place) => {
+                let change = Place::Voter.next_change(place, backend.admin_features().demotes);
+                Box::new(Impatient::new(
+                    Subject::Change(change.unwrap_or(MemberChange::Promote), node),
+                    backend,
+                ))
+            }
+        })
     }
 
     fn custom(

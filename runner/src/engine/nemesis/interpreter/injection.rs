@@ -7,9 +7,10 @@ use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use super::Interpreter;
 use crate::engine::cluster::ProcessState;
 use crate::engine::nemesis::Statement;
+use crate::engine::nemesis::act::Act;
 use crate::engine::nemesis::active_fault::{ActiveFault, FaultUpdate};
 use crate::engine::nemesis::backend::FaultBackend;
-use crate::engine::nemesis::catalogue::{ResolvedFault, Roster, SkipReason, find};
+use crate::engine::nemesis::catalogue::{ResolvedFault, Roster, SkipReason, find, voters_min};
 use crate::engine::nemesis::interpreter::waiting::Waiting;
 use crate::engine::nemesis::roles::Role;
 use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
@@ -105,7 +106,24 @@ impl Interpreter {
         if let Some(other) = self.live.iter().find(|it| it.excludes(planned, &resolved.acts)) {
             return Err(SkipReason::Overlap(other.planned.id));
         }
+        if self.takes_last_voter(&resolved, roster, backend) {
+            return Err(SkipReason::LastVoter);
+        }
         self.if_recoverable(resolved, backend)
+    }
+
+    /// Counts every request that may still take effect. A server need not protect its operator from removing all voters.
+    fn takes_last_voter(
+        &self,
+        resolved: &ResolvedFault,
+        roster: &Roster,
+        backend: &dyn FaultBackend,
+    ) -> bool {
+        let own = || resolved.acts.iter().filter_map(Act::member);
+        let leaving = Vec::from_iter(own().chain(self.live.iter().flat_map(ActiveFault::members)));
+        let staying = roster.nodes.iter().filter(|it| !leaving.contains(it));
+        own().next().is_some()
+            && staying.count() < voters_min(backend.rejoin(), backend.admin_features())
     }
 
     /// The nodes that a fault names, by number or by role. `None` if it selects them itself.
@@ -211,7 +229,8 @@ impl Interpreter {
             skip: Some(reason.cause()),
             // That is like a fault on a node that is already down: it counts as having had no effect.
             optional: waiting.planned.optional
-                || !waiting.planned.is_written() && matches!(reason, SkipReason::Overlap(_)),
+                || !waiting.planned.is_written()
+                    && matches!(reason, SkipReason::Overlap(_) | SkipReason::LastVoter),
             ..record.into()
         }));
     }

@@ -11,13 +11,14 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
 use whitewater_checker::internal::MILLISECOND;
-use whitewater_checker::internal::timeline::{ClusterFact, NodeSet};
+use whitewater_checker::internal::timeline::{ChangeRequest, ClusterFact, NodeSet};
 use whitewater_disk::LossKind;
 use whitewater_processes::monotonic_ns;
+use whitewater_target::internal::AdminFeatures;
 
 use super::act::{ActiveActs, DesiredState, DirectedLink};
 use super::active_fault::FaultUpdate;
-use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
+use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend, admin_request};
 use super::execution::Healer;
 use super::interpreter::Interpreter;
 use super::supervisor::Supervisor;
@@ -403,6 +404,28 @@ impl FaultBackend for &RealBackend {
             });
         });
         answer
+    }
+
+    fn send_change(&mut self, request: ChangeRequest, within_ns: u64) -> AdminResponse<()> {
+        let (waiting, answer) = oneshot::channel();
+        let Some(operator) = self.operator.clone() else { return answer };
+        let deadline = Duration::from_nanos(within_ns);
+        tokio::spawn(async move {
+            let response = match admin_request(request) {
+                Some(it) => operator.ask(request.to, it, deadline),
+                None => operator.demote(request.to, request.member, deadline),
+            };
+            waiting.send(response.await.map_err(AdminError::Failed))
+        });
+        answer
+    }
+
+    fn admin_features(&self) -> AdminFeatures {
+        self.operator.as_ref().map(|it| it.features()).unwrap_or_default()
+    }
+
+    fn record(&mut self, fact: &ClusterFact) {
+        self.cluster.recorder().event(fact.event());
     }
 
     fn request_members(&mut self, node: u32) -> AdminResponse<Members> {

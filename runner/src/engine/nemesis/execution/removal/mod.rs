@@ -2,7 +2,7 @@
 //!
 //! A commit on a majority is not enough. A voter that has missed the removal still counts the removed
 //! node's vote. After a wipe, that node votes for any log, so the voter can become leader without
-//! committed entries.
+//! committed entries. The same holds for a learner or a removed node that still takes itself for a voter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +11,7 @@ use whitewater_checker::internal::MILLISECOND;
 use whitewater_target::{Members, NodeStatus};
 
 use crate::engine::nemesis::backend::{AdminResponse, FaultBackend};
+use crate::engine::nemesis::membership::Membership;
 
 /// The pause between two requests for one voter's members.
 const REQUEST_EVERY_NS: u64 = 200 * MILLISECOND;
@@ -44,7 +45,11 @@ impl RemovalWatch {
     ///
     /// # Errors
     /// Returns the reason why the node must not be wiped yet.
-    pub(super) fn poll(&mut self, backend: &mut dyn FaultBackend) -> Result<(), Unconfirmed> {
+    pub(super) fn poll(
+        &mut self,
+        known: &Membership,
+        backend: &mut dyn FaultBackend,
+    ) -> Result<(), Unconfirmed> {
         let view = backend.view();
         let status = |node: u32| {
             view.answers.get(&node).filter(|(at_ns, _)| *at_ns > self.since_ns).map(|(_, it)| it)
@@ -53,15 +58,25 @@ impl RemovalWatch {
         let leader = leader.filter(|it| self.is_removed_in(&it.members));
         let leader =
             leader.filter(|it| it.members.is_settled(it.commit)).ok_or(Unconfirmed::Leader)?;
-        let voters: Vec<_> = leader.members.voters.iter().map(|it| (*it, status(*it))).collect();
+        let (listed, outsiders): (BTreeSet<u32>, BTreeSet<u32>) =
+            known.changed.iter().partition(|it| leader.members.contains(**it));
+        // A node that is rejoining is down, or has no data.
+        if let Some(other) = outsiders
+            .into_iter()
+            .find(|it| *it != self.removed && !known.rejoining.contains_key(it))
+        {
+            return Err(Unconfirmed::Outsider(other));
+        }
+        let needed = &leader.members.voters | &listed;
+        let voters: Vec<_> = needed.iter().map(|it| (*it, status(*it))).collect();
         let commit = *self.commit.get_or_insert(leader.commit);
         for (voter, status) in voters {
             if !self.informed.contains(&voter) && self.has_removal(voter, status, commit, backend) {
                 self.informed.insert(voter);
             }
         }
-        let missing = leader.members.voters.difference(&self.informed).next();
-        missing.map_or(Ok(()), |voter| Err(Unconfirmed::Voter(*voter)))
+        let missing = needed.difference(&self.informed).next();
+        missing.map_or(Ok(()), |voter| Err(Unconfirmed::Member(*voter)))
     }
 
     /// Uses the voter's commit index and members, as far as its status has them, and otherwise asks
@@ -106,7 +121,9 @@ pub(super) enum Unconfirmed {
         "not wiped, because n{0} may have missed its removal; every voter must report its commit \
          index or its members"
     )]
-    Voter(u32),
+    Member(u32),
+    #[error("not wiped, because the removed n{0} may still count on its vote")]
+    Outsider(u32),
 }
 
 #[cfg(test)]
