@@ -151,9 +151,17 @@ impl ClusterState {
     pub fn is_quorum(&self, nodes: NodeSet) -> bool {
         match &self.traced_voters[..] {
             // A node that may be a voter makes the majority larger, so it counts.
-            [] => nodes.is_majority_of(self.nodes - self.never_voters),
+            [] => {
+                nodes.is_majority_of(self.nodes - self.never_voters)
+                    || self.has_all_remaining_voters(nodes)
+            }
             traced => traced.iter().all(|voters| nodes.is_majority_of(*voters)),
         }
+    }
+
+    /// A majority of a cluster that has shrunk is not enough, because the others may be the only ones that know of the commit.
+    fn has_all_remaining_voters(&self, nodes: NodeSet) -> bool {
+        !nodes.is_empty() && nodes.includes(self.nodes - self.never_voters - self.removed())
     }
 
     /// Whether these nodes are a majority in any configuration that may be in force.
@@ -176,9 +184,12 @@ impl ClusterState {
         self.non_voters - self.never_voters
     }
 
-    /// The nodes whose removal is committed, and that the runner has not begun to add again.
+    /// The nodes whose removal or demotion is committed, and that the runner has not begun to add again.
     pub(crate) fn removed(&self) -> NodeSet {
-        self.non_voters & self.certain().map(|it| it.changing).collect()
+        let unsettled =
+            self.faults.iter().filter(|it| !it.is_certain).filter_map(|it| it.footprint.as_deref());
+        (self.non_voters & self.certain().map(|it| it.changing).collect())
+            - unsettled.map(|it| it.changing).collect()
     }
 
     /// The nodes that a fault may be pausing.

@@ -211,7 +211,7 @@ impl Situation<'_> {
         let active = |fault: &ActiveFault| timeline::ActiveFault {
             id: fault.planned.id,
             footprint: Some(fault.footprint.clone()),
-            is_certain: false,
+            is_certain: fault.has_lasted_since(u64::MAX),
         };
         ClusterState {
             faults: self.faults.iter().map(active).collect(),
