@@ -37,7 +37,7 @@ pub(crate) use catalogue::{
     AdminSupport, CUSTOM, DISK, FAMILIES, Family, Fault, KILL, LINK, MEMBERSHIP, PARTITION,
     POWER_STRICT, REPLACE, Requirement, SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument,
     default_families, effects, families_by_default, family, family_names, find,
-    replacement_omitted_reason, signal_only_argument, slugs, unsupported_reason,
+    replacement_omitted_reason, signal_only_argument, slugs, unsupported_reason, voters_min,
     without_replacements,
 };
 pub(crate) use execution::Healer;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::rng::SeededRng;
 
-/// A part of the cluster, as it was when a sequence began. Only the last two roles move.
+/// A part of the cluster, as it was when a sequence began. Only the last three roles move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Role {
@@ -25,10 +25,12 @@ pub(crate) enum Role {
     CurrentLeader,
     /// The first node that the previous fault hit, or the node of the event that the previous wait saw.
     Previous,
+    /// The learners and the removed nodes at the time of the fault.
+    NonVoters,
 }
 
 impl Role {
-    pub(crate) const ALL: [Role; 9] = [
+    pub(crate) const ALL: [Role; 10] = [
         Role::Leader,
         Role::Chosen,
         Role::Minority,
@@ -38,6 +40,7 @@ impl Role {
         Role::All,
         Role::CurrentLeader,
         Role::Previous,
+        Role::NonVoters,
     ];
 
     /// The most nodes that have any of these roles in a cluster of this size.
@@ -48,6 +51,7 @@ impl Role {
             previous: Some(nodes + 1),
         };
         unrelated.nodes(roles).len()
+            + usize::from(roles.contains(&Role::NonVoters)) * nodes.saturating_sub(1) as usize
     }
 
     /// Describes the nodes with any of these roles.
@@ -64,6 +68,8 @@ impl Role {
             [Role::Leader, Role::Followers] | [Role::All] => "every node",
             [Role::CurrentLeader] => "the latest leader",
             [Role::Previous] => "the same node",
+            [Role::NonVoters] => "the non-voters",
+            [Role::Leader, Role::NonVoters] => "the leader and the non-voters",
             _ => "several nodes",
         }
     }
@@ -106,6 +112,8 @@ impl Roles {
             Role::All => voters.get(..),
             Role::CurrentLeader => Some(self.current_leader.as_slice()),
             Role::Previous => Some(self.previous.as_slice()),
+            // These are the same for all sequences, so the interpreter adds them.
+            Role::NonVoters => None,
         };
         let mut nodes: Vec<u32> = roles.iter().filter_map(with_role).flatten().copied().collect();
         nodes.sort_unstable();

@@ -31,6 +31,9 @@ impl Interpreter {
         }
         let mut roster = self.roster(trigger_event, backend);
         self.scopes.note_leader(roster.leader.map(|it| it.0));
+        if roster.leader.is_some() {
+            self.non_voters = (1..=roster.size).filter(|it| !roster.nodes.contains(it)).collect();
+        }
         if planned.hits_same_node {
             roster.subject = self.last_hit.or(roster.subject);
         }
@@ -130,6 +133,9 @@ impl Interpreter {
     pub(super) fn named_nodes(&self, waiting: &Waiting) -> Option<Vec<u32>> {
         let Statement { nodes, roles, .. } = &waiting.planned;
         let by_role = self.scopes.roles(waiting.scope).into_iter().flat_map(|it| it.nodes(roles));
+        let non_voters =
+            self.non_voters.iter().copied().filter(|_| roles.contains(&Role::NonVoters));
+        let by_role = std::collections::BTreeSet::from_iter(by_role.chain(non_voters)).into_iter();
         let all = nodes.iter().copied().chain(by_role.filter(|it| !nodes.contains(it)));
         (!nodes.is_empty() || !roles.is_empty()).then(|| all.collect())
     }

@@ -78,6 +78,8 @@ pub(crate) struct Interpreter {
     injected: u32,
     /// The first node that the most recent fault hit.
     last_hit: Option<u32>,
+    /// The nodes without a vote, as of the latest statement that met a leader.
+    non_voters: Vec<u32>,
     /// The latest election that a written statement has waited for, and when it was seen.
     awaited_election: Option<(u64, TriggerEvent)>,
     /// Nodes that did not recover from a fault, each with the time when the wait ended.

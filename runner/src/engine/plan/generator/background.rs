@@ -63,10 +63,15 @@ impl Generator<'_> {
             && cluster.admin.rejoin == Rejoin::WithData
             && self.available.has(slugs::REMOVE);
         let duration_ms = span_ms.end.checked_sub(span_ms.start).filter(|_| is_possible)?;
+        let demotes = self.available.has(slugs::DEMOTE) && self.rng.one_in(2);
         Some(Statement {
             at_ms: span_ms.start,
             duration_ms,
-            ..Statement::new(slugs::REMOVE, &[], &mut self.rng)
+            ..Statement::new(
+                if demotes { slugs::DEMOTE } else { slugs::REMOVE },
+                &[],
+                &mut self.rng,
+            )
         })
     }
 

@@ -69,11 +69,14 @@ const APPROACHES: [Approach; 8] = [
     SNAPSHOT,
     Approach { recovery: Recovery::Transfer, release: "transfer-to chosen", ..REQUEST },
     Approach {
-        release: "start remove chosen",
+        release: "start remove|demote or remove chosen",
         roles: ["chosen", "leader", "minority", "leader|followers"],
         ..REQUEST
     },
-    Approach { cause: "load heavy|usual\nstart cause: remove chosen for reads|absence", ..REQUEST },
+    Approach {
+        cause: "load heavy|usual\nstart cause: remove|demote or remove chosen for reads|absence",
+        ..REQUEST
+    },
 ];
 
 /// Crashes and partitions expose most bugs, and the family of partitions has many effects.
@@ -162,13 +165,7 @@ impl Generator<'_> {
         let text = format!(
             "sequence {name} {{\n{cause}\nload usual\n{opening}\nparallel {{\n{release}\nrepeat 1 {{\n{inside}}}\n}}\n{ending}\n}}"
         );
-        let mut draw =
-            |word: &str| self.rng.choose(&Vec::from_iter(word.split('|'))).to_owned() + " ";
-        Some(
-            text.lines()
-                .map(|line| String::from_iter(line.split(' ').map(&mut draw)) + "\n")
-                .collect(),
-        )
+        Some(self.choose_words(&text))
     }
 
     /// The clause that waits for an event of the recovery.

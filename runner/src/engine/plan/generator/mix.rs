@@ -14,6 +14,8 @@ pub(in crate::engine::plan) enum Source {
     Crashes,
     Mutated,
     Grid,
+    /// A random walk through memberships.
+    Walk,
     /// One fault of the catalogue.
     Single,
 }
@@ -24,8 +26,8 @@ pub(in crate::engine::plan) enum Source {
 /// and hardly any run would have time for the core of the library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Style {
-    /// The percentages of the time for the library, crashes, mutations and the grid.
-    shares: [u64; 4],
+    /// The shares of the time for the library, crashes, mutations, the grid and walks.
+    shares: [u64; 5],
     /// How many times as likely a core sequence is as another one.
     pub(super) core_weight: u64,
     /// The choices for the number of crashes that stay armed beside the sequences.
@@ -35,15 +37,19 @@ pub(super) struct Style {
 }
 
 const BROAD: Style =
-    Style { shares: [62, 10, 4, 22], core_weight: 64, armed_crashes: [0, 4], has_noise: false };
+    Style { shares: [62, 10, 4, 22, 12], core_weight: 64, armed_crashes: [0, 4], has_noise: false };
 const NEIGHBOURS: Style =
-    Style { shares: [35, 5, 28, 30], core_weight: 1, armed_crashes: [0, 6], has_noise: true };
+    Style { shares: [35, 5, 28, 30, 100], core_weight: 1, armed_crashes: [0, 6], has_noise: true };
 const RECOVERIES: Style =
-    Style { shares: [10, 5, 8, 75], core_weight: 1, armed_crashes: [6, 16], has_noise: true };
-const CRASHING: Style =
-    Style { shares: [40, 33, 10, 15], core_weight: 8, armed_crashes: [16, 40], has_noise: true };
+    Style { shares: [10, 5, 8, 75, 50], core_weight: 1, armed_crashes: [6, 16], has_noise: true };
+const CRASHING: Style = Style {
+    shares: [40, 33, 10, 15, 30],
+    core_weight: 8,
+    armed_crashes: [16, 40],
+    has_noise: true,
+};
 const LEAN: Style =
-    Style { shares: [38, 6, 4, 50], core_weight: 8, armed_crashes: [0, 4], has_noise: false };
+    Style { shares: [38, 6, 4, 50, 60], core_weight: 8, armed_crashes: [0, 4], has_noise: false };
 const STYLES: [Style; 8] = [BROAD, BROAD, BROAD, BROAD, BROAD, NEIGHBOURS, RECOVERIES, CRASHING];
 
 #[derive(Clone, Debug)]
@@ -61,7 +67,8 @@ impl Mix {
     pub(super) fn from_seed(seed: u64, is_lean: bool) -> Self {
         let rng = &mut Stream::Mix.of(seed);
         let style = if is_lean { LEAN } else { stratified(seed, "style", &STYLES) };
-        let sources = [Source::Library, Source::Crashes, Source::Mutated, Source::Grid];
+        let sources =
+            [Source::Library, Source::Crashes, Source::Mutated, Source::Grid, Source::Walk];
         Self {
             shares: sources.into_iter().zip(style.shares).chain([(Source::Single, 2)]).collect(),
             families: FAMILIES.iter().map(|it| (it.name, rng.choose(&[1, 2, 4]))).collect(),

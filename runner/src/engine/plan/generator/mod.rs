@@ -1,11 +1,12 @@
 //! Generates the sequences of a schedule, as the seed's [`Mix`] weights them.
 //!
-//! A sequence comes from the library, is a [mutation](mutate) of one, or aims at one of the grid's [cells].
+//! A sequence comes from the library, is a [mutation](mutate) of one, is a [walk] through memberships, or aims at one of the grid's [cells].
 
 mod background;
 mod cells;
 mod mix;
 mod mutate;
+mod walk;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,9 +51,13 @@ impl Available<'_> {
         self.unusable_reason(&Statement { fault: slug.into(), ..Statement::default() }).is_none()
     }
 
+    fn has_all(self, sequence: &Block) -> bool {
+        sequence.faults.iter().all(|it| self.unusable_reason(it).is_none())
+    }
+
     fn allows(self, sequence: &Block) -> bool {
         self.cluster.nodes >= NODES_MIN
-            && sequence.faults.iter().all(|it| self.unusable_reason(it).is_none())
+            && self.has_all(sequence)
             && (self.cluster.nodes % 2 == 1 || !needs_odd_size(sequence))
             && (self.cluster.admin.rejoin == Rejoin::WithData || !endangers_rejoin(sequence))
     }
@@ -97,7 +102,7 @@ impl<'a> Generator<'a> {
             )
         };
         let cells = Cell::all(|family| pools.iter().any(|pool| pool[0].0.name == family.name));
-        Self {
+        let mut generator = Self {
             cells: cells.into_iter().map(count).collect(),
             mix,
             available: Available { cluster, pools },
@@ -105,7 +110,11 @@ impl<'a> Generator<'a> {
             rng,
             unused: BTreeMap::new(),
             barren: BTreeSet::new(),
+        };
+        if !generator.can_walk() {
+            generator.mix.shares.remove(&Source::Walk);
         }
+        generator
     }
 
     /// The names of all sequences that the run could have.
@@ -128,9 +137,20 @@ impl<'a> Generator<'a> {
         self.available.cluster.clients > 0
     }
 
+    fn parse(&mut self, text: &str) -> Vec<Block> {
+        self.available.read(|it| library::read(text, it, &mut self.rng))
+    }
+
+    /// Replaces each group of words that `|` separates with one of them.
+    fn choose_words(&mut self, text: &str) -> String {
+        let mut draw =
+            |word: &str| self.rng.choose(&Vec::from_iter(word.split('|'))).to_owned() + " ";
+        text.lines().map(|line| String::from_iter(line.split(' ').map(&mut draw)) + "\n").collect()
+    }
+
     /// The chains of a text, as far as the run can have them.
     pub(super) fn read(&mut self, text: &str) -> Vec<Chain> {
-        let all = self.available.read(|it| library::read(text, it, &mut self.rng));
+        let all = self.parse(text);
         let usable = |chain: &[Block]| {
             chain.iter().take_while(|it| self.available.allows(it)).cloned().collect()
         };
@@ -163,6 +183,7 @@ impl<'a> Generator<'a> {
                     .unwrap_or(chain)
             }),
             Source::Grid => self.cell(has_family, false),
+            Source::Walk => (0..TRIES).find_map(|_| self.walk().filter(|it| is_wanted(&it[0]))),
             Source::Single => None,
         };
         if chain.is_none() {

@@ -1,0 +1,173 @@
+//! Writes a random walk through the memberships that the target supports, with other faults between and inside its steps.
+//!
+//! The model only counts voters. Each statement selects its node when it runs, so a refusal or an election does not derail the walk.
+
+use whitewater_checker::recording::fault::Scope;
+use whitewater_target::Rejoin;
+
+use super::{Chain, Generator};
+use crate::engine::nemesis::effects::Impact;
+use crate::engine::nemesis::{AdminSupport, slugs, voters_min};
+
+/// Roles are assigned from the leader's list, so every step begins with a leader that serves.
+const SERVED: &str = "wait until write\n";
+
+struct Walk<'a, 'b> {
+    generator: &'a mut Generator<'b>,
+    admin: AdminSupport,
+    /// The label of each node without a vote, and whether it is a learner.
+    away: Vec<(usize, bool)>,
+    labels: usize,
+    text: String,
+}
+
+impl Generator<'_> {
+    pub(super) fn can_walk(&self) -> bool {
+        self.available.has(slugs::REMOVE)
+    }
+
+    pub(super) fn walk(&mut self) -> Option<Chain> {
+        let admin = self.available.cluster.admin;
+        let mut walk =
+            Walk { generator: self, admin, away: Vec::new(), labels: 0, text: String::new() };
+        for _ in 0..walk.generator.rng.between(1, 4) {
+            walk.step();
+        }
+        let text = format!("sequence {{\n{}}}", walk.text);
+        let text = self.choose_words(&text);
+        let chain = self.parse(&text);
+        chain.iter().all(|it| self.available.has_all(it)).then_some(chain)
+    }
+}
+
+impl Walk<'_, '_> {
+    fn voters(&self) -> usize {
+        self.generator.available.cluster.nodes as usize - self.away.len()
+    }
+
+    /// Otherwise a node that has been asked to leave cannot be restarted, and one that joins may give up if a peer is away.
+    fn keeps_data(&self) -> bool {
+        self.admin.rejoin == Rejoin::WithData
+    }
+
+    /// Some servers have room for only one learner, so no other node could join beside it.
+    fn is_full(&self) -> bool {
+        !self.admin.features.demotes && !self.keeps_data() && self.away.iter().any(|it| it.1)
+    }
+
+    fn can_shrink(&self) -> bool {
+        self.voters() > voters_min(self.admin.rejoin, self.admin.features) && !self.is_full()
+    }
+
+    fn step(&mut self) {
+        match self.generator.rng.below(10) {
+            0..2 if self.can_shrink() => self.ask_impatiently(),
+            2..4 if self.can_shrink() => {
+                while self.can_shrink() {
+                    self.leave(false);
+                }
+            }
+            draw if self.can_shrink() && (draw < 8 || self.away.is_empty()) => self.leave(true),
+            _ => self.rejoin(),
+        }
+        for _ in 0..self.generator.rng.choose(&[0, 1, 1, 2]) {
+            let faults = self.disturbance();
+            self.with_roles(&faults);
+        }
+    }
+
+    fn with_roles(&mut self, lines: &str) {
+        self.text += &format!("{SERVED}sequence (new-roles) {{\n{lines}\n}}\n");
+    }
+
+    /// Takes one node's vote. Unless the change `may_be_hard`, nothing else happens meanwhile.
+    fn leave(&mut self, may_be_hard: bool) {
+        let features = self.admin.features;
+        let demotes = features.has_learners && self.generator.rng.one_in(2);
+        let verb = if demotes { "demote" } else { "remove" };
+        self.labels += 1;
+        let start = format!("start away{}: {verb}", self.labels);
+        let is_leader = features.removes_leader && self.generator.rng.one_in(4);
+        let plain = format!("{start} {}", if is_leader { "current-leader" } else { "" });
+        let must_join = demotes && !features.demotes && !self.keeps_data();
+        let lines = match self.generator.rng.below(3) {
+            // The node does not hear of its change, and has time to campaign before it returns.
+            0 if may_be_hard && self.voters() >= 3 && !must_join => format!(
+                "start cut: partition-isolate-follower or pause-follower or wait\n\
+                 {start} previous for 0.2..4 elections\nstop cut"
+            ),
+            1 if may_be_hard && self.keeps_data() => self.interrupted(&plain),
+            _ => plain,
+        };
+        self.text += &format!("{SERVED}{lines}\n");
+        self.away.push((self.labels, demotes));
+    }
+
+    fn rejoin(&mut self) {
+        let last = self.away.len() - 1;
+        let at = if self.is_full() { last } else { self.generator.rng.index(last + 1) };
+        // The removal of a node that is still joining needs a majority without it.
+        let may_cancel = self.keeps_data() || self.voters() >= 2 && last == 0;
+        let stop = format!("stop away{}", self.away.remove(at).0);
+        let lines = match self.generator.rng.below(3) {
+            0 if self.keeps_data() => self.interrupted(&stop),
+            1 if may_cancel => {
+                format!("parallel {{\n{stop}\nrequest-remove non-voters after 20..400ms\n}}")
+            }
+            _ => stop,
+        };
+        self.text += &format!("{SERVED}{lines}\n");
+    }
+
+    /// Runs a line with a fault just after its start.
+    fn interrupted(&mut self, line: &str) -> String {
+        let (effect, after_ms) = (self.absence(), 1 + self.generator.short_delay_ms());
+        format!(
+            "parallel {{\n{line}\n{effect} current-leader|previous after {after_ms}ms for moment|failover\n}}"
+        )
+    }
+
+    /// Several changes at once, often at a leader that cannot commit them.
+    fn ask_impatiently(&mut self) {
+        let verb = if self.admin.features.demotes { "remove|request-demote" } else { "remove" };
+        let others = if self.admin.features.removes_leader { "|leader" } else { "" };
+        let request = format!("start request-{verb} followers|followers|chosen+non-voters{others}");
+        let lines = match self.generator.rng.below(3) {
+            0 => format!("{request} for reads"),
+            1 => format!("start delay|slow-disk or wait followers\n{request} for reads"),
+            _ => format!(
+                "start isolate|hold|isolate-with-clients or wait leader\n{request} for 2..3 elections"
+            ),
+        };
+        self.with_roles(&lines);
+    }
+
+    /// Faults that end by themselves, because so few voters may be unable to serve during them.
+    fn disturbance(&mut self) -> String {
+        let has_others = !self.away.is_empty();
+        let nodes =
+            if has_others { "leader|leader+non-voters|non-voters" } else { "leader|chosen" };
+        match self.generator.rng.below(8) {
+            0 if self.voters() > 1 => {
+                "request-transfer or wait leader|leader|chosen then reads".into()
+            }
+            // The second start is from a snapshot that was written after a start from a snapshot.
+            1 | 2 => format!(
+                "load heavy|usual|read-only\nrepeat 1|2 {{\ncrash|kill or wait all+non-voters|all+non-voters|{nodes} \
+                 after moment|absence for moment then failover\n}}"
+            ),
+            // No leader can tell the restarted nodes what is committed.
+            3 => format!(
+                "start isolate or wait {nodes}\ncrash or wait previous for moment then 2..4 elections"
+            ),
+            _ => format!("{} {nodes} for 1.5..4 elections", self.absence()),
+        }
+    }
+
+    fn absence(&mut self) -> &'static str {
+        let effect = self.generator.effect(|it| {
+            matches!(it.impact, Impact::Crash | Impact::Absence) && it.family().scope != Scope::Disk
+        });
+        effect.map_or("wait", |it| it.word)
+    }
+}
