@@ -46,6 +46,7 @@ pub mod timeline {
     pub use crate::recording::cluster_fact::{ClusterFact, Cut, Footprint};
     pub use crate::recording::member_change::{ChangeOutcome, ChangeRequest, MemberChange};
     pub use crate::recording::node_set::NodeSet;
+    pub use crate::recording::promise::Promise;
     pub use crate::recording::starvation::BUSY_SLOWDOWN;
     pub use crate::timeline::Exemption;
     pub use crate::timeline::member::{Goal, Lag, Reported, Standing, reached_by_majority};

@@ -7,6 +7,7 @@ use whitewater_history::event::{Event, EventType, Process};
 
 use super::member_change::{ChangeOutcome, ChangeRequest};
 use super::node_set::NodeSet;
+use super::promise::Promise;
 
 /// One fact. The variant is the event's `f`, and its fields are the event's `value`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +45,18 @@ pub enum ClusterFact {
         request: ChangeRequest,
         /// How it ended.
         outcome: ChangeOutcome,
+    },
+    /// A node's own list of members, committed or not, has given it a vote or taken it.
+    OwnVote {
+        /// The node's number.
+        node: u32,
+        /// Whether it now lists itself as a voter.
+        is_voter: bool,
+    },
+    /// The target claims this with the choices of the run.
+    Promised {
+        /// The claim.
+        promise: Promise,
     },
     /// The runner deleted the data of nodes that were down.
     Wiped {
@@ -102,6 +115,8 @@ fn is_empty(nodes: &NodeSet) -> bool {
 
 impl ClusterFact {
     const NAMES: &[&str] = &[
+        "own-vote",
+        "promised",
         "change-requested",
         "change-answered",
         "footprint",

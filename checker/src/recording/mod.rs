@@ -15,6 +15,7 @@ pub(crate) mod legacy;
 pub(crate) mod member_change;
 pub(crate) mod node_set;
 pub mod observation;
+pub(crate) mod promise;
 pub mod raft_event;
 #[doc(hidden)]
 pub mod response;

@@ -11,6 +11,7 @@ use super::{Period, Sources, Timeline};
 use crate::recording::cluster_fact::ClusterFact;
 use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{ProcessChange, StatusPoll};
+use crate::recording::promise::Promise;
 use crate::recording::spans::Span;
 use crate::recording::starvation::Starvation;
 
@@ -48,6 +49,9 @@ impl Timeline {
                 Some(ClusterFact::Voters { nodes }) => changes.push((at_ns, Change::Voters(nodes))),
                 Some(ClusterFact::Wiped { nodes }) => timeline.wipes.push((nodes, (at_ns, at_ns))),
                 Some(ClusterFact::PartitionsLeak {}) => state.do_partitions_leak = true,
+                Some(ClusterFact::Promised { promise: Promise::ToleratesOneWayFaults }) => {
+                    state.tolerates_one_way_faults = true
+                }
                 Some(ClusterFact::SharedService {}) => timeline.has_shared_service = true,
                 _ => {}
             }

@@ -37,6 +37,8 @@ pub struct ClusterState {
     pub traced_voters: Vec<NodeSet>,
     /// Whether some traffic between nodes bypasses the partitions.
     pub do_partitions_leak: bool,
+    /// Whether the target claims that a node which receives nothing does not stop the others.
+    pub tolerates_one_way_faults: bool,
 }
 
 /// A fault that may be in effect.
@@ -255,7 +257,11 @@ impl ClusterState {
         let disturbs = |node: &NodeId| {
             let is_heard =
                 self.do_partitions_leak || group.iter().any(|to| !self.is_cut(*node, to));
-            is_heard && (impaired.contains(*node) || self.peers(*node, group) != group)
+            let is_tolerated = self.tolerates_one_way_faults
+                && !self.do_partitions_leak
+                && group.iter().all(|from| self.is_cut(from, *node));
+            is_heard
+                && (impaired.contains(*node) || !is_tolerated && self.peers(*node, group) != group)
         };
         (self.nodes - group - self.inactive()).iter().filter(disturbs).collect()
     }

@@ -51,6 +51,9 @@ pub struct Capabilities {
     /// The characters that such a value can have.
     #[doc(hidden)]
     pub text_values: TextValues,
+    /// What it claims beyond Raft, with the current choices.
+    #[doc(hidden)]
+    pub promises: Vec<whitewater_checker::internal::timeline::Promise>,
     /// Its client can delete a key.
     #[doc(hidden)]
     pub deletes: bool,

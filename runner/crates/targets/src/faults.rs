@@ -3,10 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use whitewater_checker::internal::timeline::Promise;
+
+use crate::choices::Chosen;
+
 /// A target's claims and opt-outs, by fault family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FaultPolicy {
     pub(crate) claimed: BTreeSet<String>,
+    /// Each promise, with the choices under which it holds.
+    pub(crate) promises: Vec<(Promise, Chosen)>,
     /// The reason for each skipped family.
     pub(crate) skipped: BTreeMap<String, String>,
 }
@@ -21,7 +27,7 @@ impl FaultPolicy {
     /// A policy that claims to survive these families and skips none.
     pub fn claiming(families: &[&str]) -> Self {
         let claimed = families.iter().map(|family| (*family).to_owned()).collect();
-        Self { claimed, skipped: BTreeMap::new() }
+        Self { claimed, ..Self::default() }
     }
 
     /// Whether the target claims to survive a family that is not injected by default.

@@ -35,6 +35,7 @@ pub(crate) struct LivenessDemand {
     pub(crate) fails_over: bool,
     /// Whether some traffic between nodes bypasses the partitions.
     pub(crate) do_partitions_leak: bool,
+    pub(crate) tolerates_one_way_faults: bool,
     /// Whether the run has no clients, so that a leader is all that it can expect.
     pub(crate) is_for_leader: bool,
     /// Whether the clients stop while a member lags between two sequences.
@@ -216,6 +217,7 @@ impl Situation<'_> {
         ClusterState {
             faults: self.faults.iter().map(active).collect(),
             do_partitions_leak: demand.do_partitions_leak,
+            tolerates_one_way_faults: demand.tolerates_one_way_faults,
             ..members.clone()
         }
     }
@@ -236,6 +238,7 @@ mod tests {
     use super::*;
 
     const DEMAND: LivenessDemand = LivenessDemand {
+        tolerates_one_way_faults: false,
         bound_ms: Some(10_000),
         fails_over: true,
         do_partitions_leak: false,

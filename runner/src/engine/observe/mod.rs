@@ -261,7 +261,11 @@ async fn watch_node(shared: Arc<Shared>, node: u32) {
             shared.record_event((node, boot), sent_ns, &status);
             shared.note_leader(node, &status);
             shared.view.send_modify(|view| {
-                if let Some(fact) = view.note_status(node, &status) {
+                for fact in view
+                    .note_status(node, &status)
+                    .into_iter()
+                    .chain(view.note_own_vote(node, &status))
+                {
                     shared.recorder.event(fact.event());
                 }
                 view.answers.insert(node, (monotonic_ns(), status));

@@ -47,6 +47,8 @@ pub(crate) struct ClusterView {
     pub(crate) reported: BTreeMap<u32, Reported>,
     /// The latest voters that a leader has reported as committed, and that leader's term.
     pub(crate) voters: (u64, NodeSet),
+    /// The nodes whose own list of members does not have them as voters.
+    pub(crate) without_own_vote: NodeSet,
     /// The nodes that were among those voters earlier, but are not now.
     pub(crate) demoted: NodeSet,
 }
@@ -65,6 +67,15 @@ impl ClusterView {
         let (_, before) = std::mem::replace(&mut self.voters, (status.term, nodes));
         self.demoted = (self.demoted | before) - nodes;
         (before != nodes).then_some(ClusterFact::Voters { nodes })
+    }
+
+    /// Returns the fact to record if a node has gained or lost the vote in its own list.
+    pub(crate) fn note_own_vote(&mut self, node: u32, status: &NodeStatus) -> Option<ClusterFact> {
+        let members = Some(&status.members).filter(|it| !it.voters.is_empty())?;
+        let is_voter = members.voters.contains(&node) || members.outgoing.contains(&node);
+        let (before, own) = (self.without_own_vote, NodeSet::of(node));
+        self.without_own_vote = if is_voter { before - own } else { before | own };
+        (self.without_own_vote != before).then_some(ClusterFact::OwnVote { node, is_voter })
     }
 
     /// These nodes without any fault. All are voters, unless a leader has listed fewer.

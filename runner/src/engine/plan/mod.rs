@@ -230,6 +230,7 @@ impl Plan {
             bound_ms,
             fails_over: self.reports_leader(),
             do_partitions_leak: false,
+            tolerates_one_way_faults: false,
             is_for_leader: !self.workload.has_clients(),
             idles_for_laggards: self.idles_for_laggards,
         }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc;
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::timeline::Promise;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::store::run_folder::{PLAN, TRACES, write_json};
 use whitewater_processes::monotonic_ns;
@@ -114,6 +115,8 @@ impl FaultPhase {
     fn demand(&self) -> LivenessDemand {
         let mut demand = self.plan.liveness_demand();
         demand.fails_over |= self.target.liveness_limit().is_some();
+        demand.tolerates_one_way_faults =
+            self.target.capabilities().promises.contains(&Promise::ToleratesOneWayFaults);
         demand.do_partitions_leak = self
             .dial_stats
             .as_ref()

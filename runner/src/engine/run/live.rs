@@ -9,6 +9,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_processes::monotonic_ns;
 use whitewater_target::choices::{COLD_KEYS, VALUE_BYTES, number};
 
@@ -420,6 +421,9 @@ impl Run<'_> {
         });
         log.notes.extend(slow.inspect(|note| self.progress.info(note)));
         context.target.faults_begin();
+        for promise in context.target.capabilities().promises {
+            context.recorder.event(ClusterFact::Promised { promise }.event());
+        }
         if context.target.syncs_first_boot() {
             context.cluster.sync_disks();
         }

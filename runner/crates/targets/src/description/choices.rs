@@ -40,7 +40,7 @@ impl Reader<'_> {
         Ok(choices)
     }
 
-    fn choice_value(&self, name: &str, value: &Value<'_>) -> Result<String, FileError> {
+    pub(super) fn choice_value(&self, name: &str, value: &Value<'_>) -> Result<String, FileError> {
         let text = match value.get_ref() {
             DeValue::Boolean(flag) => flag.to_string(),
             DeValue::Integer(number) => number.to_string(),

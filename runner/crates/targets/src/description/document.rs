@@ -509,7 +509,11 @@ impl Reader<'_> {
     ) -> Result<Profile, FileError> {
         let part = |key, keys| optional(table, key, |part| self.table(part, keys));
         let (promises, times) = (
-            part("promises", "reads persistent survives consistency")?,
+            part(
+                "promises",
+                "reads persistent survives consistency only_voters_campaign ignores_removed_nodes \
+                 tolerates_one_way_faults durable_changes",
+            )?,
             part("times", "election restart liveness")?,
         );
         let duration = |table: Option<&DeTable<'_>>, key: &str, usual: Duration| {

@@ -42,6 +42,11 @@ impl Variables {
         self.0.get(name).cloned()
     }
 
+    /// Whether a choice has this value.
+    pub(crate) fn is_chosen(&self, name: &str, value: &str) -> bool {
+        self.find(&format!("{CHOICE}.{name}")).is_some_and(|it| it.get().as_deref() == Some(value))
+    }
+
     /// Does nothing if the name was not declared.
     pub(crate) fn set(&self, name: &str, value: String) {
         if let Some(variable) = self.0.get(name) {
