@@ -194,6 +194,13 @@ impl ClusterState {
             - unsettled.map(|it| it.changing).collect()
     }
 
+    /// Whether no fault does anything but change the members.
+    pub(crate) fn has_only_membership_faults(&self) -> bool {
+        let is_it =
+            |it: &Footprint| *it == Footprint { changing: it.changing, ..Footprint::default() };
+        self.faults.iter().all(|it| it.footprint.as_deref().is_some_and(is_it))
+    }
+
     /// The nodes that a fault may be pausing.
     pub(crate) fn paused(&self) -> NodeSet {
         self.union(|it| it.paused)

@@ -13,6 +13,7 @@ mod final_state;
 mod interception;
 mod leader_changes;
 mod liveness;
+mod membership;
 mod minority;
 mod outside;
 mod poll_details;
@@ -192,6 +193,7 @@ impl Observed {
             strength::failover(self),
             conformance(&self.journals),
         ];
+        checks.extend(membership::membership(self));
         checks.extend(scenario::scenario(history));
         checks
     }

@@ -1,0 +1,217 @@
+//! The rules for learners and removed nodes.
+//!
+//! Few servers report that they are candidates, so a campaign is proven from terms. Only a candidate creates a term. If a node is in
+//! one, and every other node is seen in a lower one afterwards, that node has created it.
+
+use whitewater_history::analysis::Finding;
+use whitewater_history::internal::MILLISECOND;
+use whitewater_raft::NodeId;
+
+use super::{Poll, Records, quote, total_time};
+use crate::recording::member_change::MemberChange;
+use crate::recording::node_set::{NodeSet, name};
+use crate::recording::spans::{Span, length_ns};
+use crate::timeline::state::ClusterState;
+
+/// The members cannot hold this many elections of their own in [`UNSEEN_NS`].
+const JUMP_TERMS: u64 = 3;
+/// The longest time for which a member may have run without being polled.
+const UNSEEN_NS: u64 = 200 * MILLISECOND;
+
+/// A period in which a node's removal or demotion was committed.
+#[derive(Clone, Copy)]
+struct Absence {
+    node: NodeId,
+    span: Span,
+    /// When the fault that took its vote began.
+    asked_ns: u64,
+}
+
+pub(super) fn campaigns(records: &Records<'_>) -> (String, Vec<Finding>) {
+    let informed =
+        Vec::from_iter(records.absences().into_iter().filter_map(|it| records.informed(it)));
+    let found = informed.iter().filter_map(|it| records.campaign(*it)).collect();
+    (
+        format!(
+            "nodes knew that they had no vote for {}",
+            total_time(informed.iter().map(|it| it.span))
+        ),
+        found,
+    )
+}
+
+pub(super) fn adopted_terms(records: &Records<'_>) -> (String, Vec<Finding>) {
+    if !records.has_polled_terms() {
+        return (
+            "`ignores_removed_nodes` was not checked, because it needs a polled term".into(),
+            Vec::new(),
+        );
+    }
+    let removed = Vec::from_iter(
+        records.absences().into_iter().filter(|it| records.is_removed(it.node, it.span.0)),
+    );
+    let found = removed.iter().filter_map(|it| records.adoption(*it)).collect();
+    (format!("nodes were removed for {}", total_time(removed.iter().map(|it| it.span))), found)
+}
+
+impl Records<'_> {
+    fn has_polled_terms(&self) -> bool {
+        self.observed.target.as_ref().is_none_or(|it| it.tells_term && !it.logs_term)
+    }
+
+    fn absences(&self) -> Vec<Absence> {
+        let (timeline, mut all) = (self.observed.timeline(), Vec::new());
+        for node in self.polls.keys().copied() {
+            for fault in timeline.when((0, u64::MAX), |it| it.changing().contains(node)) {
+                let spans = timeline.when(fault, |it| it.removed().contains(node));
+                all.extend(spans.into_iter().map(|span| Absence { node, span, asked_ns: fault.0 }));
+            }
+        }
+        all
+    }
+
+    /// Whether the latest request about a node was to remove it.
+    fn is_removed(&self, node: NodeId, at_ns: u64) -> bool {
+        let latest =
+            self.requests.iter().rfind(|it| NodeId::from(it.member) == node && it.sent_ns <= at_ns);
+        latest.is_some_and(|it| it.change == MemberChange::Remove)
+    }
+
+    /// The first poll of a node in `span` that shows all entries that were committed at `at_ns`.
+    fn caught_up(&self, node: NodeId, at_ns: u64, span: Span) -> Option<u64> {
+        // A poll may read its index before its members, so this takes the polls that follow.
+        let next = self.polls.keys().filter_map(|it| self.polls(*it, (at_ns, span.1)).first());
+        let commit = next
+            .filter(|it| it.1.role == "leader")
+            .map(|it| it.1.commit)
+            .max()
+            .filter(|it| *it > 0)?;
+        let index = |it: &Poll| if it.1.applied > 0 { it.1.applied } else { it.1.commit };
+        self.polls(node, span).iter().find(|it| index(it) >= commit).map(|it| it.1.time_ns)
+    }
+
+    /// The part of an absence in which the node knew of it. One that has not heard of its change must campaign.
+    fn informed(&self, absence: Absence) -> Option<Absence> {
+        let Absence { node, span, asked_ns } = absence;
+        let own = || self.own_votes.iter().filter(|it| it.1 == node);
+        // A node that lags may be replaying an earlier change.
+        let is_current = |at_ns: &u64| {
+            let earlier = self
+                .requests
+                .iter()
+                .rfind(|it| NodeId::from(it.member) == node && it.sent_ns < asked_ns);
+            earlier.is_none() || self.caught_up(node, asked_ns, (asked_ns, *at_ns)).is_some()
+        };
+        let listed_ns =
+            own().find(|it| it.0 >= asked_ns && !it.2).map(|it| it.0).filter(is_current);
+        let from_ns = listed_ns.into_iter().chain(self.caught_up(node, span.0, span)).min()?;
+        // A server that applies changes late can forget one in a restart.
+        let to_ns = own().find(|it| it.0 > from_ns && it.2).map_or(span.1, |it| it.0.min(span.1));
+        Some(Absence { span: (from_ns.max(span.0), to_ns), ..absence })
+            .filter(|it| it.span.0 < it.span.1)
+    }
+
+    fn campaign(&self, Absence { node, span, .. }: Absence) -> Option<Finding> {
+        let (before, later) = self.polls(node, span).split_first()?;
+        let known_term =
+            self.polls(node, (0, before.1.time_ns + 1)).iter().map(|it| it.1.term).max()?;
+        // As everywhere, a role and a term count once two polls agree.
+        let pair = later.windows(2).find(|pair| {
+            let (poll, stands) =
+                (&pair[0].1, |it: &&Poll| ["leader", "candidate"].contains(&&*it.1.role));
+            poll.term > known_term
+                && poll.term == pair[1].1.term
+                && (pair.iter().all(stands) || self.has_created_term(node, pair[0]))
+        })?;
+        let proof = match &*pair[0].1.role {
+            "leader" => "and became the leader",
+            "candidate" => "as a candidate",
+            _ => "before any other node",
+        };
+        let explanation = format!(
+            "The {} of n{node} was committed, and n{node} had it. It still went from term {known_term} to term {} {proof}. \
+             The target promises `only_voters_campaign`.",
+            if self.is_removed(node, span.0) { "removal" } else { "demotion" },
+            pair[0].1.term,
+        );
+        Some(Finding {
+            at_ns: Some(pair[0].1.time_ns),
+            nodes: vec![name(node)],
+            evidence: vec![quote(before), quote(pair[0])],
+            ..Finding::new(
+                "non-voter-campaigned",
+                "A node without a vote stood for election.",
+                explanation,
+            )
+        })
+    }
+
+    fn has_created_term(&self, node: NodeId, (_, poll): &Poll) -> bool {
+        let timeline = self.observed.timeline();
+        let is_lower = |other: NodeId| {
+            // The first response may have been on its way already.
+            let [_, later, ..] = self.polls(other, (poll.time_ns, u64::MAX)) else { return false };
+            later.1.term < poll.term
+                // A restarted node may not have loaded its term.
+                && self.polls(other, (0, later.1.time_ns)).iter().all(|it| it.1.term <= later.1.term)
+                && !timeline.may_be_wiped(NodeSet::of(other), (poll.time_ns, later.1.time_ns))
+        };
+        self.has_polled_terms()
+            && (timeline.state_at(0).nodes - NodeSet::of(node)).iter().all(is_lower)
+    }
+
+    /// Finds a member whose term jumps to that of the removed node, further than the members' own elections could explain.
+    fn adoption(&self, Absence { node, span, .. }: Absence) -> Option<Finding> {
+        let state = self.observed.timeline().state_at(span.0);
+        let outsiders: NodeSet =
+            state.removed().iter().filter(|it| self.is_removed(*it, span.0)).collect();
+        let members = state.nodes - outsiders;
+        // A member that has not heard of the removal must answer the node, and then tells the others.
+        let from_ns = members.iter().try_fold(span.0, |latest_ns, it| {
+            Some(self.caught_up(it, span.0, span)?.max(latest_ns))
+        })?;
+        let is_unchanged =
+            |it: &ClusterState| it.removed().includes(outsiders) && !it.booting.meets(members);
+        let unchanged = self
+            .observed
+            .timeline()
+            .when((from_ns, span.1), is_unchanged)
+            .first()
+            .copied()
+            .filter(|it| it.0 == from_ns)?;
+        let jumps = members.iter().flat_map(|it| self.polls(it, unchanged).windows(2));
+        let jump = jumps
+            .filter(|it| it[1].1.term >= it[0].1.term + JUMP_TERMS)
+            .min_by_key(|it| it[1].1.time_ns)?[1];
+        let highest = self.highest_term(members, jump.1.time_ns)?;
+        let source = self.polls(node, (span.0, jump.1.time_ns)).last()?;
+        let is_its_term = (source.1.term..=source.1.term + 1).contains(&jump.1.term);
+        let explanation = format!(
+            "Every member had the removal of n{node}, and none was beyond term {highest}. n{node} had reached term {} by itself, and \
+             {} then jumped to term {}. The target promises `ignores_removed_nodes`.",
+            source.1.term, jump.1.node, jump.1.term,
+        );
+        (is_its_term && jump.1.term >= highest + JUMP_TERMS).then(|| Finding {
+            at_ns: Some(jump.1.time_ns),
+            nodes: vec![jump.1.node.clone(), name(node)],
+            evidence: vec![quote(source), quote(jump)],
+            ..Finding::new(
+                "removed-node-raised-term",
+                "A removed node raised the members' term.",
+                explanation,
+            )
+        })
+    }
+
+    /// The highest term of these nodes just before a time. `None` if one of them has run unobserved for too long.
+    fn highest_term(&self, nodes: NodeSet, at_ns: u64) -> Option<u64> {
+        nodes.iter().try_fold(0, |highest, node| {
+            let (_, last) = self.polls(node, (0, at_ns)).last()?;
+            let unseen = self
+                .observed
+                .timeline()
+                .when((last.time_ns, at_ns), |it| it.may_act().contains(node));
+            (length_ns(&unseen) <= UNSEEN_NS).then_some(last.term.max(highest))
+        })
+    }
+}
