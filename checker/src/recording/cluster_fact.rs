@@ -58,6 +58,13 @@ pub enum ClusterFact {
         /// The claim.
         promise: Promise,
     },
+    /// A node was killed, because it had not exited in the time that its target promises.
+    StopHung {
+        /// The node's number.
+        node: u32,
+        /// When it got its stop signal.
+        signalled_ns: u64,
+    },
     /// The runner deleted the data of nodes that were down.
     Wiped {
         /// The nodes.
@@ -115,6 +122,7 @@ fn is_empty(nodes: &NodeSet) -> bool {
 
 impl ClusterFact {
     const NAMES: &[&str] = &[
+        "stop-hung",
         "own-vote",
         "promised",
         "change-requested",

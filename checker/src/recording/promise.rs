@@ -15,6 +15,8 @@ pub enum Promise {
     ToleratesOneWayFaults,
     /// A membership change is acknowledged only once it is committed, and the server makes none by itself.
     DurableChanges,
+    /// A node exits within `stop_within` of its stop signal, although clients and peers are still connected.
+    StopsInTime,
 }
 
 impl Promise {
@@ -24,5 +26,6 @@ impl Promise {
         ("ignores_removed_nodes", Self::IgnoresRemovedNodes),
         ("tolerates_one_way_faults", Self::ToleratesOneWayFaults),
         ("durable_changes", Self::DurableChanges),
+        ("stops_in_time", Self::StopsInTime),
     ];
 }

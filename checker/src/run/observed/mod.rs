@@ -10,6 +10,7 @@ mod differing_keys;
 mod ending;
 mod final_reads;
 mod final_state;
+mod hung_stops;
 mod interception;
 mod leader_changes;
 mod liveness;
@@ -171,7 +172,7 @@ impl Observed {
         let catching_up = final_state::CatchingUp::of(self);
         let mut checks = vec![
             self.of_clients(final_reads::durability(per_key, reads)),
-            outside::excuse(exits, &outside),
+            hung_stops::with_hung_stop(outside::excuse(exits, &outside), self),
             self.of_clients(outside::excuse(recovery::recovery(history, &self.faults), &outside)),
             liveness::liveness(self),
             differing_keys::with_differing_keys(

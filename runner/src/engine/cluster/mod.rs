@@ -605,6 +605,13 @@ impl Cluster {
         send(&child, Signal::SIGKILL)
     }
 
+    /// Sends a node the target's stop signal.
+    pub(crate) fn terminate(&self, number: u32) -> Result<(), ControlError> {
+        let child = self.running(number)?;
+        child.expect_exit();
+        send(&child, self.target.profile().manner.stop)
+    }
+
     /// Sends SIGKILL to a node at its next [crash point](crash_point), or after a short timeout.
     pub(crate) fn kill(&self, number: u32) -> Result<(), ControlError> {
         self.kill_at_crash_point(number, false)

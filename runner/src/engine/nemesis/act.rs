@@ -19,6 +19,8 @@ pub(crate) type DirectedLink = (Endpoint, Endpoint);
 pub(crate) enum Act {
     /// SIGKILL; undone by a restart.
     Kill(u32),
+    /// The target's stop signal, and SIGKILL if that takes too long; undone by a restart.
+    Terminate(u32),
     /// SIGSTOP; undone by SIGCONT.
     Pause(u32),
     /// SIGKILL; undone by a restart with the other server build, which the node then keeps.
@@ -204,7 +206,9 @@ impl ActiveActs {
     /// The same without regard to the node's membership.
     pub(super) fn state_by_faults(&self, node: u32) -> DesiredState {
         let wanted = self.acts.iter().map(|(_, act)| match act {
-            Act::Kill(it) | Act::Swap(it) | Act::CutPower(it, _) if *it == node => {
+            Act::Kill(it) | Act::Swap(it) | Act::Terminate(it) | Act::CutPower(it, _)
+                if *it == node =>
+            {
                 DesiredState::Down
             }
             Act::Disk(it, fault) if *it == node && fault.ends_node() => DesiredState::Down,

@@ -102,6 +102,12 @@ pub(crate) trait FaultBackend {
     /// Kills a process, either immediately or at its next disk write if that comes soon.
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), BackendError>;
 
+    /// Sends a process its stop signal. Returns the time in which the target promises an exit, if it does. A simulated process has
+    /// no handler, and so just ends.
+    fn terminate(&mut self, node: u32) -> Result<Option<u64>, BackendError> {
+        self.kill(node, true).map(|()| None)
+    }
+
     /// Kills a process and discards its unsynced writes.
     fn cut_power(&mut self, _: u32, _: LossKind, _at_once: bool) -> Result<(), BackendError> {
         Err(BackendError::NoPowerLosses)

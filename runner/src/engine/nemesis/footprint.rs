@@ -22,6 +22,8 @@ pub(super) fn footprint(acts: &[Act], nodes: &[u32], clients: u32) -> Footprint 
                 (killed, NodeSet::of(*node))
             }
             Act::Pause(node) => (paused, NodeSet::of(*node)),
+            // A node may go on leading while it stops. The process events show its exit.
+            Act::Terminate(node) => (impaired, NodeSet::of(*node)),
             // A node may go on leading with a disk that has failed.
             Act::Disk(node, _) | Act::Clock(node, _) => (impaired, NodeSet::of(*node)),
             Act::Custom(node, fault) if fault.disrupts => (impaired, NodeSet::of(*node)),

@@ -33,6 +33,7 @@ pub(crate) enum Impact {
 }
 
 pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
+pub(crate) const TERMINATE: &str = "kill-terminate";
 pub(crate) const HALT: &str = "disk-halt-thread";
 pub(crate) const STALL: &str = "link-stall-transfer";
 pub(crate) const POWER_LOSS: &str = "power-random";
@@ -46,6 +47,7 @@ const fn effect(word: &'static str, slug: &'static str, impact: Impact) -> Named
 pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("kill", PLAIN_KILL, Crash),
     effect("power", POWER_LOSS, Crash),
+    effect("terminate", TERMINATE, Absence),
     effect("pause", "pause-random", Absence),
     effect("isolate", "partition-isolate-random", Absence),
     effect("isolate-each", ISOLATE_EACH, Absence),

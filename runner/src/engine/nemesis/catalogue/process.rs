@@ -19,6 +19,11 @@ pub(crate) static KILL: Family = Family {
         Fault { slug: "kill-random-majority", victims: RANDOM_MAJORITY, effect: KILLED },
         Fault { slug: PLAIN_KILL, victims: ANYBODY, effect: KILLED },
         Fault { slug: "kill-all", victims: EVERYBODY, effect: KILLED },
+        Fault {
+            slug: effects::TERMINATE,
+            victims: BY_ROLES,
+            effect: each(1, "ask {} to stop", Act::Terminate),
+        },
     ],
 };
 

@@ -26,9 +26,9 @@ impl Observation {
     }
 }
 
-/// An act that takes a series of admin requests.
+/// An act that takes several steps, such as a series of admin requests.
 pub(crate) trait Operation: std::fmt::Debug + Send + Sync {
-    /// Polls, and sends the next request. Returns the result when the operation is over.
+    /// Polls, and takes the next step. Returns the result when the operation is over.
     fn step(&mut self, context: &mut Context<'_>) -> Option<Observation>;
 }
 

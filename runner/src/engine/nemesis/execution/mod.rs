@@ -8,6 +8,7 @@ mod member;
 mod removal;
 mod replacement;
 mod requests;
+mod stop;
 mod transfer;
 
 use std::fmt::Display;
@@ -82,6 +83,7 @@ impl Execution {
         let (node, goal) = match act {
             Act::Rule(..) => return Execution::apply_rules(act, context),
             Act::Clock(node, warp) => return Execution::warped(*node, *warp, context),
+            Act::Terminate(node) => return Execution::terminate(*node, context),
             Act::Admin(request) => return Execution::request(*request, context),
             Act::Custom(node, fault) => return Execution::custom(*node, fault, true, context),
             Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
@@ -121,7 +123,7 @@ impl Execution {
             Act::Disk(node, _) if context.backend.heal_disk(*node) => {
                 Execution::release(*node, false, context)
             }
-            Act::Disk(node, _) => {
+            Act::Disk(node, _) | Act::Terminate(node) => {
                 // The node may already have exited, which is the correct reaction.
                 let _ = context.backend.kill(*node, true);
                 context.active.deferred_restarts.insert(*node);
@@ -226,6 +228,22 @@ impl Execution {
                 let effect = reading.map(|reading| format!("n{node}: {reading}"));
                 Execution::done(context, effect.into_iter().collect())
             }
+            Err(reason) => Execution::no_effect(node, reason),
+        }
+    }
+
+    fn terminate(node: u32, context: &mut Context<'_>) -> Execution {
+        if let ProcessState::Down(how) = context.backend.process(node) {
+            return Execution::no_effect(node, format!("already exited with {how}"));
+        }
+        let signalled_ns = context.backend.now_ns();
+        match context.backend.terminate(node) {
+            Ok(promised_ns) => Execution::Request(Box::new(stop::Stop {
+                node,
+                signalled_ns,
+                promised_ns,
+                is_killed: false,
+            })),
             Err(reason) => Execution::no_effect(node, reason),
         }
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::sync::{Notify, mpsc, oneshot};
 use whitewater_checker::internal::MILLISECOND;
-use whitewater_checker::internal::timeline::{ChangeRequest, ClusterFact, NodeSet};
+use whitewater_checker::internal::timeline::{ChangeRequest, ClusterFact, NodeSet, Promise};
 use whitewater_disk::LossKind;
 use whitewater_processes::monotonic_ns;
 use whitewater_target::internal::AdminFeatures;
@@ -307,6 +307,13 @@ impl FaultBackend for &RealBackend {
             true => Ok(self.cluster.kill_at_once(node)?),
             false => Ok(self.cluster.kill(node)?),
         }
+    }
+
+    fn terminate(&mut self, node: u32) -> Result<Option<u64>, BackendError> {
+        let target = self.cluster.target();
+        self.cluster.terminate(node)?;
+        let is_promised = target.capabilities().promises.contains(&Promise::StopsInTime);
+        Ok(is_promised.then(|| target.profile().manner.stop_within.as_nanos() as u64))
     }
 
     fn cut_power(&mut self, node: u32, left: LossKind, at_once: bool) -> Result<(), BackendError> {

@@ -15,7 +15,7 @@ use whitewater_checker::recording::fault::Scope;
 use whitewater_target::Rejoin;
 
 use super::pools::{CatalogueEntry, ClusterTraits};
-use crate::engine::nemesis::effects::{EFFECTS, NamedEffect};
+use crate::engine::nemesis::effects::{EFFECTS, NamedEffect, TERMINATE};
 use crate::engine::nemesis::grid::{Cell, Recovery, Victim};
 use crate::engine::nemesis::{Block, Role, Statement, Step, UntilFailover, find};
 use crate::engine::program::{Environment, library};
@@ -213,7 +213,9 @@ impl<'a> Generator<'a> {
     fn effect(&mut self, is_it: impl Fn(&NamedEffect) -> bool) -> Option<&'static NamedEffect> {
         let all =
             Vec::from_iter(EFFECTS.iter().filter(|it| is_it(it) && self.available.has(it.slug)));
-        (!all.is_empty()).then(|| self.rng.choose(&all))
+        // An orderly stop must not take half of the turns of its family, because a kill reaches many more states.
+        let weights = all.iter().map(|it| if it.slug == TERMINATE { 1 } else { 4 });
+        self.rng.weighted(weights).map(|at| all[at])
     }
 
     /// Up to a quarter of a second. Races have windows of every size, so each order of magnitude is as likely.
