@@ -144,7 +144,12 @@ impl Target for Bundled {
     }
 
     fn fault_policy(&self) -> FaultPolicy {
-        FaultPolicy::claiming(&[crate::faults::POWER_STRICT, "clock", crate::faults::REPLACEMENT])
+        FaultPolicy::claiming(&[
+            crate::faults::POWER_STRICT,
+            "clock",
+            crate::faults::REPLACEMENT,
+            crate::faults::DISK_ERRORS,
+        ])
     }
 
     fn operator(&self, addresses: BTreeMap<u32, SocketAddr>) -> Option<Arc<dyn AdminClient>> {

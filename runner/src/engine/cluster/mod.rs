@@ -507,7 +507,7 @@ impl Cluster {
                 (false, false) => true,
                 // A disk fault restarts the node when it heals. A failpoint can fire after its
                 // fault has ended, when no fault would restart the node.
-                (false, true) => locked(&allowed_by).is_some(),
+                (false, true) => locked(&allowed_by).is_some() || disk.may_exit_later(),
             };
             if needs_restart {
                 locked(&failure).get_or_insert_with(|| format!("exited with {how}"));

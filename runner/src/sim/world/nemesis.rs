@@ -393,6 +393,11 @@ impl FaultBackend for World<'_> {
 
     fn fail_disk(&mut self, node: u32, fault: DiskFault) -> Result<(), BackendError> {
         let host = host_of(node);
+        // The server exits at its first error, so it makes no difference how long the disk fails.
+        let fault = match fault {
+            DiskFault::FailsOnce { .. } => DiskFault::Fails(nix::errno::Errno::EIO),
+            other => other,
+        };
         let mut disk = self.hosts[host].volume.state();
         (disk.fault, disk.failed) = (Some(fault), None);
         drop(disk);

@@ -8,6 +8,8 @@ pub(crate) enum DiskFault {
     Torn,
     /// No further writes reach the disk, and fsync returns this error.
     Fails(Errno),
+    /// One sync, or else one other durability step, returns EIO. No data is lost, and the node is restarted only if it exits.
+    FailsOnce { is_sync: bool },
     /// Each fsync is slow.
     Slow,
     /// Every durability step waits until the fault ends.
@@ -28,7 +30,7 @@ const FIRST_BYTES: usize = 75;
 
 impl DiskFault {
     pub(crate) fn ends_node(self) -> bool {
-        self != DiskFault::Slow && !self.holds_calls()
+        !matches!(self, DiskFault::Slow | DiskFault::FailsOnce { .. }) && !self.holds_calls()
     }
 
     pub(crate) fn holds_calls(self) -> bool {

@@ -21,6 +21,7 @@ mod tests;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -50,6 +51,8 @@ pub(crate) struct NodeDisk {
     folder: PathBuf,
     excuses: Arc<Excuses>,
     state: Mutex<FaultState>,
+    /// Whether the current process has had an error after which no fault restarts it.
+    may_exit_later: AtomicBool,
 }
 
 /// The state of the latest fault.
@@ -76,7 +79,7 @@ struct FaultState {
 
 impl NodeDisk {
     pub(super) fn new(folder: PathBuf, excuses: Arc<Excuses>) -> Self {
-        Self { folder, excuses, state: Mutex::default() }
+        Self { folder, excuses, state: Mutex::default(), may_exit_later: AtomicBool::default() }
     }
 
     /// Injects a fault. `kill` is called if the fault needs to kill the node.
@@ -115,6 +118,7 @@ impl NodeDisk {
     /// Removes the data that never reached the disk. Call this just before the node starts.
     pub(super) fn start(&self) {
         let mut state = self.state();
+        self.may_exit_later.store(false, Ordering::SeqCst);
         let is_torn = state.fault == Some(DiskFault::Torn);
         let effects = state.files.roll_back(is_torn);
         state.effects.extend(effects);
@@ -136,6 +140,10 @@ impl NodeDisk {
         } else if let Some(fault) = fault.filter(|fault| fault.is_corruption()) {
             state.corrupt_newest_file(&self.folder, fault);
         }
+    }
+
+    pub(super) fn may_exit_later(&self) -> bool {
+        self.may_exit_later.load(Ordering::SeqCst)
     }
 
     pub(super) fn is_corrupted(&self) -> bool {
@@ -180,6 +188,7 @@ impl NodeDisk {
             Some(DiskFault::Slow) => {
                 format!("{syncs} took {} ms longer", SLOW_DELAY.as_millis())
             }
+            Some(DiskFault::FailsOnce { .. }) => "one call failed with EIO".to_owned(),
             Some(DiskFault::Hangs) => "its file calls waited until the end".to_owned(),
             Some(DiskFault::HaltsThread) => {
                 "one thread waited in a file call until the end".to_owned()
@@ -230,6 +239,7 @@ impl Syncs for NodeDisk {
             DiskFault::Torn | DiskFault::Fails(_) => state.answer(fault, file, name),
             DiskFault::Slow
             | DiskFault::Hangs
+            | DiskFault::FailsOnce { .. }
             | DiskFault::HaltsThread
             | DiskFault::Flipped
             | DiskFault::Truncated => Answer::default(),
@@ -245,6 +255,19 @@ impl Syncs for NodeDisk {
             state.affected_syncs += 1;
         }
         answer
+    }
+
+    fn fails(&self, call: &'static str, file: &Path) -> Option<i32> {
+        let mut state = self.state();
+        let wanted = DiskFault::FailsOnce { is_sync: call == "sync" };
+        if state.fault != Some(wanted) || state.is_over || state.first_ns.is_some() {
+            return None;
+        }
+        state.effects.push(format!("it was `{call} {}`", self.step_name(file)?));
+        state.first_ns = Some(monotonic_ns());
+        self.excuses.begin();
+        self.may_exit_later.store(true, Ordering::SeqCst);
+        Some(Errno::EIO as i32)
     }
 
     fn holds(&self, thread: u32) -> bool {

@@ -34,6 +34,8 @@ pub(crate) enum Impact {
 
 pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
 pub(crate) const TERMINATE: &str = "kill-terminate";
+pub(crate) const FAIL_SYNC_ONCE: &str = "disk-fails-one-sync";
+pub(crate) const FAIL_STEP_ONCE: &str = "disk-fails-one-step";
 pub(crate) const HALT: &str = "disk-halt-thread";
 pub(crate) const STALL: &str = "link-stall-transfer";
 pub(crate) const POWER_LOSS: &str = "power-random";
@@ -68,6 +70,8 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("hang-disk", "disk-hang", Prolongation),
     effect("halt-thread", HALT, Prolongation),
     effect("fail-sync", "disk-fails-random", Disruption),
+    effect("fail-one-sync", FAIL_SYNC_ONCE, Disruption),
+    effect("fail-one-step", FAIL_STEP_ONCE, Disruption),
     effect("fill-disk", "disk-full-random", Disruption),
     effect("tear-write", "disk-torn-random", Absence),
     effect("clock-jump", "clock-jump-random", Degradation),

@@ -78,6 +78,20 @@ pub(crate) static DISK: Family = Family {
         Fault { slug: "disk-slow-followers", victims: FOLLOWERS, effect: SLOW },
         Fault { slug: "disk-slow-random", victims: ANYBODY, effect: SLOW },
         Fault {
+            slug: effects::FAIL_SYNC_ONCE,
+            victims: BY_ROLES,
+            effect: each(1, "fail one fsync on {}", |node| {
+                Act::Disk(node, DiskFault::FailsOnce { is_sync: true })
+            }),
+        },
+        Fault {
+            slug: effects::FAIL_STEP_ONCE,
+            victims: BY_ROLES,
+            effect: each(1, "fail one file operation on {}", |node| {
+                Act::Disk(node, DiskFault::FailsOnce { is_sync: false })
+            }),
+        },
+        Fault {
             slug: "disk-hang",
             victims: BY_ROLES,
             effect: each(1, "hang the disk of {}", |node| Act::Disk(node, DiskFault::Hangs)),

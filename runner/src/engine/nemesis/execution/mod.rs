@@ -121,7 +121,9 @@ impl Execution {
             }
             Act::Pause(node) => Execution::release(*node, false, context),
             Act::Disk(node, _) if context.backend.heal_disk(*node) => {
-                Execution::release(*node, false, context)
+                let may_exit = matches!(act, Act::Disk(_, DiskFault::FailsOnce { .. }));
+                let is_down = matches!(context.backend.process(*node), ProcessState::Down(_));
+                Execution::release(*node, may_exit && is_down, context)
             }
             Act::Disk(node, _) | Act::Terminate(node) => {
                 // The node may already have exited, which is the correct reaction.
@@ -479,6 +481,7 @@ fn check_process(
                     DiskFault::Fails(_)
                     | DiskFault::Slow
                     | DiskFault::Hangs
+                    | DiskFault::FailsOnce { .. }
                     | DiskFault::HaltsThread,
                     _,
                 ) => {
