@@ -484,8 +484,12 @@ impl Cluster {
             }
             // An exit is no violation in two cases: we caused it (`is_expected`), or the node had
             // an excuse, which is an injected disk error or a custom fault that may crash it.
-            let excused_from = excuses.current_start();
-            let expected = is_expected || excused_from.is_some();
+            // A failed call is no excuse for a segmentation fault, which is a bug in the code that handles it.
+            let is_segfault = matches!(Exit::parse(how), Some(Exit::Signal(11) | Exit::Code(139)));
+            let is_bug = is_segfault && locked(&allowed_by).is_none() && !disk.is_corrupted();
+            let mut excused_from = excuses.current_start();
+            let has_lost_excuse = excused_from.take_if(|_| is_bug).is_some();
+            let expected = is_expected && !has_lost_excuse || excused_from.is_some();
             // A panic that was logged before the excuse began is still reported.
             let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
             let last_words = last_words::last_words(&log, unexcused, expected);
