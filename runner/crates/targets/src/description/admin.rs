@@ -17,7 +17,7 @@ use crate::template::{AllowedNames, NODE_WORDS};
 const REQUEST_KEYS: &str =
     "get put post delete patch body headers port run resp shim call ok before";
 const MEMBERS_KEYS: &str = "get post body headers port run resp shim call voters learners outgoing node \
-                            id learner index committed";
+                            id learner index committed omits_self";
 const AUTOMATIC: &str = "automatic";
 /// The name under which the `snapshot` request is listed as a custom fault.
 pub(crate) const SNAPSHOT: &str = "snapshot";
@@ -45,6 +45,10 @@ pub(crate) struct MembersSource {
     pub(crate) exchange: Exchange,
     /// Whether the status response has the members, so that a poll needs no second request.
     pub(crate) is_in_status: bool,
+    /// Whether the list has uncommitted changes and no index, so that the leader's last index stands in for it.
+    pub(crate) infers_index: bool,
+    /// Whether a node lists only its peers.
+    pub(crate) omits_self: bool,
 }
 
 /// A custom fault and its requests.
@@ -99,10 +103,13 @@ impl Reader<'_> {
             (AUTOMATIC, Rejoin::StartEmptyThenAdd),
         ];
         let arguments = |arguments| self.arguments(arguments, &self.node_names());
+        // A list without the leader cannot show its removal.
+        let omits_self = members.as_ref().is_some_and(|it| it.omits_self);
         Ok(AdminSection {
             requests,
             members,
-            keeps_leader: optional(table, "removes_leader", |it| self.boolean(it))? == Some(false),
+            keeps_leader: optional(table, "removes_leader", |it| self.boolean(it))? == Some(false)
+                || omits_self,
             joins_by_itself: table.get("rejoin").and_then(|it| it.get_ref().as_str())
                 == Some(AUTOMATIC),
             rejoin: optional(table, "rejoin", |it| self.choice(it, &rejoins))?.unwrap_or_default(),
@@ -168,11 +175,12 @@ impl Reader<'_> {
             return Err(error.with_help("use the groups (?<node>…) and (?<id>…) in `voters`"));
         }
         let is_committed = optional(table, "committed", |it| self.boolean(it))?.unwrap_or(false);
-        let has_commit = status.is_some_and(|status| status.extractors.contains_key("commit"));
-        if !(is_committed || table.contains_key("index") && has_commit) {
+        let reports = |field| status.is_some_and(|status| status.extractors.contains_key(field));
+        let infers_index = !is_committed && !table.contains_key("index");
+        if !(is_committed || reports("commit") && (!infers_index || reports("last_index"))) {
             let message = "[admin.members] does not say when a membership is committed";
             return Err(self.error(value.span(), message).with_help(
-                "add `index`, the log index of the membership, and `commit` to the status; or add \
+                "add `commit` to the status, with `last_index` there or the membership's `index` here; or add \
                  committed = true if the server lists only committed members",
             ));
         }
@@ -180,7 +188,8 @@ impl Reader<'_> {
         if is_committed {
             exchange.extractors.remove("index");
         }
-        Ok(MembersSource { exchange, is_in_status })
+        let omits_self = optional(table, "omits_self", |it| self.boolean(it))? == Some(true);
+        Ok(MembersSource { exchange, is_in_status, infers_index, omits_self })
     }
 
     fn fault(

@@ -20,7 +20,8 @@ const METHODS: [(&str, &str); 5] =
 pub(super) const PROTOCOL_KEYS: [&str; 9] =
     ["get", "put", "post", "delete", "patch", "run", "resp", "shim", "call"];
 /// The other keys that are not extractors.
-const OTHER_KEYS: [&str; 7] = ["body", "headers", "port", "before", "capture", "committed", "hex"];
+const OTHER_KEYS: [&str; 8] =
+    ["omits_self", "body", "headers", "port", "before", "capture", "committed", "hex"];
 /// The fields of a status or state response that hold numbers.
 pub(crate) const NUMBER_FIELDS: [&str; 7] =
     ["term", "commit", "last_index", "last_term", "applied", "snapshot_index", "at"];

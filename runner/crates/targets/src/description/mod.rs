@@ -30,7 +30,7 @@ mod status;
 mod text_values;
 mod unused;
 
-pub(crate) use admin::{FaultRequests, SNAPSHOT};
+pub(crate) use admin::{FaultRequests, MembersSource, SNAPSHOT};
 pub use client::EtcdReads;
 #[cfg(test)]
 pub(crate) use client::KINDS as CLIENT_KINDS;
