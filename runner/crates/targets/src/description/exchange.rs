@@ -75,7 +75,8 @@ impl Reader<'_> {
             if !value.get_ref().is_array() {
                 self.string(value, "a command: a string, an array, or a table with `run`")?;
             }
-            let exchange = Exchange::new(name, run(self.arguments(value, known)?), value.span());
+            let exchange =
+                Exchange::new(name, self.command_request(value, run, known)?, value.span());
             return Ok(Exchange { tls: self.tls_for(None), ..exchange });
         }
         let table = self.table(value, keys)?;
@@ -92,7 +93,7 @@ impl Reader<'_> {
             (Some(run), _) => {
                 let key = if table.contains_key("resp") { "resp" } else { "run" };
                 let command = self.required(table, key, value.span())?;
-                (run(self.arguments(command, known)?), command.span())
+                (self.command_request(command, run, known)?, command.span())
             }
             (None, Some(operation)) => {
                 (self.shim_request(operation, table, known)?, operation.span())
@@ -105,6 +106,23 @@ impl Reader<'_> {
         let before = before.map(Box::new);
         let tls = self.tls_for(port.as_ref());
         Ok(Exchange { tls, port, extractors, hex, before, ..Exchange::new(name, request, span) })
+    }
+
+    /// Parses a command, or an array of Redis commands.
+    fn command_request(
+        &self,
+        value: &Value<'_>,
+        run: fn(Arguments) -> RequestTemplate,
+        known: &AllowedNames<'_>,
+    ) -> Result<RequestTemplate, FileError> {
+        let first = value.get_ref().as_array().and_then(|it| it.first());
+        let first = first.filter(|it| it.get_ref().is_array()).map(|it| self.arguments(it, known));
+        match first.transpose()?.map(run) {
+            Some(RequestTemplate::Redis(_)) => {
+                self.list(value, |it| self.arguments(it, known)).map(RequestTemplate::RedisSeries)
+            }
+            _ => self.arguments(value, known).map(run),
+        }
     }
 
     #[cfg(not(feature = "grpc"))]

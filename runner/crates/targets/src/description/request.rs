@@ -76,6 +76,8 @@ pub(crate) enum RequestTemplate {
     Grpc(Arc<crate::protobuf::Api>, Arc<crate::protobuf::Call>),
     /// A Redis protocol command.
     Redis(Arguments),
+    /// Several of them, one after the other on one connection.
+    RedisSeries(Vec<Arguments>),
     Program(Arguments),
     /// A request to the client's shim, other than a client operation.
     Shim {
@@ -155,9 +157,18 @@ impl RequestTemplate {
             RequestTemplate::Redis(run) | RequestTemplate::Program(run) => {
                 run.words.iter().any(is_in)
             }
+            RequestTemplate::RedisSeries(all) => all.iter().flat_map(|it| &it.words).any(is_in),
             RequestTemplate::Shim { body, .. } => body.iter().any(is_in),
             #[cfg(feature = "grpc")]
             RequestTemplate::Grpc(_, call) => call.templates().any(is_in),
+        }
+    }
+
+    pub(crate) fn redis_commands(&self) -> &[Arguments] {
+        match self {
+            RequestTemplate::Redis(one) => std::slice::from_ref(one),
+            RequestTemplate::RedisSeries(all) => all,
+            _ => &[],
         }
     }
 
@@ -184,6 +195,13 @@ impl RequestTemplate {
         let (first, rest) = match self {
             RequestTemplate::Http { path, body, .. } => (Some(path), body.as_slice()),
             RequestTemplate::Redis(run) | RequestTemplate::Program(run) => (None, &run.words[..]),
+            RequestTemplate::RedisSeries(all) => {
+                return all
+                    .iter()
+                    .flat_map(|it| &it.words)
+                    .flat_map(Template::unset_variables)
+                    .next();
+            }
             RequestTemplate::Shim { body, .. } => (None, body.as_slice()),
             #[cfg(feature = "grpc")]
             RequestTemplate::Grpc(_, call) => {

@@ -28,6 +28,9 @@ impl ClientSection {
                 return TextValues::MayBeChanged;
             }
             Some(RequestTemplate::Http { body, .. }) => (Vec::from_iter(body), true),
+            Some(RequestTemplate::RedisSeries(all)) => {
+                (all.iter().flat_map(|it| &it.words).collect(), false)
+            }
             Some(RequestTemplate::Redis(command)) => (command.words.iter().collect(), false),
             #[cfg(feature = "grpc")]
             Some(RequestTemplate::Grpc(_, call)) => (call.body.get_ref().templates(), false),
