@@ -235,7 +235,8 @@ fn answered_by(
         (Role::Leader, _) => {
             format!("which considered itself the leader{}", term_after("of", span.term))
         }
-        (Role::Follower, _) => format!("a follower{}", term_after("in", span.term)),
+        // It may have been elected since its last poll.
+        (Role::Follower, _) => format!("last seen as a follower{}", term_after("in", span.term)),
         _ => format!("a {}{}", span.role.name(), term_after("in", span.term)),
     };
     let leader = leaders_at(nodes, operation.invoked_at_ns).max_by_key(|(_, span)| span.term);

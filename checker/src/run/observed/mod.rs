@@ -187,6 +187,7 @@ impl Observed {
                     self.target.as_ref(),
                 ),
                 processes.as_deref().unwrap_or_default(),
+                self.reliable_polls().as_deref().unwrap_or_default(),
             )
             .with_undecided(term_zero::never_loaded(self)),
             outside,

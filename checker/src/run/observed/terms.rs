@@ -71,7 +71,11 @@ pub(crate) fn terms(
 }
 
 /// Names the restart before each decrease. The nearest fault is misleading if the node has crashed by itself.
-pub(crate) fn with_restarts(mut check: Assessment, events: &[(u32, ProcessEvent)]) -> Assessment {
+pub(crate) fn with_restarts(
+    mut check: Assessment,
+    events: &[(u32, ProcessEvent)],
+    polls: &[(u32, StatusPoll)],
+) -> Assessment {
     for Problem { finding, .. } in &mut check.findings {
         let (Some(at_ns), [node]) = (finding.at_ns, &finding.nodes[..]) else { continue };
         let earlier =
@@ -80,6 +84,10 @@ pub(crate) fn with_restarts(mut check: Assessment, events: &[(u32, ProcessEvent)
             ProcessChange::Exited { how, expected, .. } => Some((it.time_ns, how, *expected)),
             _ => None,
         });
+        // If the new process has reported the higher term itself, the restart is not the cause.
+        let before =
+            polls.iter().rfind(|(_, it)| it.node == *node && it.time_ns < at_ns && it.term > 0);
+        let exit = exit.filter(|exit| before.is_none_or(|it| it.1.time_ns <= exit.0));
         if let Some((exited_ns, how, is_planned)) = exit {
             let verb = if is_planned { "been stopped" } else { "crashed" };
             let sentence = format!(
@@ -258,17 +266,17 @@ mod tests {
 
     #[test]
     fn a_decrease_names_the_nodes_last_exit() {
-        let exit = |node: &str| {
+        let exit = |node: &str, time_ns| {
             let change = ProcessChange::Exited {
                 how: "exit code 1".into(),
                 expected: false,
                 last_words: Vec::new(),
             };
-            (1, ProcessEvent { node: node.into(), time_ns: 1, pid: 1, change })
+            (1, ProcessEvent { node: node.into(), time_ns, pid: 1, change })
         };
-        let back = polls(&[("n1", 3), ("n2", 3), ("n1", 2)]);
-        for (node, is_named) in [("n1", true), ("n2", false)] {
-            let found = with_restarts(terms(Some(&back), &[], None), &[exit(node)]);
+        let back = polls(&[("n2", 3), ("n1", 3), ("n2", 3), ("n1", 2)]);
+        for (node, time_ns, is_named) in [("n1", 2, true), ("n1", 0, false), ("n2", 2, false)] {
+            let found = with_restarts(terms(Some(&back), &[], None), &[exit(node, time_ns)], &back);
             assert_eq!(
                 found.findings[0].explanation.contains("term 2. It had crashed (exit code 1)"),
                 is_named
