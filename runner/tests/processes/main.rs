@@ -9,6 +9,7 @@ mod catalogue;
 mod ci_jobs;
 mod cleanup;
 mod cli;
+mod cluster_life;
 mod comparison;
 mod coordination;
 mod data;

@@ -30,15 +30,20 @@ last_index = "/last_index"
 liveness = "4s"
 "#;
 const BACKUP: &str = "[faults.backup]\nstart = { put = '/backup' }\nstop = { delete = '/backup' }\nnodes = 'leader'\n";
-const MEMBERS: &str = "[admin.members]\nvoters = '/voters'\nindex = '/members_index'\n\
+pub(crate) const MEMBERS: &str = "[admin.members]\nvoters = '/voters'\nindex = '/members_index'\n\
     [admin]\nadd = { put = '/members/{member.id}' }\nremove = { delete = '/members/{member.id}' }\n";
 
-fn bench() -> Option<Bench> {
+pub(crate) fn bench() -> Option<Bench> {
     deterministic::bench().filter(|_| has_python())
 }
 
 /// Runs a program. Returns the exit code, and the signature of each finding.
-fn run(bench: &Bench, variant: &str, more_of_target: &str, program: &str) -> (i32, Vec<String>) {
+pub(crate) fn run(
+    bench: &Bench,
+    variant: &str,
+    more_of_target: &str,
+    program: &str,
+) -> (i32, Vec<String>) {
     let _slots = one_core();
     for (name, text) in [
         ("raft_store.py", include_str!("../targets/raft_store.py")),
@@ -61,7 +66,7 @@ fn run(bench: &Bench, variant: &str, more_of_target: &str, program: &str) -> (i3
 }
 
 #[track_caller]
-fn assert_finds((exit, found): (i32, Vec<String>), expected_exit: i32, signature: &str) {
+pub(crate) fn assert_finds((exit, found): (i32, Vec<String>), expected_exit: i32, signature: &str) {
     assert!(exit == expected_exit && found.iter().any(|it| it == signature), "{exit}: {found:?}");
 }
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 import sys
 import time
 
@@ -109,6 +110,47 @@ class Fragile(Node):
         if path == "/backup":
             os._exit(1)
         return await super().handle(method, path, body)
+
+
+class Ambitious(Node):
+    """It campaigns even if it is not a voter."""
+
+    def may_campaign(self):
+        return True
+
+
+class Guarded(Node):
+    """It ignores every node that is not a voter."""
+
+    def receive(self, peer, *message):
+        if peer in self.voters:
+            super().receive(peer, *message)
+
+
+class Reluctant(Node):
+    """It removes no member. Its second option is the status of its response, or 0 for no response."""
+
+    async def change_members(self, node, stays):
+        await asyncio.sleep(0 if int(self.options[1]) else 3600)
+        return int(self.options[1]), ""
+
+
+class Stubborn(Node):
+    """It ignores SIGTERM, or aborts on it if its second option says so."""
+
+    def __init__(self):
+        super().__init__()
+        signal.signal(signal.SIGTERM, (lambda *_: os.abort()) if "aborts" in self.options else signal.SIG_IGN)
+
+
+class Quitter(Node):
+    """After a disk error, it sends itself the signal in its second option."""
+
+    def save(self, *arguments, **named):
+        try:
+            super().save(*arguments, **named)
+        except OSError:
+            os.kill(os.getpid(), int(self.options[1]))
 
 
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}

@@ -1,0 +1,111 @@
+//! Membership changes, orderly stops and passing disk errors, on the small Raft store of [`crate::timeline`].
+
+use crate::harness::lines;
+use crate::timeline::{MEMBERS, assert_finds, bench, run};
+
+const PASS: (i32, Vec<String>) = (0, Vec::new());
+
+fn promising(key: &str) -> String {
+    format!("{MEMBERS}[promises]\n{key} = true\n")
+}
+
+#[test]
+fn a_cluster_shrinks_to_one_voter_which_must_serve_and_grows_again() {
+    let Some(bench) = bench() else { return };
+    let program =
+        "start remove followers for 3s\nkill leader at-once then 1s\nremove leader optional";
+    let without_index = MEMBERS.replace("index = '/members_index'", "");
+    let rejoins_empty =
+        format!("{without_index}rejoin = 'start-empty-then-add'\nrejoin_arguments = 'join'");
+    assert_eq!(run(&bench, "correct", &rejoins_empty, program), PASS);
+    let faults = bench.read("faults.jsonl");
+    assert!(
+        faults.matches("disk wiped").count() == 2 && faults.contains("too few voters"),
+        "{faults}"
+    );
+    assert_finds(run(&bench, "sulking", MEMBERS, program), 1, "liveness/no-service");
+}
+
+#[test]
+fn no_node_is_wiped_while_a_removed_one_may_count_on_its_vote() {
+    let Some(bench) = bench() else { return };
+    let admin = format!("{MEMBERS}rejoin_arguments = 'join'");
+    assert_eq!(run(&bench, "correct", &admin, "start remove minority\nreplace chosen"), PASS);
+    assert!(bench.read("faults.jsonl").contains("may still count on its vote"));
+}
+
+#[test]
+fn a_refusal_costs_no_waiting_but_silence_is_a_finding() {
+    let Some(bench) = bench() else { return };
+    let (admin, program) = (format!("restart = '4s'\n{MEMBERS}"), "remove chosen optional then 1s");
+    assert_eq!(run(&bench, "reluctant 400", &admin, program), PASS);
+    let fault = &lines(&bench.latest().join("faults.jsonl"))[0];
+    let [start, end] = ["started_at_ns", "healed_at_ns"].map(|it| fault[it].as_u64().unwrap());
+    assert!(end - start < 2_000_000_000 && fault.to_string().contains("refused"), "{fault}");
+    assert_finds(run(&bench, "reluctant 0", &admin, program), 1, "membership/change-unanswered");
+}
+
+#[test]
+fn an_acknowledged_removal_must_last_if_that_is_promised() {
+    let Some(bench) = bench() else { return };
+    let (admin, program) = (promising("durable_changes"), "request-remove chosen for 2s then 1s");
+    assert_finds(run(&bench, "reluctant 200", &admin, program), 1, "membership/change-lost");
+    assert_eq!(run(&bench, "reluctant 200", MEMBERS, program), PASS);
+    assert_eq!(run(&bench, "correct", &admin, program), PASS);
+}
+
+/// The node campaigns for several terms, and then reaches the others.
+const UNAWARE: &str =
+    "start cut: isolate chosen\nstart remove chosen for 5s\nstop cut\nwait for 2s";
+
+#[test]
+fn a_removed_node_may_campaign_unless_the_target_promises_otherwise() {
+    let Some(bench) = bench() else { return };
+    let admin = promising("only_voters_campaign");
+    let program = "start remove chosen for 1s\nisolate non-voters for 2s";
+    assert_finds(run(&bench, "ambitious", &admin, program), 1, "membership/non-voter-campaigned");
+    assert_eq!(run(&bench, "ambitious", MEMBERS, program), PASS);
+    assert_eq!(
+        run(&bench, "correct", &admin, &format!("{UNAWARE}\nisolate non-voters for 2s")),
+        PASS
+    );
+}
+
+#[test]
+fn members_may_adopt_the_term_of_a_removed_node_unless_they_promise_not_to() {
+    let Some(bench) = bench() else { return };
+    let admin = promising("ignores_removed_nodes");
+    assert_finds(run(&bench, "correct", &admin, UNAWARE), 1, "membership/removed-node-raised-term");
+    assert_eq!(run(&bench, "guarded", &admin, UNAWARE), PASS);
+}
+
+#[test]
+fn a_one_way_fault_may_stop_the_cluster_unless_it_promises_otherwise() {
+    let Some(bench) = bench() else { return };
+    let program = "drop-incoming leader for 6s then 2s";
+    assert_finds(
+        run(&bench, "correct", &promising("tolerates_one_way_faults"), program),
+        1,
+        "liveness/no-service",
+    );
+    assert_eq!(run(&bench, "correct", "", program), PASS);
+}
+
+#[test]
+fn a_stop_must_not_crash_and_must_end_in_the_promised_time() {
+    let Some(bench) = bench() else { return };
+    let (promise, program) = (promising("stops_in_time"), "terminate leader then 2s");
+    assert_finds(run(&bench, "stubborn", &promise, program), 1, "processes/stop-hung");
+    assert_finds(run(&bench, "stubborn aborts", "", program), 1, "processes/crash-on-stop");
+    assert_eq!(run(&bench, "stubborn", "", program), PASS);
+    assert_eq!(run(&bench, "correct", &promise, program), PASS);
+}
+
+#[test]
+fn a_node_may_abort_after_one_failed_sync_but_not_with_a_segmentation_fault() {
+    let Some(bench) = bench() else { return };
+    let (claim, program) =
+        ("[promises]\nsurvives = ['disk-errors']", "fail-one-sync chosen then 2s");
+    assert_eq!(run(&bench, "quitter 6", claim, program), PASS);
+    assert_finds(run(&bench, "quitter 11", claim, program), 1, "processes/unexpected-exit");
+}
