@@ -50,8 +50,8 @@ pub enum ClusterFact {
     OwnVote {
         /// The node's number.
         node: u32,
-        /// Whether it now lists itself as a voter.
-        is_voter: bool,
+        /// Whether it now lists itself as a voter, or gives no list.
+        may_vote: bool,
     },
     /// The target claims this with the choices of the run.
     Promised {

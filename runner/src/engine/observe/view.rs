@@ -71,11 +71,13 @@ impl ClusterView {
 
     /// Returns the fact to record if a node has gained or lost the vote in its own list.
     pub(crate) fn note_own_vote(&mut self, node: u32, status: &NodeStatus) -> Option<ClusterFact> {
-        let members = Some(&status.members).filter(|it| !it.voters.is_empty())?;
-        let is_voter = members.voters.contains(&node) || members.outgoing.contains(&node);
+        let members = &status.members;
+        let may_vote = members.voters.is_empty()
+            || members.voters.contains(&node)
+            || members.outgoing.contains(&node);
         let (before, own) = (self.without_own_vote, NodeSet::of(node));
-        self.without_own_vote = if is_voter { before - own } else { before | own };
-        (self.without_own_vote != before).then_some(ClusterFact::OwnVote { node, is_voter })
+        self.without_own_vote = if may_vote { before - own } else { before | own };
+        (self.without_own_vote != before).then_some(ClusterFact::OwnVote { node, may_vote })
     }
 
     /// These nodes without any fault. All are voters, unless a leader has listed fewer.

@@ -69,8 +69,8 @@ impl<'a> Records<'a> {
                 Some(ClusterFact::ChangeAnswered { request, outcome }) => {
                     all.answers.push((event.time_ns, request, outcome))
                 }
-                Some(ClusterFact::OwnVote { node, is_voter }) => {
-                    all.own_votes.push((event.time_ns, node.into(), is_voter))
+                Some(ClusterFact::OwnVote { node, may_vote }) => {
+                    all.own_votes.push((event.time_ns, node.into(), may_vote))
                 }
                 Some(ClusterFact::Promised { promise }) => all.promises.push(promise),
                 _ => {}

@@ -10,7 +10,7 @@ use whitewater_raft::NodeId;
 use super::{Poll, Records, quote, total_time};
 use crate::recording::member_change::MemberChange;
 use crate::recording::node_set::{NodeSet, name};
-use crate::recording::spans::{Span, length_ns};
+use crate::recording::spans::{Span, length_ns, union};
 use crate::timeline::state::ClusterState;
 
 /// The members cannot hold this many elections of their own in [`UNSEEN_NS`].
@@ -18,18 +18,15 @@ const JUMP_TERMS: u64 = 3;
 /// The longest time for which a member may have run without being polled.
 const UNSEEN_NS: u64 = 200 * MILLISECOND;
 
-/// A period in which a node's removal or demotion was committed.
+/// A period in which a node had no vote.
 #[derive(Clone, Copy)]
 struct Absence {
     node: NodeId,
     span: Span,
-    /// When the fault that took its vote began.
-    asked_ns: u64,
 }
 
 pub(super) fn campaigns(records: &Records<'_>) -> (String, Vec<Finding>) {
-    let informed =
-        Vec::from_iter(records.absences().into_iter().filter_map(|it| records.informed(it)));
+    let informed = Vec::from_iter(records.polls.keys().flat_map(|it| records.informed(*it)));
     let found = informed.iter().filter_map(|it| records.campaign(*it)).collect();
     (
         format!(
@@ -48,7 +45,11 @@ pub(super) fn adopted_terms(records: &Records<'_>) -> (String, Vec<Finding>) {
         );
     }
     let removed = Vec::from_iter(
-        records.absences().into_iter().filter(|it| records.is_removed(it.node, it.span.0)),
+        records
+            .polls
+            .keys()
+            .flat_map(|it| records.absences(*it))
+            .filter(|it| records.is_removed(it.node, it.span.0)),
     );
     let found = removed.iter().filter_map(|it| records.adoption(*it)).collect();
     (format!("nodes were removed for {}", total_time(removed.iter().map(|it| it.span))), found)
@@ -59,15 +60,10 @@ impl Records<'_> {
         self.observed.target.as_ref().is_none_or(|it| it.tells_term && !it.logs_term)
     }
 
-    fn absences(&self) -> Vec<Absence> {
-        let (timeline, mut all) = (self.observed.timeline(), Vec::new());
-        for node in self.polls.keys().copied() {
-            for fault in timeline.when((0, u64::MAX), |it| it.changing().contains(node)) {
-                let spans = timeline.when(fault, |it| it.removed().contains(node));
-                all.extend(spans.into_iter().map(|span| Absence { node, span, asked_ns: fault.0 }));
-            }
-        }
-        all
+    /// The periods in which a node's removal or demotion was committed.
+    fn absences(&self, node: NodeId) -> impl Iterator<Item = Absence> {
+        let spans = self.observed.timeline().when((0, u64::MAX), |it| it.removed().contains(node));
+        spans.into_iter().map(move |span| Absence { node, span })
     }
 
     /// Whether the latest request about a node was to remove it.
@@ -90,28 +86,42 @@ impl Records<'_> {
         self.polls(node, span).iter().find(|it| index(it) >= commit).map(|it| it.1.time_ns)
     }
 
-    /// The part of an absence in which the node knew of it. One that has not heard of its change must campaign.
-    fn informed(&self, absence: Absence) -> Option<Absence> {
-        let Absence { node, span, asked_ns } = absence;
+    /// The periods in which a node had its own removal or demotion. One that has not heard of it must campaign.
+    fn informed(&self, node: NodeId) -> impl Iterator<Item = Absence> {
         let own = || self.own_votes.iter().filter(|it| it.1 == node);
-        // A node that lags may be replaying an earlier change.
-        let is_current = |at_ns: &u64| {
-            let earlier = self
-                .requests
-                .iter()
-                .rfind(|it| NodeId::from(it.member) == node && it.sent_ns < asked_ns);
-            earlier.is_none() || self.caught_up(node, asked_ns, (asked_ns, *at_ns)).is_some()
+        let committed = self
+            .absences(node)
+            .filter_map(|it| Some((self.caught_up(node, it.span.0, it.span)?, it.span.1)));
+        let listed = own().filter(|it| !it.2).filter_map(|it| self.listed_without_vote(node, it.0));
+        // A change can be truncated, and a server that applies changes late can forget one in a restart.
+        let until_forgotten = |(from_ns, to_ns): Span| {
+            (from_ns, own().find(|it| it.0 > from_ns && it.2).map_or(to_ns, |it| it.0.min(to_ns)))
         };
-        let listed_ns =
-            own().find(|it| it.0 >= asked_ns && !it.2).map(|it| it.0).filter(is_current);
-        let from_ns = listed_ns.into_iter().chain(self.caught_up(node, span.0, span)).min()?;
-        // A server that applies changes late can forget one in a restart.
-        let to_ns = own().find(|it| it.0 > from_ns && it.2).map_or(span.1, |it| it.0.min(span.1));
-        Some(Absence { span: (from_ns.max(span.0), to_ns), ..absence })
-            .filter(|it| it.span.0 < it.span.1)
+        union(committed.chain(listed).map(until_forgotten).collect())
+            .into_iter()
+            .map(move |span| Absence { node, span })
     }
 
-    fn campaign(&self, Absence { node, span, .. }: Absence) -> Option<Finding> {
+    /// The time from the loss of a node's vote in its own list, committed or not, until a request may have returned it.
+    fn listed_without_vote(&self, node: NodeId, from_ns: u64) -> Option<Span> {
+        let mut faults =
+            self.observed.timeline().when((0, u64::MAX), |it| it.changing().contains(node));
+        faults.retain(|it| it.0 <= from_ns);
+        let fault = faults.pop()?;
+        // A node that lags may be replaying an earlier change, and have a later promotion in its log.
+        if let Some((_, healed_ns)) = faults.pop() {
+            self.caught_up(node, healed_ns, (healed_ns, from_ns))?;
+        }
+        let mut own = self
+            .requests
+            .iter()
+            .filter(|it| NodeId::from(it.member) == node && it.sent_ns >= fault.0);
+        let to_ns =
+            own.find(|it| !it.change.takes_vote()).map_or(fault.1, |it| it.sent_ns.min(fault.1));
+        (from_ns < to_ns).then_some((from_ns, to_ns))
+    }
+
+    fn campaign(&self, Absence { node, span }: Absence) -> Option<Finding> {
         let (before, later) = self.polls(node, span).split_first()?;
         let known_term =
             self.polls(node, (0, before.1.time_ns + 1)).iter().map(|it| it.1.term).max()?;
@@ -129,7 +139,7 @@ impl Records<'_> {
             _ => "before any other node",
         };
         let explanation = format!(
-            "The {} of n{node} was committed, and n{node} had it. It still went from term {known_term} to term {} {proof}. \
+            "n{node} had its own {}. It still went from term {known_term} to term {} {proof}. \
              The target promises `only_voters_campaign`.",
             if self.is_removed(node, span.0) { "removal" } else { "demotion" },
             pair[0].1.term,
@@ -161,7 +171,7 @@ impl Records<'_> {
     }
 
     /// Finds a member whose term jumps to that of the removed node, further than the members' own elections could explain.
-    fn adoption(&self, Absence { node, span, .. }: Absence) -> Option<Finding> {
+    fn adoption(&self, Absence { node, span }: Absence) -> Option<Finding> {
         let state = self.observed.timeline().state_at(span.0);
         let outsiders: NodeSet =
             state.removed().iter().filter(|it| self.is_removed(*it, span.0)).collect();
