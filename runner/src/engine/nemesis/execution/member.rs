@@ -125,8 +125,10 @@ impl Move {
             at_ns > sent_ns && !it.voters.is_empty() && it.is_settled(status.commit)
         })?;
         if (leader, &members) != (self.streak.leader, &self.streak.members) {
-            // The patient request can no longer prove anything, so it must not hold up the next one.
-            self.requests.sent.take_if(|_| self.streak.timeouts >= TIMEOUTS_MAX);
+            // A former leader may never respond, and a patient request can no longer prove anything.
+            self.requests
+                .sent
+                .take_if(|_| leader != self.streak.leader || self.streak.timeouts >= TIMEOUTS_MAX);
             self.streak = Streak { leader, members, ..Streak::default() };
         }
         self.known_ns = Some(backend.now_ns());

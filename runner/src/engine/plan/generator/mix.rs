@@ -49,7 +49,8 @@ const CRASHING: Style = Style {
     has_noise: true,
 };
 const LEAN: Style =
-    Style { shares: [38, 6, 4, 50, 60], core_weight: 8, armed_crashes: [0, 4], has_noise: false };
+    Style { shares: [38, 6, 4, 50, 20], core_weight: 8, armed_crashes: [0, 4], has_noise: false };
+const LEAN_WALKS: Style = Style { shares: [38, 6, 4, 50, 400], ..LEAN };
 const STYLES: [Style; 8] = [BROAD, BROAD, BROAD, BROAD, BROAD, NEIGHBOURS, RECOVERIES, CRASHING];
 
 #[derive(Clone, Debug)]
@@ -66,7 +67,11 @@ pub(in crate::engine::plan) struct Mix {
 impl Mix {
     pub(super) fn from_seed(seed: u64, is_lean: bool) -> Self {
         let rng = &mut Stream::Mix.of(seed);
-        let style = if is_lean { LEAN } else { stratified(seed, "style", &STYLES) };
+        let style = if is_lean {
+            stratified(seed, "style", &[LEAN, LEAN, LEAN_WALKS])
+        } else {
+            stratified(seed, "style", &STYLES)
+        };
         let sources =
             [Source::Library, Source::Crashes, Source::Mutated, Source::Grid, Source::Walk];
         Self {

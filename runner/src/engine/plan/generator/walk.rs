@@ -59,6 +59,12 @@ impl Walk<'_, '_> {
         self.voters() > voters_min(self.admin.rejoin, self.admin.features) && !self.is_full()
     }
 
+    /// A fault while two voters become one can stop a correct cluster for good, unless the removed node keeps campaigning (Raft thesis,
+    /// section 4.2.2). Many servers give that up on purpose.
+    fn may_disturb_change(&self) -> bool {
+        self.voters() >= 3
+    }
+
     fn step(&mut self) {
         match self.generator.rng.below(10) {
             0..2 if self.can_shrink() => self.ask_impatiently(),
@@ -67,10 +73,12 @@ impl Walk<'_, '_> {
                     self.leave(false);
                 }
             }
-            draw if self.can_shrink() && (draw < 8 || self.away.is_empty()) => self.leave(true),
+            draw if self.can_shrink() && (draw < 8 || self.away.is_empty()) => {
+                self.leave(self.may_disturb_change())
+            }
             _ => self.rejoin(),
         }
-        for _ in 0..self.generator.rng.choose(&[0, 1, 1, 2]) {
+        for _ in 0..self.generator.rng.choose(&[0, 1, 2, 3]) {
             let faults = self.disturbance();
             self.with_roles(&faults);
         }
@@ -92,7 +100,7 @@ impl Walk<'_, '_> {
         let must_join = demotes && !features.demotes && !self.keeps_data();
         let lines = match self.generator.rng.below(3) {
             // The node does not hear of its change, and has time to campaign before it returns.
-            0 if may_be_hard && self.voters() >= 3 && !must_join => format!(
+            0 if may_be_hard && !must_join => format!(
                 "start cut: partition-isolate-follower or pause-follower or wait\n\
                  {start} previous for 0.2..4 elections\nstop cut"
             ),
@@ -132,11 +140,11 @@ impl Walk<'_, '_> {
         let verb = if self.admin.features.demotes { "remove|request-demote" } else { "remove" };
         let others = if self.admin.features.removes_leader { "|leader" } else { "" };
         let request = format!("start request-{verb} followers|followers|chosen+non-voters{others}");
-        let lines = match self.generator.rng.below(3) {
+        let lines = match self.generator.rng.below(if self.may_disturb_change() { 4 } else { 1 }) {
             0 => format!("{request} for reads"),
             1 => format!("start delay|slow-disk or wait followers\n{request} for reads"),
             _ => format!(
-                "start isolate|hold|isolate-with-clients or wait leader\n{request} for 2..3 elections"
+                "start isolate|hold|isolate-with-clients or wait leader\n{request} for 1.5..2.5 elections"
             ),
         };
         self.with_roles(&lines);
@@ -158,9 +166,9 @@ impl Walk<'_, '_> {
             ),
             // No leader can tell the restarted nodes what is committed.
             3 => format!(
-                "start isolate or wait {nodes}\ncrash or wait previous for moment then 2..4 elections"
+                "start isolate or wait {nodes}\ncrash or wait previous for moment then 1.2..2.5 elections"
             ),
-            _ => format!("{} {nodes} for 1.5..4 elections", self.absence()),
+            _ => format!("{} {nodes} for 1.2..2.5 elections", self.absence()),
         }
     }
 
