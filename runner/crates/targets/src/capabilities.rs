@@ -45,6 +45,9 @@ pub struct Capabilities {
     /// The settings for which a seed chooses.
     #[doc(hidden)]
     pub choices: crate::choices::Choices,
+    /// Those in which its nodes may differ.
+    #[doc(hidden)]
+    pub per_node: Vec<String>,
     /// Its client can try to write values that are not numbers.
     #[doc(hidden)]
     pub writes_text: bool,

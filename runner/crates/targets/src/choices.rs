@@ -19,6 +19,18 @@ pub const VALUE_BYTES: &str = "value_bytes";
 /// Most gRPC servers accept messages of up to 4 MiB.
 pub(crate) const VALUE_BYTES_MAX: u64 = 3 << 20;
 
+/// The name under which [`Chosen`] has one node's own value of a setting.
+pub fn of_node(name: &str, node: u32) -> String {
+    format!("{name}.n{node}")
+}
+
+/// The reverse of [`of_node`].
+pub fn split_node(name: &str) -> (&str, Option<u32>) {
+    let parts =
+        name.rsplit_once(".n").and_then(|(name, node)| Some((name, Some(node.parse().ok()?))));
+    parts.unwrap_or((name, None))
+}
+
 /// The numbers that a setting can have, if Whitewater itself uses it.
 pub fn built_in_range(name: &str) -> Option<RangeInclusive<u64>> {
     match name {

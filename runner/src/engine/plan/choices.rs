@@ -4,7 +4,7 @@
 use whitewater_target::Target;
 use whitewater_target::choices::{
     COLD_KEYS, Choices, Chosen, NODES, SNAPSHOT_ENTRIES, VALUE_BYTES, built_in_range, is_within,
-    number,
+    number, of_node, split_node,
 };
 use whitewater_target::description::suggest_names;
 
@@ -54,7 +54,12 @@ pub(super) fn lean(listed: &Choices) -> Choices {
 /// Values become a part of the server's command, so only those that the target lists are accepted.
 pub(super) fn validate(chosen: &Chosen, listed: &Choices) -> Result<(), ChoiceError> {
     for (name, value) in chosen.clone() {
-        let expected = match (built_in_range(&name), listed.get(&name)) {
+        let expected = match (
+            built_in_range(&name),
+            listed
+                .get(split_node(&name).0)
+                .filter(|_| built_in_range(split_node(&name).0).is_none()),
+        ) {
             (Some(range), _) if is_within(&value, &range) => continue,
             (Some(range), _) => format!("a number from {} to {}", range.start(), range.end()),
             (None, Some(values)) if values.contains(&value) => continue,
@@ -99,6 +104,22 @@ pub(super) fn draw(seed: u64, listed: &Choices, fixed: &Chosen, is_short: bool) 
         );
     }
     chosen
+}
+
+/// The nodes' own values of a setting, where they differ from the cluster's. In half of the seeds, all nodes are alike.
+pub(super) fn draw_per_node(
+    seed: u64,
+    name: &str,
+    values: &[String],
+    nodes: u32,
+    chosen: &mut Chosen,
+) {
+    for node in (2..=nodes).filter(|_| stratified(seed, "per_node", &[false, true])) {
+        let value = stratified(seed, &of_node(name, node), values);
+        if chosen.get(name) != Some(&value) {
+            chosen.entry(of_node(name, node)).or_insert(value);
+        }
+    }
 }
 
 /// The settings of a run that measures speed, or that a script controls: the first value of each choice, and plain data.

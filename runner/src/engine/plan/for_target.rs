@@ -160,13 +160,19 @@ fn choose(
         capabilities.choices.clone()
     };
     let is_short = options.time < Duration::from_millis(FULL_RUN_MS);
-    let mut chosen = match options.faults == [NO_FAULTS] || !options.objectives.is_empty() {
+    let is_plain = options.faults == [NO_FAULTS] || !options.objectives.is_empty();
+    let mut chosen = match is_plain {
         true => choices::plain(&capabilities.choices, &options.fixed),
         false => choices::draw(seed, &listed, &options.fixed, is_short),
     };
     options.nodes = chosen.remove(NODES).and_then(|it| it.parse().ok()).unwrap_or(options.nodes);
     if !options.fixed.contains_key(NODES) {
         options.nodes = fitting_hosts(options.nodes, target);
+    }
+    for name in
+        capabilities.per_node.iter().filter(|it| !is_plain && !options.fixed.contains_key(*it))
+    {
+        choices::draw_per_node(seed, name, &listed[name], options.nodes, &mut chosen);
     }
     let is_used =
         number(&chosen, SNAPSHOT_ENTRIES).is_some_and(|it| target.set_snapshot_entries(it));
@@ -520,6 +526,33 @@ mod tests {
 
     use super::*;
     use crate::engine::nemesis::{MEMBERSHIP, REPLACE};
+
+    #[test]
+    fn nodes_differ_in_a_choice_only_if_the_file_allows_it() {
+        use whitewater_target::{NodeAddress, NodeSetup, TargetSource, load};
+        let address = NodeAddress { host: [127, 0, 0, 1].into(), ports: vec![("a".into(), 1)] };
+        let addresses = std::sync::Arc::new((1..=3).map(|it| (it, address.clone())).collect());
+        for (line, expected) in [("", 0..1), ("per_node = ['delay']", 1..5)] {
+            let text = format!(
+                "ports = ['a']\ncommand = 'x {{choice.delay}}'\nchoices.delay = [0, 9]\n{line}"
+            );
+            let target =
+                load(TargetSource::Text { name: "t", text: &text }, &Default::default(), true)
+                    .unwrap();
+            let differs = |seed: &u64| {
+                let (_, chosen) = choose(&options(&[]), &*target, *seed).unwrap();
+                choices::validate(&chosen, &target.capabilities().choices).unwrap();
+                target.choose(&chosen);
+                let of = |node| {
+                    target
+                        .launch(&NodeSetup::first(node, "", &addresses, "d".into(), "l".into()))
+                        .arguments
+                };
+                of(1) != of(2) || of(1) != of(3)
+            };
+            assert!(expected.contains(&(1..=8).filter(differs).count()), "{line}");
+        }
+    }
 
     #[test]
     fn an_entry_is_known_through_its_last_day() {

@@ -40,6 +40,25 @@ impl Reader<'_> {
         Ok(choices)
     }
 
+    /// Parses `per_node`: the choices in which the nodes of one cluster may differ.
+    pub(super) fn per_node(
+        &self,
+        top: &DeTable<'_>,
+        choices: &Choices,
+    ) -> Result<Vec<String>, FileError> {
+        let name = |value: &Value<'_>| {
+            let name = self.string(value, "the name of a choice")?;
+            if choices.contains_key(name) && built_in_range(name).is_none() {
+                return Ok(name.to_owned());
+            }
+            let error =
+                self.error(value.span(), format!("`{name}` is not one of your own choices"));
+            Err(error
+                .with_help("list its values under [choices], with a name that is not built in"))
+        };
+        Ok(optional(top, "per_node", |it| self.list(it, name))?.unwrap_or_default())
+    }
+
     pub(super) fn choice_value(&self, name: &str, value: &Value<'_>) -> Result<String, FileError> {
         let text = match value.get_ref() {
             DeValue::Boolean(flag) => flag.to_string(),

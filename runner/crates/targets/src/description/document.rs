@@ -58,7 +58,7 @@ const PANICS: [&str; 4] =
 
 const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
                     lists env stop stop_within ready panics client errors status state promises times build \
-                    events admin faults skip known sync_first_boot headers tls services watch lease choices grpc hosts";
+                    events admin faults skip known sync_first_boot headers tls services watch lease choices per_node grpc hosts";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
@@ -106,6 +106,7 @@ pub struct TargetFile {
     pub(crate) admin: AdminSection,
     pub(crate) policy: FaultPolicy,
     pub(crate) choices: Choices,
+    pub(crate) per_node: Vec<String>,
     pub(crate) known: Vec<KnownFinding>,
     pub(crate) liveness: Option<Duration>,
     pub(crate) syncs_first_boot: bool,
@@ -239,7 +240,11 @@ pub(super) fn read_table(
     }
     reader.declare_cluster_variables(table)?;
     let choices = reader.declare_choices(table)?;
-    let mut description = TargetFile { choices, ..reader.description(table, is_wired)? };
+    let mut description = TargetFile {
+        per_node: reader.per_node(table, &choices)?,
+        choices,
+        ..reader.description(table, is_wired)?
+    };
     reader.check_consistent(table, &description)?;
     reader.report_unused_keys(table, &mut description);
     Ok(description)
@@ -411,6 +416,7 @@ impl Reader<'_> {
             admin,
             warnings: Vec::new(),
             choices: Choices::new(),
+            per_node: Vec::new(),
             known: self.known(table)?,
             liveness: optional(times, "liveness", |limit| self.parsed(limit, TIME, time))?,
             syncs_first_boot: optional(table, "sync_first_boot", |it| self.boolean(it))?

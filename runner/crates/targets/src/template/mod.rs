@@ -601,7 +601,7 @@ impl Placeholder {
     /// The values, one for each node that the placeholder refers to, and their separator.
     fn values(&self, scope: &Scope<'_>) -> (Vec<String>, String) {
         if let Prefix::Variable(variable) = &self.prefix {
-            return (Vec::from_iter(variable.get()), String::new());
+            return (Vec::from_iter(variable.of_node(scope.node)), String::new());
         }
         if let Some(value) = &self.fixed {
             return (vec![value.clone()], String::new());

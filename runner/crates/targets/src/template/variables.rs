@@ -2,7 +2,7 @@
 //! `{SERVICE.port}`, `{choice.NAME}` and `{setup.NAME}`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 pub(crate) const CLUSTER_DIR: &str = "cluster.dir";
 /// The prefix of the values that setup requests capture.
@@ -11,13 +11,22 @@ pub(crate) const CAPTURED: &str = "setup";
 /// The prefix of the settings that a seed chooses.
 pub(crate) const CHOICE: &str = "choice";
 
-/// A value that every template which uses it shares.
+/// A value that every template which uses it shares. A node may have its own.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Variable(Arc<RwLock<Option<String>>>);
+pub(crate) struct Variable(Arc<RwLock<BTreeMap<Option<u32>, String>>>);
 
 impl Variable {
     pub(super) fn get(&self) -> Option<String> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.values().get(&None).cloned()
+    }
+
+    pub(super) fn of_node(&self, node: u32) -> Option<String> {
+        let values = self.values();
+        values.get(&Some(node)).or(values.get(&None)).cloned()
+    }
+
+    fn values(&self) -> RwLockReadGuard<'_, BTreeMap<Option<u32>, String>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -42,15 +51,20 @@ impl Variables {
         self.0.get(name).cloned()
     }
 
-    /// Whether a choice has this value.
+    /// Whether a choice has this value on every node.
     pub(crate) fn is_chosen(&self, name: &str, value: &str) -> bool {
-        self.find(&format!("{CHOICE}.{name}")).is_some_and(|it| it.get().as_deref() == Some(value))
+        self.find(&format!("{CHOICE}.{name}"))
+            .is_some_and(|it| it.values().values().all(|it| it == value))
     }
 
-    /// Does nothing if the name was not declared.
+    /// Does nothing if the name was not declared. A value for all nodes replaces those of single ones.
     pub(crate) fn set(&self, name: &str, value: String) {
+        let (name, node) =
+            if self.0.contains_key(name) { (name, None) } else { crate::choices::split_node(name) };
         if let Some(variable) = self.0.get(name) {
-            *variable.0.write().unwrap_or_else(PoisonError::into_inner) = Some(value);
+            let mut values = variable.0.write().unwrap_or_else(PoisonError::into_inner);
+            values.retain(|_, _| node.is_some());
+            values.insert(node, value);
         }
     }
 }
