@@ -8,7 +8,7 @@ use whitewater_checker::store::run_folder::{PLAN, PlanOutline, write_json};
 use whitewater_history::Newer;
 
 use super::*;
-use crate::engine::nemesis::{Targeting, default_families, family_names};
+use crate::engine::nemesis::{Role, Targeting, default_families, family_names};
 use crate::engine::timing::{Samples, Timing};
 
 fn plan(seed: u64, nodes: u32, time_ms: u64) -> Plan {
@@ -22,7 +22,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::engine::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        3605144263,
+        763139566,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -286,10 +286,12 @@ fn every_sequence_is_usable_with_its_families() {
         Generator::new(1, cluster, &pools, &FaultCoverage::default()).names()
     };
     let all = "kill,pause,partition,clock,disk,link,membership,transfer,power";
-    assert_eq!(names(true, 5, all).len(), 64);
+    assert_eq!(names(true, 5, all).len(), 69);
     assert_eq!(
         &names(true, 5, all) - &names(true, 3, all),
-        ["election-in-ring", "follower-misses-change"].map(String::from).into()
+        ["candidate-cannot-receive", "election-in-ring", "follower-misses-change"]
+            .map(String::from)
+            .into()
     );
     assert!(names(false, 3, "kill,partition").contains("crashed-follower-decides"));
     let even = names(false, 4, "kill,partition");
@@ -407,18 +409,65 @@ fn a_slow_server_gets_every_family_within_the_time() {
     }
 }
 
+/// `open` are the started faults that have not been stopped.
+fn assert_joins_are_undisturbed<'a>(
+    step: &Step,
+    block: &'a crate::engine::nemesis::Block,
+    open: &mut Vec<&'a Statement>,
+) {
+    let is_change = |it: &&Statement| it.fault.starts_with("membership");
+    let outer = open.len();
+    step.children().iter().for_each(|it| assert_joins_are_undisturbed(it, block, open));
+    let own = block.faults.iter().find(|it| Some(it.id) == step.statement().or(step.stopped()));
+    let healed = match step {
+        Step::Sequence { .. } => open.split_off(outer),
+        Step::Do(_) if own.is_some_and(|it| it.is_started) => return open.extend(own),
+        _ => Vec::from_iter(own),
+    };
+    open.retain(|it| !healed.contains(it));
+    if healed.iter().any(is_change) {
+        // These end at once, while a restart would still be in progress.
+        let is_quick = |it: &&Statement| {
+            ["membership", "partition", "link", "disk-slow"]
+                .iter()
+                .any(|name| it.fault.starts_with(name))
+        };
+        assert!(open.iter().all(is_change) && healed.iter().all(is_quick), "{block:?}");
+    }
+}
+
+#[test]
+fn walks_demote_nodes_hit_non_voters_and_leave_a_single_voter() {
+    let blocks =
+        Vec::from_iter((0..6).flat_map(|seed| lean(seed, 5, &FaultCoverage::default()).blocks()));
+    let has = |is_it: fn(&Statement) -> bool| blocks.iter().flat_map(|it| &it.faults).any(is_it);
+    assert!(has(|it| it.fault == slugs::DEMOTE && it.roles == [Role::CurrentLeader]));
+    assert!(has(|it| it.fault.starts_with("partition") && it.roles.contains(&Role::NonVoters)));
+    let most_away = blocks.iter().filter_map(|block| {
+        let takes_vote = |id| {
+            block.faults.iter().any(|it| {
+                Some(it.id) == id
+                    && it.is_started
+                    && [slugs::REMOVE, slugs::DEMOTE].contains(&&*it.fault)
+            })
+        };
+        let steps = block.step.walk().scan(0, |away, step| {
+            *away +=
+                i32::from(takes_vote(step.statement())) - i32::from(takes_vote(step.stopped()));
+            Some(*away)
+        });
+        steps.max()
+    });
+    assert_eq!(most_away.max(), Some(4));
+}
+
 #[test]
 fn no_fault_overlaps_the_return_of_a_node_that_rejoins_empty() {
     for seed in 0..100 {
         let plan = measured(seed, 5, (300, 50));
         let faults = &plan.faults;
         for block in plan.blocks().iter().filter(|it| it.faults.len() > 1) {
-            for change in block.faults.iter().filter(|it| it.fault.starts_with("membership")) {
-                let stopped = Vec::from_iter(block.step.walk().filter_map(Step::stopped));
-                let left =
-                    block.faults.iter().filter(|it| it.is_started && !stopped.contains(&it.id));
-                assert!(left.eq([change]), "seed {seed}: {block:?}");
-            }
+            assert_joins_are_undisturbed(&block.step, block, &mut Vec::new());
         }
         let names: BTreeSet<_> = faults.iter().filter_map(|it| it.name.as_deref()).collect();
         assert_eq!(names, ["compact", "defragment"].into());
@@ -610,7 +659,9 @@ fn some_runs_remove_a_member_for_a_long_time() {
         let (extras, usual) =
             (vec!["membership".into()], settings(nodes, 60_000, default_families()));
         let faults = Plan::new(PlanSettings { seed, extras, ..usual }).unwrap().faults;
-        faults.iter().any(|it| it.fault == slugs::REMOVE && it.duration_ms > 10_000)
+        faults.iter().any(|it| {
+            [slugs::REMOVE, slugs::DEMOTE].contains(&&*it.fault) && it.duration_ms > 10_000
+        })
     };
     assert!((15..=35).contains(&(0..100).filter(|seed| has_removal(5, *seed)).count()));
     assert!(!(0..100).any(|seed| has_removal(3, seed)), "the remaining two nodes cannot spare one");
@@ -817,13 +868,16 @@ fn aimed_cells(plan: &Plan) -> Vec<String> {
 fn runs_that_know_their_coverage_aim_at_other_cells() {
     let distinct = |remembers: bool| {
         let (mut covered, nothing) = (FaultCoverage::default(), FaultCoverage::default());
+        let mut complete = 0;
         for (seed, nodes) in (0..18).zip([3, 4, 5].into_iter().cycle()) {
             let cells =
                 aimed_cells(&lean(seed, nodes, if remembers { &covered } else { &nothing }));
             let recoveries = BTreeSet::from_iter(cells.iter().map(|it| it.split(',').next()));
-            assert!(remembers || recoveries.len() == 7, "seed {seed}: {recoveries:?}");
+            complete += usize::from(recoveries.len() == 7);
             covered.cells.extend(cells.into_iter().map(|it| (it, 1)));
         }
+        // A third of the seeds spend most of their time on walks.
+        assert!(remembers || complete >= 12, "{complete} seeds aim at every recovery");
         covered.cells.len()
     };
     let [with, without] = [true, false].map(distinct);

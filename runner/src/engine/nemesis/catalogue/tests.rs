@@ -69,13 +69,7 @@ fn every_fault_finds_a_target_with_few_voters() {
         faults().flat_map(|it| (2..=7).flat_map(move |n| (0..20).map(move |s| (it, n, s))))
     {
         let what = format!("{} of {voters} voters", fault.slug);
-        let resolved = match resolve(fault.slug, &roster(voters), seed) {
-            Ok(resolved) => resolved,
-            Err(reason) => {
-                assert!(voters < 3 && family.scope == Scope::Members, "{what}: {reason}");
-                continue;
-            }
-        };
+        let resolved = resolve(fault.slug, &roster(voters), seed).expect(&what);
         assert!(!resolved.nodes.is_empty() && !resolved.acts.is_empty(), "{what}");
         let cuts_a_link = resolved.acts.iter().any(|act| !act.links().is_empty());
         assert!(cuts_a_link || family.scope != Scope::LinksCut, "{what}");
@@ -190,14 +184,6 @@ fn clients_cut_off_with_the_leader_reach_it_and_nobody_else() {
 }
 
 #[test]
-fn two_voters_are_too_few_to_lose_one() {
-    for fault in MEMBERSHIP.faults {
-        let refused = resolve(fault.slug, &roster(2), 1).unwrap_err().to_string();
-        assert_eq!(refused, "there are only 2 voters");
-    }
-}
-
-#[test]
 fn a_failing_transfer_disables_the_follower_first() {
     for (slug, to) in [("transfer-any", false), ("transfer-follower", true)] {
         let resolved = resolve(slug, &roster(3), 1).unwrap();
@@ -217,7 +203,7 @@ fn a_failing_transfer_disables_the_follower_first() {
 fn a_leader_is_cut_off_with_its_own_clients_while_a_member_is_away() {
     let four = Roster { nodes: vec![1, 2, 3, 5], clients: 20, leader: Some((5, 7)), ..roster(5) };
     let detail = resolve("partition-leader-with-clients", &four, 1).unwrap().detail;
-    assert!(detail.ends_with("c19 | n1 n2 n3"), "{detail}");
+    assert!(detail.ends_with("c19 | n1 n2 n3 n4"), "{detail}");
 }
 
 #[test]
