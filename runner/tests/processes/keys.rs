@@ -70,7 +70,8 @@ fn an_unsynced_setup_file_survives_only_if_the_first_boot_is_synced() {
         return eprintln!("skipped: {power}");
     }
     let script = "[ -e ../booted ] || { touch ../booted; echo settings > setup; }\ngrep -q settings setup || exit 1";
-    let flags = format!("--nodes 1 --faults power {}", bench.faults("power n1 for 100ms then 1s"));
+    let flags =
+        format!("--nodes 1 --faults power {}", bench.faults("power n1 at-once for 100ms then 1s"));
     run(&bench, script, "sync_first_boot = true", &flags).expect(0);
     run(&bench, script, "", &flags).expect(1);
 }
