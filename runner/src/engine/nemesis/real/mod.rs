@@ -114,7 +114,8 @@ impl RealBackend {
         while monotonic_ns() < end_ns {
             match backend.view().leader(monotonic_ns()) {
                 Some((leader, _)) if leader == node => return true,
-                Some((leader, _)) if requested_from.replace(leader) != Some(leader) => {
+                // The successor can lose its election to the same leader.
+                Some(led @ (leader, _)) if requested_from.replace(led) != Some(led) => {
                     // The status shows the result.
                     drop(backend.send_admin_request(leader, AdminRequest::Transfer(Some(node))));
                 }
