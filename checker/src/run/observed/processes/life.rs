@@ -196,7 +196,7 @@ impl Life<'_> {
             true => (
                 "crash-on-stop",
                 "A server crashed when it was asked to stop.",
-                format!("{node} was asked to stop, and ended with {how}."),
+                format!("{node} was asked to stop or to leave the cluster, and ended with {how}."),
             ),
             false => (
                 "unexpected-exit",
