@@ -176,7 +176,7 @@ impl Records<'_> {
         let outsiders: NodeSet =
             state.removed().iter().filter(|it| self.is_removed(*it, span.0)).collect();
         let members = state.nodes - outsiders;
-        // A member that has not heard of the removal must answer the node, and then tells the others.
+        // A member that has not heard of the removal must answer the node, and then passes its term on.
         let from_ns = members.iter().try_fold(span.0, |latest_ns, it| {
             Some(self.caught_up(it, span.0, span)?.max(latest_ns))
         })?;

@@ -45,7 +45,7 @@ pub(crate) struct MembersSource {
     pub(crate) exchange: Exchange,
     /// Whether the status response has the members, so that a poll needs no second request.
     pub(crate) is_in_status: bool,
-    /// Whether the list has uncommitted changes and no index, so that the leader's last index stands in for it.
+    /// Whether the list has uncommitted changes and no index, so that the leader's last index is used instead.
     pub(crate) infers_index: bool,
     /// Whether a node lists only its peers.
     pub(crate) omits_self: bool,

@@ -223,7 +223,7 @@ pub(super) fn cut(
     };
     let is_cut_off = |client: &u32| cut == Cut::WithClients && is_inside(client);
     let (with, without): (Vec<u32>, Vec<u32>) = (0..roster.clients).partition(is_cut_off);
-    // A learner or a removed node that reached both sides would tell each of the other's term.
+    // A learner or a removed node that reached both sides would carry a new term across.
     let far = (1..=roster.size).filter(|node| !nodes.contains(node));
     let far: Vec<Endpoint> = far.map(Endpoint::Node).collect();
     if far.is_empty() {

@@ -164,7 +164,7 @@ impl Walk<'_, '_> {
                 "load heavy|usual|read-only\nrepeat 1|2 {{\ncrash|kill or wait all+non-voters|all+non-voters|{nodes} \
                  after moment|absence for moment then failover\n}}"
             ),
-            // No leader can tell the restarted nodes what is committed.
+            // The restarted node cannot learn the commit index from a leader.
             3 => format!(
                 "start isolate or wait {nodes}\ncrash or wait previous for moment then 1.2..2.5 elections"
             ),
