@@ -227,7 +227,7 @@ impl Settings {
         let plan = plan.map_err(Error::from_setup)?;
         check_fits(&plan, target, options.tier).map_err(Error::from_setup)?;
         if plan.needs(Requirement::Disks) && !cfg!(feature = "power") {
-            let text = "`power` faults need the Cargo feature `power`; enable it on your `whitewater` \
+            let text = "`power` and `io` faults need the Cargo feature `power`; enable it on your `whitewater` \
                         dependency, or select the other families with `faults`";
             return Err(Error::Config(text.into()));
         }

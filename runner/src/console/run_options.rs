@@ -386,7 +386,7 @@ mod tests {
         let arguments = parse("whitewater run --time 60s --seed 7");
         let plan = draw(&arguments).unwrap();
         assert_eq!(plan.requirements.fault_kinds, ["kill", "partition", "pause"]);
-        assert_eq!(plan.extras, ["link", "membership", "transfer", "power", "disk", "clock"]);
+        assert_eq!(plan.extras, ["link", "membership", "transfer", "power", "disk", "io", "clock"]);
         assert!(plan.server_settings.is_some());
         let again = parse(&format!("whitewater {}", command_line(&arguments, &plan)));
         assert_eq!(draw(&again).unwrap(), plan);

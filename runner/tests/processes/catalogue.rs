@@ -79,11 +79,15 @@ fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
         // A bridge blocks nothing if it is the leader, so it is tried with several nodes.
         let names = names.flat_map(|it| vec![it; if it == "partition-bridge" { 4 } else { 1 }]);
         let sequence = |name| {
-            if name != "link-stall-transfer" {
-                return vec![fault(name, FAULT_MS)];
-            }
-            // The end of a hold makes a large transfer.
-            let mut both = vec![fault(name, 5_000), fault("partition-hold-incoming", 4_000)];
+            let mut both = match name {
+                // The end of a hold makes a large transfer.
+                "link-stall-transfer" => {
+                    vec![fault(name, 5_000), fault("partition-hold-incoming", 4_000)]
+                }
+                // The server reads its files when it restarts.
+                "io-read" => vec![fault("kill-random", FAULT_MS), fault(name, 50)],
+                _ => return vec![fault(name, FAULT_MS)],
+            };
             both.iter_mut().for_each(|it| it["stage"]["roles"] = json!(["chosen"]));
             both[0]["stage"]["load"] = json!("heavy");
             both
@@ -121,7 +125,7 @@ fn is_of_network(family: &str) -> bool {
 }
 
 fn is_of_storage(family: &str) -> bool {
-    ["disk", "power", "corruption"].contains(&family)
+    ["disk", "io", "power", "corruption"].contains(&family)
 }
 
 fn is_other(family: &str) -> bool {

@@ -4,6 +4,7 @@ use crate::harness::lines;
 use crate::timeline::{MEMBERS, assert_finds, bench, run};
 
 const PASS: (i32, Vec<String>) = (0, Vec::new());
+const IO: &str = "[promises]\nsurvives = ['io']";
 
 fn promising(key: &str) -> String {
     format!("{MEMBERS}[promises]\n{key} = true\n")
@@ -102,10 +103,31 @@ fn a_stop_must_not_crash_and_must_end_in_the_promised_time() {
 }
 
 #[test]
-fn a_node_may_abort_after_one_failed_sync_but_not_with_a_segmentation_fault() {
-    let Some(bench) = bench() else { return };
-    let (claim, program) =
-        ("[promises]\nsurvives = ['disk-errors']", "fail-one-sync chosen then 2s");
-    assert_eq!(run(&bench, "quitter 6", claim, program), PASS);
-    assert_finds(run(&bench, "quitter 11", claim, program), 1, "processes/unexpected-exit");
+fn a_node_may_abort_after_one_failed_call_but_not_with_a_segmentation_fault() {
+    let Some(bench) = bench().filter(|it| it.has_family("io")) else { return };
+    let program = "fail-one-sync chosen then 2s";
+    assert_eq!(run(&bench, "quitter 6", IO, program), PASS);
+    assert_finds(run(&bench, "quitter 11", IO, program), 1, "processes/unexpected-exit");
+    assert!(bench.read("run.json").contains("the journal failed"));
+}
+
+#[test]
+fn a_node_must_not_acknowledge_an_entry_whose_write_has_failed() {
+    let Some(bench) = bench().filter(|it| it.has_family("io")) else { return };
+    let program = "fail-one-write chosen then 1s\nkill chosen at-once for 100ms then 2s";
+    assert_eq!(run(&bench, "quitter 6", IO, program), PASS);
+    assert!(bench.read("faults.jsonl").contains("`write journal` failed with ENOSPC"));
+    assert_finds(run(&bench, "careless", IO, program), 1, "processes/unexpected-exit");
+}
+
+#[test]
+fn a_node_must_not_take_a_failed_read_for_an_empty_log() {
+    let Some(bench) = bench().filter(|it| it.has_family("io")) else { return };
+    assert_eq!(run(&bench, "correct", IO, "run read-error-decides"), PASS);
+    assert!(bench.read("faults.jsonl").contains("`read journal` failed with EIO"));
+    assert_finds(
+        run(&bench, "careless", IO, "run read-error-decides"),
+        1,
+        "linearizability/stale-read",
+    );
 }

@@ -98,6 +98,18 @@ impl Bench {
         self.call(&format!("run --json {arguments}"))
     }
 
+    /// Whether this machine can inject a fault family. Prints a skip if not.
+    pub(crate) fn has_family(&self, name: &str) -> bool {
+        let families = self.call("faults --json").expect(0).stdout;
+        let own =
+            families.lines().find(|it| it.contains(&format!(r#""family":"{name}""#))).unwrap();
+        let is_available = own.contains(r#""lacking":null"#);
+        if !is_available {
+            eprintln!("skipped: {own}");
+        }
+        is_available
+    }
+
     /// Returns the latest run folder.
     pub(crate) fn latest(&self) -> PathBuf {
         self.path("runs/latest").canonicalize().unwrap()

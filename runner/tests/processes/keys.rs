@@ -63,12 +63,7 @@ fn a_logged_line_is_a_violation_only_if_it_is_listed() {
 
 #[test]
 fn an_unsynced_setup_file_survives_only_if_the_first_boot_is_synced() {
-    let Some(bench) = bench() else { return };
-    let families = bench.call("faults --json").expect(0).stdout;
-    let power = families.lines().find(|line| line.contains(r#""family":"power""#)).unwrap();
-    if !power.contains(r#""lacking":null"#) {
-        return eprintln!("skipped: {power}");
-    }
+    let Some(bench) = bench().filter(|it| it.has_family("power")) else { return };
     let script = "[ -e ../booted ] || { touch ../booted; echo settings > setup; }\ngrep -q settings setup || exit 1";
     let flags =
         format!("--nodes 1 --faults power {}", bench.faults("power n1 at-once for 100ms then 1s"));

@@ -38,6 +38,7 @@ class Node:
         whole = text[: text.rfind(b"\n") + 1]
         self.journal.truncate(len(whole))
         for record in map(json.loads, whole.splitlines()):
+            assert record["after"] <= len(self.log), "the journal has a gap"
             self.term, self.vote = record["term"], record["vote"]
             self.log[record["after"] :] = record["entries"]
         self.find_members()

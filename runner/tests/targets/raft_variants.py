@@ -150,7 +150,24 @@ class Quitter(Node):
         try:
             super().save(*arguments, **named)
         except OSError:
+            print("FATAL: the journal failed", file=sys.stderr, flush=True)
             os.kill(os.getpid(), int(self.options[1]))
+
+
+class Careless(Node):
+    """It ignores the errors of its journal."""
+
+    def load(self):
+        try:
+            super().load()
+        except OSError:
+            self.find_members()
+
+    def save(self, after=None, entries=()):
+        try:
+            super().save(after, entries)
+        except OSError:
+            self.log[len(self.log) if after is None else after :] = entries
 
 
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}

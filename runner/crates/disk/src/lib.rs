@@ -43,6 +43,8 @@ use std::sync::MutexGuard;
 
 #[doc(hidden)]
 pub use compat::*;
+#[doc(hidden)]
+pub use folder::FailingCall;
 pub use folder::{Folder, SECTOR_BYTES};
 pub use journal::MetadataRules;
 pub use loss::{Loss, LossKind};

@@ -382,12 +382,16 @@ impl AsyncFilesystem for Served {
         handle: FileHandle,
         offset: u64,
         data: WriteData,
-        _: WriteFlags,
+        source: WriteFlags,
         flags: OpenFlags,
         _: Option<LockOwner>,
     ) -> Result<u32> {
         let is_direct = OFlag::from_bits_retain(flags.0).contains(OFlag::O_DIRECT);
-        self.folder().write(handle.0, offset, &data, is_direct)?;
+        let mut folder = self.folder();
+        if !source.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            folder.fail_write_if_due(handle.0, offset + data.len() as u64)?;
+        }
+        folder.write(handle.0, offset, &data, is_direct)?;
         Ok(u32::try_from(data.len()).unwrap_or(u32::MAX))
     }
 

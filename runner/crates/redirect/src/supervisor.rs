@@ -88,13 +88,6 @@ pub trait Syncs: Send + Sync {
         None
     }
 
-    /// The error with which such a step fails instead of being executed.
-    #[doc(hidden)]
-    fn fails(&self, call: &'static str, file: &Path) -> Option<i32> {
-        let _ = (call, file);
-        None
-    }
-
     /// Whether a call whose [`Halt::Before`] is over has to go on waiting.
     #[doc(hidden)]
     fn holds(&self, thread: u32) -> bool {
@@ -231,9 +224,6 @@ impl Supervisor {
         else {
             return self.answer(call.id, Response::Continue);
         };
-        if let Some(error) = decoded.step().and_then(|(name, file)| syncs.fails(name, file)) {
-            return self.answer(call.id, Response::Answer(error));
-        }
         let halt = decoded.step().and_then(|(name, file)| syncs.step(call.thread, name, file));
         let mut answer = Answer::default();
         match decoded {

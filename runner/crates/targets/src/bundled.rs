@@ -148,7 +148,7 @@ impl Target for Bundled {
             crate::faults::POWER_STRICT,
             "clock",
             crate::faults::REPLACEMENT,
-            crate::faults::DISK_ERRORS,
+            "io",
         ])
     }
 

@@ -20,8 +20,6 @@ pub struct FaultPolicy {
 /// The claim that a removed node may be wiped and then added again.
 pub(crate) const REPLACEMENT: &str = "replacement";
 
-/// The claim that after one failed file call, a node either exits or goes on correctly.
-pub const DISK_ERRORS: &str = "disk-errors";
 /// The claim to survive a power loss with only the guarantees of POSIX. It includes `power`.
 pub(crate) const POWER_STRICT: &str = "power-strict";
 

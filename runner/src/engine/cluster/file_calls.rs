@@ -159,10 +159,6 @@ impl Syncs for NodeCalls {
         self.disk.observe(thread, file, effect);
     }
 
-    fn fails(&self, call: &'static str, file: &Path) -> Option<i32> {
-        self.disk.fails(call, file)
-    }
-
     fn holds(&self, thread: u32) -> bool {
         self.disk.holds(thread)
     }

@@ -266,8 +266,15 @@ impl Cluster {
         &self.node(number).disk
     }
 
-    /// Injects a disk fault into a running node.
+    /// Injects a disk fault into a node. Only a failing call can wait for a node that is down.
     pub(crate) fn fail_disk(&self, number: u32, fault: DiskFault) -> Result<(), ControlError> {
+        if let DiskFault::FailsOnce(call) = fault {
+            let power = self.power.as_ref().ok_or(ControlError::NoEmulatedDisk)?;
+            let disk = self.node(number).disk.clone();
+            disk.inject(fault, || ());
+            power.folder(number).fail_once(call, move |it| disk.note_failed_call(it));
+            return Ok(());
+        }
         let child = self.running(number)?;
         let kill = move || {
             child.expect_exit();
@@ -277,6 +284,12 @@ impl Cluster {
         self.disk(number).inject(fault, kill);
         self.disk(number).choose_thread(self.file_calls.halted_thread(number));
         Ok(())
+    }
+
+    /// Ends a disk fault. Returns false if data was lost or damaged, so that the node must be restarted.
+    pub(crate) fn heal_disk(&self, number: u32) -> bool {
+        self.power.iter().for_each(|power| power.folder(number).cancel_failure());
+        self.disk(number).heal()
     }
 
     /// Makes each node start on its host from now on.

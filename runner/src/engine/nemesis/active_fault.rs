@@ -8,6 +8,7 @@ use whitewater_checker::internal::timeline::{ClusterFact, Footprint};
 use whitewater_checker::internal::{CrashPoint, MILLISECOND, StatementRecord, StoredFault};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
+use whitewater_disk::FailingCall::{Read, Step};
 use whitewater_history::event::{Event, EventType, Process};
 
 use super::act::{Act, ActiveActs, AdminOperation, DesiredState};
@@ -293,7 +294,11 @@ impl ActiveFault {
     fn install(&mut self, context: &mut Context<'_>, notes: &mut Vec<FaultUpdate>) -> Option<u64> {
         // A random disk fault may hit a node that has nothing to write, which must not hold up its sequence.
         let waited_ns = context.backend.now_ns() - self.record.started_at_ns.unwrap_or(0);
-        let awaits_sync = |act: &Act| matches!(act, Act::Disk(_, it) if *it != DiskFault::Torn && !it.is_corruption());
+        let awaits_sync = |act: &Act| match act {
+            Act::Disk(_, DiskFault::Torn | DiskFault::FailsOnce(Read | Step)) => false,
+            Act::Disk(_, fault) => !fault.is_corruption(),
+            _ => false,
+        };
         if self.planned.optional
             && waited_ns > SYNC_PATIENCE_NS
             && self.acts.iter().all(awaits_sync)

@@ -6,7 +6,7 @@ use std::fmt;
 use whitewater_checker::recording::fault::Scope;
 
 use super::effects::{EFFECTS, Impact, NamedEffect, STALL};
-use super::{DISK, FAMILIES, Family, KILL, MEMBERSHIP, TRANSFER};
+use super::{FAMILIES, Family, KILL, MEMBERSHIP, TRANSFER};
 
 /// The impacts of a second fault.
 pub(crate) const SECOND: [Impact; 4] =
@@ -91,7 +91,7 @@ impl Cell {
         use Recovery::*;
         let prolongs = self.prolongation.is_none_or(|it| match self.recovery {
             // A node has one disk fault at a time.
-            _ if it.slows_disk() => self.second.name != DISK.name,
+            _ if it.slows_disk() => self.second.scope != Scope::Disk,
             Boot => false,
             CatchUp | Truncation | Snapshot => true,
             // Their messages are small.

@@ -69,7 +69,7 @@ impl ClusterTraits {
         } else if named == 0 && !planned.roles.is_empty() {
             return Some(format!("no node has this role in a cluster of {nodes}; use more nodes"));
         }
-        let (family, fault) = find(&planned.fault)?;
+        let (_, fault) = find(&planned.fault)?;
         if fault.nodes_min() > nodes {
             Some(format!("this fault needs {} nodes, but the run has {nodes}", fault.nodes_min()))
         } else if !fault.accepts_nodes(named) {
@@ -82,8 +82,6 @@ impl ClusterTraits {
                 "this fault needs to know the leader; add a status request to the target file"
                     .into(),
             )
-        } else if family.scope == Scope::Disk && !self.admin.allows(fault) {
-            Some("this fault leaves the node running; add \"disk-errors\" to `survives` in [promises]".into())
         } else {
             (!self.admin.allows(fault)).then(|| {
                 "the target does not allow this admin request; see `whitewater faults`".into()

@@ -75,7 +75,6 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
     let rejoin = whitewater_target::Rejoin::AddThenStartEmpty;
     let features = TargetFeatures {
         admin: AdminSupport {
-            survives_disk_errors: true,
             features: Default::default(),
             has_failing_requests: false,
             transfers_to_any: false,

@@ -395,7 +395,7 @@ impl FaultBackend for World<'_> {
         let host = host_of(node);
         // The server exits at its first error, so it makes no difference how long the disk fails.
         let fault = match fault {
-            DiskFault::FailsOnce { .. } => DiskFault::Fails(nix::errno::Errno::EIO),
+            DiskFault::FailsOnce(_) => DiskFault::Fails(nix::errno::Errno::EIO),
             other => other,
         };
         let mut disk = self.hosts[host].volume.state();

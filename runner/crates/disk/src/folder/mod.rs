@@ -3,6 +3,7 @@
 //! Each operation is applied to the backing directory at once, so the runner sees the same files as
 //! the node. It is also recorded in the [`Journal`], which lets a power loss undo it.
 
+mod io_error;
 mod power;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,8 @@ use crate::journal::{Journal, MetadataRules};
 use crate::loss::{Loss, LossKind};
 use crate::pages::PAGE_BYTES;
 use crate::tree::{Entry, Inode, Tree};
+pub use io_error::FailingCall;
+use io_error::IoError;
 
 /// The unit that a disk writes atomically. An interrupted overwrite ends at a sector boundary.
 pub const SECTOR_BYTES: usize = 512;
@@ -41,6 +44,7 @@ pub struct Folder {
     /// The end of the latest write, if nothing else has changed or been committed since.
     last_write: Option<WriteTail>,
     outage: Outage,
+    io_error: IoError,
     /// Wakes the syncs that are blocked because the power is off.
     pub(crate) on_kill: Arc<Condvar>,
     /// The latest power loss, until the node is started again.
@@ -107,6 +111,7 @@ impl Folder {
         entry: Entry,
         create: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<Inode> {
+        self.fail_step_if_due("create", &entry.1.to_string_lossy())?;
         create(&self.tree.entry_path(&entry)?)?;
         let inode = self.tree.look_up(&entry)?;
         self.journal.rename(vec![(entry, None, Some(inode))]);
@@ -120,6 +125,7 @@ impl Folder {
         entry: Entry,
         remove: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<()> {
+        self.fail_step_if_due("unlink", &entry.1.to_string_lossy())?;
         self.prepare_removal(&entry)?;
         let inode = self.tree.displace(&entry, |path, _| remove(path))?;
         self.journal.rename(vec![(entry, Some(inode), None)]);
@@ -127,6 +133,7 @@ impl Folder {
     }
 
     pub(crate) fn rename(&mut self, from: Entry, to: Entry) -> io::Result<()> {
+        self.fail_step_if_due("rename", &from.1.to_string_lossy())?;
         self.prepare_removal(&to)?;
         let (inode, replaced) = self.tree.rename(&from, &to)?;
         if replaced.is_some() {
@@ -174,9 +181,10 @@ impl Folder {
         Ok(self.last_handle)
     }
 
-    pub(crate) fn read(&self, handle: u64, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        let file = &self.handles.get(&handle).ok_or(Errno::EBADF)?.file;
-        read(file, offset..offset + bytes as u64)
+    pub(crate) fn read(&mut self, handle: u64, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let range = offset..offset + bytes as u64;
+        self.fail_read_if_due(self.handles.get(&handle).ok_or(Errno::EBADF)?.inode, range.clone())?;
+        read(&self.handles[&handle].file, range)
     }
 
     /// Writes to a file. A direct write (`O_DIRECT`) bypasses the page cache, but it is not durable
@@ -228,7 +236,9 @@ impl Folder {
         bytes: Range<u64>,
         mode: FallocateFlags,
     ) -> io::Result<()> {
-        let Handle { inode, file, .. } = self.handles.get(&handle).ok_or(Errno::EBADF)?;
+        let inode = self.handles.get(&handle).ok_or(Errno::EBADF)?.inode;
+        self.fail_step_if_due("allocate", &self.tree.file_name(inode))?;
+        let Handle { inode, file, .. } = &self.handles[&handle];
         let versions = self.journal.modify(*inode, file.metadata()?.len());
         self.last_write = None;
         if mode.intersects(FallocateFlags::PUNCH_HOLE | FallocateFlags::ZERO_RANGE) {
@@ -250,6 +260,7 @@ impl Folder {
 
     /// Implements `ftruncate` and `O_TRUNC`.
     pub(crate) fn set_length(&mut self, inode: Inode, length: u64) -> io::Result<()> {
+        self.fail_step_if_due("truncate", &self.tree.file_name(inode))?;
         let file = self.tree.open(inode, true)?;
         let before = file.metadata()?.len();
         // Growing can fail, so it comes before the record. Shrinking destroys data, so it comes after.
@@ -295,6 +306,9 @@ impl Folder {
         if self.outage.is_off {
             return Err(Errno::EIO.into());
         }
+        self.fail_if_due((FailingCall::Sync, Errno::EIO), |it| {
+            format!("sync {}", it.tree.display(it.tree.path(inode))).trim_end().to_owned()
+        })?;
         self.last_write = None;
         if self.outage.scheduled == Some(LossKind::FailedSync) && !self.outage.has_failed_sync {
             self.outage.has_failed_sync = true;

@@ -7,18 +7,18 @@ use super::admin::AdminSection;
 use super::error::FileError;
 use super::reader::{Reader, Value, optional};
 use crate::choices::Chosen;
-use crate::faults::{DISK_ERRORS, FaultPolicy, POWER_STRICT, REPLACEMENT, Rejoin};
+use crate::faults::{FaultPolicy, POWER_STRICT, REPLACEMENT, Rejoin};
 
 /// The fault families, which are the keys of `[skip]`.
 const FAMILIES: &str =
-    "kill pause partition link loss membership transfer swap power disk corruption clock custom";
+    "kill pause partition link loss membership transfer swap power disk io corruption clock custom";
 /// The faults that are injected by default only if the file claims to survive them.
 const CLAIMS: [(&str, &str); 5] = [
     ("power", "power"),
     (POWER_STRICT, POWER_STRICT),
     ("clock", "clock"),
     (REPLACEMENT, REPLACEMENT),
-    (DISK_ERRORS, DISK_ERRORS),
+    ("io", "io"),
 ];
 
 impl Reader<'_> {

@@ -37,7 +37,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     (
         "a_skipped_family_is_left_out_with_its_reason",
         "skip skip.kill skip.pause skip.partition skip.link skip.loss skip.membership skip.transfer skip.swap
-         skip.power skip.disk skip.corruption skip.clock skip.custom",
+         skip.power skip.disk skip.io skip.corruption skip.clock skip.custom",
     ),
     (
         "a_known_entry_of_the_target_file_covers_its_signature_until_it_expires",

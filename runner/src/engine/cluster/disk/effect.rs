@@ -17,6 +17,8 @@ pub(crate) enum NoDiskEffect {
     NotMonitored,
     #[error("no sync to fail was seen")]
     NoSync,
+    #[error("the node made no such call")]
+    NoCall,
     #[error("the node made no sync that the fault could affect")]
     NoSimulatedSync,
     #[error("could not inspect a synced file: {0}")]

@@ -1,6 +1,7 @@
 //! The kinds of disk fault.
 
 use nix::errno::Errno;
+use whitewater_disk::FailingCall;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DiskFault {
@@ -8,8 +9,8 @@ pub(crate) enum DiskFault {
     Torn,
     /// No further writes reach the disk, and fsync returns this error.
     Fails(Errno),
-    /// One sync, or else one other durability step, returns EIO. No data is lost, and the node is restarted only if it exits.
-    FailsOnce { is_sync: bool },
+    /// One call fails. No data is lost, and the node is restarted only if it exits.
+    FailsOnce(FailingCall),
     /// Each fsync is slow.
     Slow,
     /// Every durability step waits until the fault ends.
@@ -30,7 +31,7 @@ const FIRST_BYTES: usize = 75;
 
 impl DiskFault {
     pub(crate) fn ends_node(self) -> bool {
-        !matches!(self, DiskFault::Slow | DiskFault::FailsOnce { .. }) && !self.holds_calls()
+        !matches!(self, DiskFault::Slow | DiskFault::FailsOnce(_)) && !self.holds_calls()
     }
 
     pub(crate) fn holds_calls(self) -> bool {

@@ -53,6 +53,8 @@ pub(crate) struct NodeDisk {
     state: Mutex<FaultState>,
     /// Whether the current process has had an error after which no fault restarts it.
     may_exit_later: AtomicBool,
+    /// The call that [`DiskFault::FailsOnce`] has hit. It is not part of `state`, whose holder may be waiting for the file system.
+    failed_call: Mutex<Option<String>>,
 }
 
 /// The state of the latest fault.
@@ -79,12 +81,14 @@ struct FaultState {
 
 impl NodeDisk {
     pub(super) fn new(folder: PathBuf, excuses: Arc<Excuses>) -> Self {
-        Self { folder, excuses, state: Mutex::default(), may_exit_later: AtomicBool::default() }
+        let (state, may_exit_later, failed_call) = Default::default();
+        Self { folder, excuses, state, may_exit_later, failed_call }
     }
 
     /// Injects a fault. `kill` is called if the fault needs to kill the node.
     pub(super) fn inject(&self, fault: DiskFault, kill: impl FnOnce() + Send + 'static) {
         let kill: Option<Box<dyn FnOnce() + Send>> = Some(Box::new(kill));
+        *self.failed_call() = None;
         let mut state = self.state();
         let mut files = std::mem::take(&mut state.files);
         files.clear();
@@ -94,6 +98,13 @@ impl NodeDisk {
         if let Some(kill) = state.kill.take_if(|_| fault.is_corruption()) {
             kill();
         }
+    }
+
+    /// Notes that the emulated disk is about to fail a call. Stopping is a correct response, now or later.
+    pub(super) fn note_failed_call(&self, description: String) {
+        self.excuses.begin();
+        self.may_exit_later.store(true, Ordering::SeqCst);
+        *self.failed_call() = Some(description);
     }
 
     /// Aims the fault that was just injected at the thread that is at the awaited step.
@@ -176,6 +187,10 @@ impl NodeDisk {
     /// Describes the fault's effects, or returns the reason why it has had none.
     pub(crate) fn effects(&self) -> Result<DiskEffect, NoDiskEffect> {
         let state = self.state();
+        if let Some(DiskFault::FailsOnce(_)) = state.fault {
+            let description = self.failed_call().clone().ok_or(NoDiskEffect::NoCall)?;
+            return Ok(DiskEffect { description });
+        }
         if state.first_ns.is_none() {
             return Err(state.obstacle.clone().unwrap_or(NoDiskEffect::NoSync));
         }
@@ -188,15 +203,12 @@ impl NodeDisk {
             Some(DiskFault::Slow) => {
                 format!("{syncs} took {} ms longer", SLOW_DELAY.as_millis())
             }
-            Some(DiskFault::FailsOnce { .. }) => "one call failed with EIO".to_owned(),
             Some(DiskFault::Hangs) => "its file calls waited until the end".to_owned(),
             Some(DiskFault::HaltsThread) => {
                 "one thread waited in a file call until the end".to_owned()
             }
             Some(DiskFault::Torn) => "killed during a sync".to_owned(),
-            Some(DiskFault::Flipped | DiskFault::Truncated) | None => {
-                "a file was corrupted".to_owned()
-            }
+            _ => "a file was corrupted".to_owned(),
         };
         let effects = state.effects.iter().map(|effect| format!("; {effect}"));
         Ok(DiskEffect { description: summary + &effects.collect::<String>() })
@@ -222,6 +234,10 @@ impl NodeDisk {
         Some(name.display().to_string())
     }
 
+    fn failed_call(&self) -> MutexGuard<'_, Option<String>> {
+        self.failed_call.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn state(&self) -> MutexGuard<'_, FaultState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -239,7 +255,7 @@ impl Syncs for NodeDisk {
             DiskFault::Torn | DiskFault::Fails(_) => state.answer(fault, file, name),
             DiskFault::Slow
             | DiskFault::Hangs
-            | DiskFault::FailsOnce { .. }
+            | DiskFault::FailsOnce(_)
             | DiskFault::HaltsThread
             | DiskFault::Flipped
             | DiskFault::Truncated => Answer::default(),
@@ -255,19 +271,6 @@ impl Syncs for NodeDisk {
             state.affected_syncs += 1;
         }
         answer
-    }
-
-    fn fails(&self, call: &'static str, file: &Path) -> Option<i32> {
-        let mut state = self.state();
-        let wanted = DiskFault::FailsOnce { is_sync: call == "sync" };
-        if state.fault != Some(wanted) || state.is_over || state.first_ns.is_some() {
-            return None;
-        }
-        state.effects.push(format!("it was `{call} {}`", self.step_name(file)?));
-        state.first_ns = Some(monotonic_ns());
-        self.excuses.begin();
-        self.may_exit_later.store(true, Ordering::SeqCst);
-        Some(Errno::EIO as i32)
     }
 
     fn holds(&self, thread: u32) -> bool {

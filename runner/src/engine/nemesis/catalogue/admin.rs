@@ -2,7 +2,7 @@
 //! that a target file defines.
 
 use whitewater_target::CustomFaultNodes;
-use whitewater_target::internal::{AdminFeatures, DISK_ERRORS};
+use whitewater_target::internal::AdminFeatures;
 
 use super::*;
 use crate::engine::nemesis::Statement;
@@ -211,7 +211,7 @@ const FROM_TARGET_FILE: Effect =
         Ok(roster.resolved_each(nodes, |node| Act::Custom(node, fault.clone())))
     });
 
-/// The admin requests and the claims that decide which faults of a family a target can have.
+/// The admin requests that decide which faults of a family a target can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AdminSupport {
     /// Whether requests that cannot complete are included. A pass may only depend on them if a leader's
@@ -225,8 +225,6 @@ pub(crate) struct AdminSupport {
     /// Whether a removed node may be wiped.
     pub(crate) replaces: bool,
     pub(crate) features: AdminFeatures,
-    /// Whether a node may be left running after a disk error. Some correct servers then wait for their operator.
-    pub(crate) survives_disk_errors: bool,
 }
 
 impl Default for AdminSupport {
@@ -237,7 +235,6 @@ impl Default for AdminSupport {
             transfers_to_chosen: true,
             rejoin: Rejoin::WithData,
             replaces: true,
-            survives_disk_errors: true,
             features: AdminFeatures::default(),
         }
     }
@@ -245,16 +242,12 @@ impl Default for AdminSupport {
 
 impl AdminSupport {
     pub(crate) fn for_target(target: &dyn Target) -> Self {
-        let survives_disk_errors = target.fault_policy().claims(DISK_ERRORS);
-        let Some(admin) = target.operator(BTreeMap::new()) else {
-            return Self { survives_disk_errors, ..Self::default() };
-        };
+        let Some(admin) = target.operator(BTreeMap::new()) else { return Self::default() };
         Self {
             has_failing_requests: target.profile().traces,
             transfers_to_any: admin.supports(AdminRequest::Transfer(None)),
             transfers_to_chosen: admin.supports(AdminRequest::Transfer(Some(1))),
             rejoin: admin.rejoin(),
-            survives_disk_errors,
             features: admin.features(),
             replaces: replacement_omitted_reason(target).is_none(),
         }
@@ -273,7 +266,6 @@ impl AdminSupport {
             }
             TRANSFER_ANY => self.transfers_to_any,
             REPLACE => self.replaces,
-            effects::FAIL_SYNC_ONCE | effects::FAIL_STEP_ONCE => self.survives_disk_errors,
             DEMOTE | REQUEST_DEMOTE => self.features.has_learners,
             "membership-remove-leader" => self.features.removes_leader,
             _ => true,

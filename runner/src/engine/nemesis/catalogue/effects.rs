@@ -34,8 +34,6 @@ pub(crate) enum Impact {
 
 pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
 pub(crate) const TERMINATE: &str = "kill-terminate";
-pub(crate) const FAIL_SYNC_ONCE: &str = "disk-fails-one-sync";
-pub(crate) const FAIL_STEP_ONCE: &str = "disk-fails-one-step";
 pub(crate) const HALT: &str = "disk-halt-thread";
 pub(crate) const STALL: &str = "link-stall-transfer";
 pub(crate) const POWER_LOSS: &str = "power-random";
@@ -70,10 +68,12 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("hang-disk", "disk-hang", Prolongation),
     effect("halt-thread", HALT, Prolongation),
     effect("fail-sync", "disk-fails-random", Disruption),
-    effect("fail-one-sync", FAIL_SYNC_ONCE, Disruption),
-    effect("fail-one-step", FAIL_STEP_ONCE, Disruption),
     effect("fill-disk", "disk-full-random", Disruption),
     effect("tear-write", "disk-torn-random", Absence),
+    effect("fail-one-write", "io-write-random", Disruption),
+    effect("fail-one-sync", "io-sync", Disruption),
+    effect("fail-one-step", "io-step", Disruption),
+    effect("fail-one-read", "io-read", Disruption),
     effect("clock-jump", "clock-jump-random", Degradation),
     effect("clock-back", "clock-jump-back", Degradation),
     effect("clock-speed", "clock-speed-random", Degradation),

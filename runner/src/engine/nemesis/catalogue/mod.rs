@@ -39,7 +39,7 @@ pub(crate) use process::{KILL, SWAP, SWAP_NEXT};
 use roster::both_ways;
 pub(super) use roster::{ResolvedFault, Roster, SkipReason};
 use selectors::*;
-use storage::{CORRUPTION, POWER};
+use storage::{CORRUPTION, IO, POWER};
 pub(crate) use storage::{DISK, POWER_STRICT};
 
 /// The faults that scenarios and `whitewater try` inject by name.
@@ -174,7 +174,7 @@ const fn whole(
 }
 
 /// All families, in the order in which they are listed to users.
-pub(crate) static FAMILIES: [&Family; 13] = [
+pub(crate) static FAMILIES: [&Family; 14] = [
     &KILL,
     &PAUSE,
     &PARTITION,
@@ -185,6 +185,7 @@ pub(crate) static FAMILIES: [&Family; 13] = [
     &SWAP,
     &POWER,
     &DISK,
+    &IO,
     &CORRUPTION,
     &CLOCK,
     &CUSTOM,

@@ -1,7 +1,7 @@
 //! Faults of the nodes' disks: power loss, I/O errors and corruption.
 
 use nix::errno::Errno;
-use whitewater_disk::LossKind;
+use whitewater_disk::{FailingCall, LossKind};
 
 use super::*;
 use crate::engine::cluster::DiskFault;
@@ -78,20 +78,6 @@ pub(crate) static DISK: Family = Family {
         Fault { slug: "disk-slow-followers", victims: FOLLOWERS, effect: SLOW },
         Fault { slug: "disk-slow-random", victims: ANYBODY, effect: SLOW },
         Fault {
-            slug: effects::FAIL_SYNC_ONCE,
-            victims: BY_ROLES,
-            effect: each(1, "fail one fsync on {}", |node| {
-                Act::Disk(node, DiskFault::FailsOnce { is_sync: true })
-            }),
-        },
-        Fault {
-            slug: effects::FAIL_STEP_ONCE,
-            victims: BY_ROLES,
-            effect: each(1, "fail one file operation on {}", |node| {
-                Act::Disk(node, DiskFault::FailsOnce { is_sync: false })
-            }),
-        },
-        Fault {
             slug: "disk-hang",
             victims: BY_ROLES,
             effect: each(1, "hang the disk of {}", |node| Act::Disk(node, DiskFault::Hangs)),
@@ -113,6 +99,43 @@ const FULL: Effect = each(1, "fail fsync on {} with ENOSPC", |node| {
     Act::Disk(node, DiskFault::Fails(Errno::ENOSPC))
 });
 const SLOW: Effect = each(1, "slow down fsync on {}", |node| Act::Disk(node, DiskFault::Slow));
+
+/// Errors that pass: one call fails, and the node keeps running. Some correct servers then wait for their operator.
+pub(super) static IO: Family = Family {
+    name: "io",
+    is_default: false,
+    scope: Scope::Disk,
+    needs: Requirement::Disks,
+    faults: &[
+        Fault { slug: "io-write-leader", victims: LEADER, effect: FAILED_WRITE },
+        Fault { slug: "io-write-follower", victims: FOLLOWER, effect: FAILED_WRITE },
+        Fault { slug: "io-write-random", victims: ANYBODY, effect: FAILED_WRITE },
+        Fault {
+            slug: "io-sync",
+            victims: BY_ROLES,
+            effect: each(1, "fail one fsync on {}", |node| fail_once(node, FailingCall::Sync)),
+        },
+        Fault {
+            slug: "io-step",
+            victims: BY_ROLES,
+            effect: each(1, "fail one file operation on {}", |node| {
+                fail_once(node, FailingCall::Step)
+            }),
+        },
+        Fault {
+            slug: "io-read",
+            victims: BY_ROLES,
+            effect: each(1, "fail one read on {}", |node| fail_once(node, FailingCall::Read)),
+        },
+    ],
+};
+
+const FAILED_WRITE: Effect =
+    each(1, "fail one write on {}", |node| fail_once(node, FailingCall::Write));
+
+fn fail_once(node: u32, call: FailingCall) -> Act {
+    Act::Disk(node, DiskFault::FailsOnce(call))
+}
 
 /// Silent corruption of synced data while a node is down. A correct server refuses to use the data.
 /// Truncation is different: a node cannot detect that the end of its log is gone, and Raft itself

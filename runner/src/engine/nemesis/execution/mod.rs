@@ -16,6 +16,7 @@ use std::fmt::Display;
 use tokio::sync::oneshot::error::TryRecvError;
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::timeline::MemberChange;
+use whitewater_disk::FailingCall;
 use whitewater_processes::ClockChange;
 use whitewater_target::{CustomFault, Rejoin};
 
@@ -94,6 +95,10 @@ impl Execution {
         };
         let state = context.backend.process(node);
         let ordered = match (act, state) {
+            // Most servers read their files only while they boot.
+            (Act::Disk(_, fault @ DiskFault::FailsOnce(FailingCall::Read)), _) => {
+                context.backend.fail_disk(node, *fault)
+            }
             // The node went down for another reason, so this fault would test nothing.
             (_, ProcessState::Down(how)) => {
                 return Execution::no_effect(node, format!("already exited with {how}"));
@@ -121,7 +126,7 @@ impl Execution {
             }
             Act::Pause(node) => Execution::release(*node, false, context),
             Act::Disk(node, _) if context.backend.heal_disk(*node) => {
-                let may_exit = matches!(act, Act::Disk(_, DiskFault::FailsOnce { .. }));
+                let may_exit = matches!(act, Act::Disk(_, DiskFault::FailsOnce(_)));
                 let is_down = matches!(context.backend.process(*node), ProcessState::Down(_));
                 Execution::release(*node, may_exit && is_down, context)
             }
@@ -481,7 +486,7 @@ fn check_process(
                     DiskFault::Fails(_)
                     | DiskFault::Slow
                     | DiskFault::Hangs
-                    | DiskFault::FailsOnce { .. }
+                    | DiskFault::FailsOnce(_)
                     | DiskFault::HaltsThread,
                     _,
                 ) => {

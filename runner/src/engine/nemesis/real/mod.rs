@@ -364,7 +364,7 @@ impl FaultBackend for &RealBackend {
     }
 
     fn heal_disk(&mut self, node: u32) -> bool {
-        self.cluster.disk(node).heal()
+        self.cluster.heal_disk(node)
     }
 
     fn restore_disk(&mut self, node: u32) -> bool {
