@@ -65,6 +65,11 @@ pub enum ClusterFact {
         /// When it got its stop signal.
         signalled_ns: u64,
     },
+    /// The cluster did not serve after the faults of its first start, although a second one without faults did.
+    NeverFormed {
+        /// What the first one did instead.
+        trouble: String,
+    },
     /// The runner deleted the data of nodes that were down.
     Wiped {
         /// The nodes.
@@ -122,6 +127,7 @@ fn is_empty(nodes: &NodeSet) -> bool {
 
 impl ClusterFact {
     const NAMES: &[&str] = &[
+        "never-formed",
         "stop-hung",
         "own-vote",
         "promised",
@@ -171,6 +177,7 @@ mod tests {
             ClusterFact::InForce { fault: 4, from_ns: 1, to_ns: 2 },
             ClusterFact::Voters { nodes: others },
             ClusterFact::Wiped { nodes: one },
+            ClusterFact::NeverFormed { trouble: "no leader".into() },
             ClusterFact::PatientWrite { invoked_at_ns: 3 },
             ClusterFact::PartitionsLeak {},
             ClusterFact::SharedService {},

@@ -18,6 +18,7 @@ pub(crate) enum Stream {
     Probing,
     Mix,
     CustomFaults,
+    FirstStart,
 }
 
 impl Stream {

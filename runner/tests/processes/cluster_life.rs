@@ -131,3 +131,33 @@ fn a_node_must_not_take_a_failed_read_for_an_empty_log() {
         "linearizability/stale-read",
     );
 }
+
+const FIRST_START: &str = "restart = '4s'\n[promises]\nsurvives = ['first-start']";
+const LATE: &str =
+    "sequence {\nkill n2+n3 on first-start for 3s\n}\nsequence {\npause chosen for 300ms\n}";
+
+#[test]
+fn a_cluster_must_form_although_its_nodes_start_late_if_that_is_claimed() {
+    let Some(bench) = bench() else { return };
+    assert_eq!(run(&bench, "correct", FIRST_START, LATE), PASS);
+    let starts = lines(&bench.latest().join("processes.jsonl"));
+    let start_ns = |node| starts.iter().find(|it| it["node"] == node).unwrap()["time_ns"].as_u64();
+    assert!(start_ns("n2").unwrap() > start_ns("n1").unwrap() + 2_900_000_000, "{starts:?}");
+    assert_finds(run(&bench, "hasty", FIRST_START, LATE), 1, "recovery/never-formed");
+}
+
+#[test]
+fn a_cluster_that_does_not_form_without_faults_either_is_a_setup_error() {
+    let Some(bench) = bench() else { return };
+    assert_finds(run(&bench, "correct join", FIRST_START, LATE), 4, "run/environment");
+}
+
+#[test]
+fn a_node_must_survive_a_crash_in_its_first_boot() {
+    let Some(bench) = bench() else { return };
+    let program = "wait on first-start\nkill all on step just-after create journal at-boot\nsequence {\npause chosen for 300ms\n}";
+    assert_eq!(run(&bench, "correct", FIRST_START, program), PASS);
+    let (exit, mut found) = run(&bench, "hermit", FIRST_START, program);
+    found.retain(|it| !it.starts_with("strength/"));
+    assert_eq!((exit, found), (1, vec!["recovery/never-formed".into()]), "nothing is from the control");
+}

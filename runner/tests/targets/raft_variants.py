@@ -154,6 +154,20 @@ class Quitter(Node):
             os.kill(os.getpid(), int(self.options[1]))
 
 
+class Hasty(Node):
+    """It founds a cluster of its own if it reaches no peer before its first election."""
+
+    def campaign(self):
+        if not self.links and not self.log:
+            self.founders, self.peers = [self.id], {}
+            self.find_members()
+        super().campaign()
+
+    def receive(self, peer, *message):
+        if peer in self.peers:
+            super().receive(peer, *message)
+
+
 class Careless(Node):
     """It ignores the errors of its journal."""
 

@@ -11,8 +11,9 @@ use whitewater_history::history::{History, Operation, Outcome};
 use whitewater_history::internal::{Assessment, Heading, MILLISECOND, Problem, Setting};
 
 use super::liveness::OUTAGE_OPERATIONS_MIN;
-use super::phases;
 use super::stuck::{stuck, writes};
+use super::{began_ns, phases};
+use crate::recording::cluster_fact::ClusterFact;
 use crate::recording::fault::FaultRecord;
 use crate::recording::starvation::{Starvation, unproven};
 use crate::store::run_folder::HISTORY;
@@ -21,6 +22,16 @@ const HEADING: Heading = Heading::new("recovery", "recovers in time after the la
 
 /// Checks the time after the faults. A run without faults does not exercise this check.
 pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> Assessment {
+    if let Some(finding) = history.and_then(|it| never_formed(it, faults)) {
+        let summary = "the cluster did not form".to_owned();
+        let span = finding.at_ns.zip(finding.until_ns).unwrap_or_default();
+        return match Starvation::from_history(history).excuse(span, (span.1 - span.0) / 2) {
+            None => HEADING.result(CheckState::Broken, summary, vec![finding]),
+            Some(text) => {
+                HEADING.result(CheckState::Undecided, summary, vec![unproven(finding, &text)])
+            }
+        };
+    }
     let check = served_again(history, faults);
     if check.state == CheckState::Holds && !faults.iter().any(FaultRecord::was_injected) {
         return HEADING
@@ -28,6 +39,27 @@ pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> Ass
             .advising([Setting::Faults.give()]);
     }
     check
+}
+
+/// The finding for a cluster that the faults of its first start have kept from serving.
+fn never_formed(history: &History, faults: &[FaultRecord]) -> Option<Finding> {
+    let trouble =
+        history.nemesis.iter().find_map(|(_, it)| match ClusterFact::from_event(it)? {
+            ClusterFact::NeverFormed { trouble } => Some(trouble),
+            _ => None,
+        })?;
+    let end_ns = began_ns(history, "end")?;
+    let healed_ns = faults.iter().filter_map(|it| it.healed_at_ns.or(it.started_at_ns)).max()?;
+    let explanation = format!(
+        "After the faults of its first start, {trouble}. A second cluster with the same settings and without faults served its \
+         clients. The target claims to survive `first-start`."
+    );
+    let headline = "The cluster did not form after faults in its first start.";
+    Some(Finding {
+        at_ns: Some(healed_ns.min(end_ns)),
+        until_ns: Some(end_ns),
+        ..Finding::new("never-formed", headline, explanation)
+    })
 }
 
 fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> Assessment {

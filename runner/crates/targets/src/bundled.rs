@@ -149,6 +149,7 @@ impl Target for Bundled {
             "clock",
             crate::faults::REPLACEMENT,
             "io",
+            crate::faults::FIRST_START,
         ])
     }
 

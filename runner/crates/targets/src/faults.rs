@@ -20,6 +20,8 @@ pub struct FaultPolicy {
 /// The claim that a removed node may be wiped and then added again.
 pub(crate) const REPLACEMENT: &str = "replacement";
 
+/// The claim that a cluster forms although its nodes start late, or get faults before the first write.
+pub const FIRST_START: &str = "first-start";
 /// The claim to survive a power loss with only the guarantees of POSIX. It includes `power`.
 pub(crate) const POWER_STRICT: &str = "power-strict";
 

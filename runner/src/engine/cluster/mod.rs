@@ -115,6 +115,8 @@ pub(crate) struct Cluster {
     recorder: Recorder,
     /// Whether the initial cluster setup has finished.
     is_formed: AtomicBool,
+    /// Whether a node that restarts may not have joined yet, and so gets the arguments of its first start again.
+    is_founding: AtomicBool,
     /// Whether the run is over, so that no node may start again.
     is_aborted: AtomicBool,
     /// The number of kills so far, used to rotate through the crash points.
@@ -215,6 +217,7 @@ impl Cluster {
             kills: AtomicUsize::default(),
             recorder,
             is_formed: AtomicBool::default(),
+            is_founding: AtomicBool::default(),
             is_aborted: AtomicBool::default(),
         }
     }
@@ -422,7 +425,8 @@ impl Cluster {
         }
         node.excuses.end();
         node.disk.start();
-        let mut launch = self.target.launch(&setup);
+        let is_first_start = setup.is_first_start || self.is_founding.load(Ordering::SeqCst);
+        let mut launch = self.target.launch(&NodeSetup { is_first_start, ..setup });
         let host = self.hosts.of(number);
         // The target's own variables come later, so they take precedence.
         let variables = variables.into_iter().map(|(name, path)| {

@@ -73,6 +73,23 @@ impl Cluster {
         Ok(())
     }
 
+    /// Whether [`Self::form`] has any command or request.
+    pub(crate) fn has_forming_steps(&self) -> bool {
+        let has = |step, number| {
+            !self.target.step(step, &self.node(number).setup()).is_empty()
+                || self.setup_request(step, 0, number).is_some()
+        };
+        let steps = [SetupStep::Setup, SetupStep::JoinAfter, SetupStep::SetupLast];
+        self.numbers().any(|number| steps.into_iter().any(|step| has(step, number)))
+    }
+
+    /// Marks the time from the faults of the first start until the cluster has served.
+    pub(crate) fn set_founding(&self, is_founding: bool) {
+        self.is_founding.store(is_founding, Ordering::SeqCst);
+        // Otherwise a restarted node would not get its `after_start` commands.
+        self.is_formed.store(true, Ordering::SeqCst);
+    }
+
     /// Waits until the node is ready and runs its commands for this step, if it has any.
     async fn run_step(&self, step: SetupStep, number: u32) -> io::Result<()> {
         let commands = self.target.step(step, &self.node(number).setup());

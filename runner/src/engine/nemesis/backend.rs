@@ -90,6 +90,11 @@ pub(crate) trait FaultBackend {
 
     fn process(&self, node: u32) -> ProcessState;
 
+    /// Whether the node has ever had a process.
+    fn has_started(&self, _: u32) -> bool {
+        true
+    }
+
     /// Describes how the node's latest process has failed, if it exited unexpectedly or logged a
     /// panic. Always `None` if such nodes must not be restarted.
     fn failure(&self, _: u32) -> Option<String> {

@@ -34,7 +34,7 @@ pub(crate) use act::{ActiveActs, DesiredState, DirectedLink};
 pub(crate) use active_fault::FaultUpdate;
 pub(crate) use backend::{AdminError, AdminResponse, BackendError, FaultBackend};
 pub(crate) use catalogue::{
-    AdminSupport, CUSTOM, DISK, FAMILIES, Family, Fault, KILL, LINK, MEMBERSHIP, PARTITION,
+    CUSTOM, DISK, FAMILIES, Family, Fault, FaultSupport, KILL, LINK, MEMBERSHIP, PARTITION,
     POWER_STRICT, REPLACE, Requirement, SWAP, SWAP_NEXT, TRANSFER, Targeting, default_argument,
     default_families, effects, families_by_default, family, family_names, find,
     replacement_omitted_reason, signal_only_argument, slugs, unsupported_reason, voters_min,

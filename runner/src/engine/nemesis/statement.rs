@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use whitewater_checker::internal::CrashPoint;
 
 use super::roles::Role;
-use super::trigger::Trigger;
+use super::trigger::{Trigger, TriggerKind};
 use crate::engine::rng::SeededRng;
 use crate::engine::workload::Load;
 
@@ -167,6 +167,10 @@ impl Statement {
     /// Whether the fault waits for a node to reach a durability step.
     pub(crate) fn awaits_step(&self) -> bool {
         self.trigger.is_some_and(|trigger| trigger.on.is_step())
+    }
+
+    pub(crate) fn awaits_first_start(&self) -> bool {
+        self.trigger.is_some_and(|trigger| trigger.on == TriggerKind::FirstStart)
     }
 
     /// The latest end according to the plan. Faults that start later wait for this one; earlier

@@ -165,6 +165,11 @@ impl Block {
         matches!(self.step, Step::Sequence { .. })
     }
 
+    /// Whether it runs while the cluster is started, instead of in the fault phase.
+    pub(crate) fn is_first_start(&self) -> bool {
+        self.is_sequence() && self.faults.iter().any(Statement::awaits_first_start)
+    }
+
     pub(crate) fn name(&self) -> Option<&str> {
         if let Step::Sequence { name, .. } = &self.step { name.as_deref() } else { None }
     }

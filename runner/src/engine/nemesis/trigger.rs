@@ -66,10 +66,12 @@ pub(crate) enum TriggerKind {
     NewStep,
     /// No fault is active, and no member has committed less than a majority has.
     CaughtUp,
+    /// The cluster is started for the first time. The whole sequence runs then, before the warm-up.
+    FirstStart,
 }
 
 impl TriggerKind {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::NewLeader,
         Self::SnapshotSent,
         Self::Behind,
@@ -87,6 +89,7 @@ impl TriggerKind {
         Self::Sync,
         Self::NewStep,
         Self::CaughtUp,
+        Self::FirstStart,
     ];
 
     pub(crate) fn is_step(self) -> bool {
@@ -190,6 +193,7 @@ impl Trigger {
             TriggerKind::Step => "no durability step was seen",
             TriggerKind::NextStep | TriggerKind::NewStep => "no further durability step was seen",
             TriggerKind::Sync => "no sync was seen",
+            TriggerKind::FirstStart => "the cluster did not start anew",
         };
         format!("{absence} within {} s", self.within_ms as f64 / 1000.0)
     }

@@ -110,6 +110,11 @@ impl Observer {
         Self { shared, tasks }
     }
 
+    /// Ends the polls.
+    pub(crate) fn stop(&self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
+
     pub(crate) fn view(&self) -> ClusterView {
         self.shared.view.borrow().clone()
     }
@@ -223,9 +228,7 @@ impl Probe for LocalReader<'_> {
 
 impl Drop for Observer {
     fn drop(&mut self) {
-        for task in &self.tasks {
-            task.abort();
-        }
+        self.stop();
     }
 }
 

@@ -94,6 +94,11 @@ impl PhaseLog {
         self.final_status.insert(node, FinalStatus { role, term, applied, state_hash, chain });
     }
 
+    /// Whether the cluster has worked well enough for the fault phase.
+    pub(crate) fn has_begun_faults(&self) -> bool {
+        self.phases.iter().any(|(name, _)| name == "faults")
+    }
+
     /// Records the start of a phase, here and in the history.
     pub(crate) fn begin(
         &mut self,
@@ -326,7 +331,10 @@ impl<'a> Phases<'a> {
                 self.log.begin("start", None, history);
                 Some(self.order(PhaseCommand::Start, Awaited::Started, 0))
             }
-            // Starting the nodes has its own timeouts.
+            // Starting the nodes has its own timeouts, and so have the faults of the first start.
+            Awaited::Started if !input.are_faults_over && self.plan.first_start().is_some() => {
+                Some(PhaseInstruction::Wait { until_ns: now_ns + SECOND })
+            }
             Awaited::Started => {
                 let until_ns = now_ns + self.timing.starts_within_ms() * MILLISECOND;
                 (self.awaited, self.until_ns) = (Awaited::Health, until_ns);

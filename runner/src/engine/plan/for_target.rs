@@ -25,7 +25,7 @@ use super::{
     Plan, PlanError, PlanSettings, ProgramFile, ServerSettings, TargetFeatures, WorkloadPlan,
 };
 use crate::engine::machine::tier::Tier;
-use crate::engine::nemesis::{self, AdminSupport, DISK, Family, LINK, family};
+use crate::engine::nemesis::{self, DISK, Family, FaultSupport, LINK, family};
 use crate::engine::timing::Timing;
 use crate::engine::workload;
 
@@ -205,7 +205,7 @@ fn program_plan(
     let timing = Timing::for_target(target);
     let cluster = ClusterTraits {
         reports_leader: target.profile().tells.leads,
-        admin: AdminSupport::for_target(target),
+        admin: FaultSupport::for_target(target),
         timing: plan.server_settings.map_or(timing, |own| own.adjust_timing(timing)),
         ..plan.cluster()
     };
@@ -268,7 +268,7 @@ fn default_families(options: &PlanOptions, target: &dyn Target) -> Vec<String> {
         // Such a cluster has no minority to cut off, and the user has not asked for that.
         let (nodes, clients, reports_leader) =
             (options.nodes, options.clients, target.profile().tells.leads);
-        let (admin, timing) = (AdminSupport::for_target(target), Timing::default());
+        let (admin, timing) = (FaultSupport::for_target(target), Timing::default());
         let cluster =
             ClusterTraits { nodes, clients, reports_leader, admin, timing, is_lean: false };
         names.retain(|name| {
@@ -322,7 +322,7 @@ fn generate_with_workload(
         reports_leader: profile.tells.leads,
         timing: server_settings.map_or(usual, |own| own.adjust_timing(usual)),
         features: TargetFeatures {
-            admin: AdminSupport::for_target(target),
+            admin: FaultSupport::for_target(target),
             custom_faults: target.custom_faults().into_iter().map(|fault| fault.name).collect(),
             is_timing_estimated: !(has_defaults && capabilities.has_known_timing),
             covered: options.covered.clone(),
@@ -413,6 +413,9 @@ pub(crate) fn adapt_to_target(
     choices::validate(&plan.choices, &listed).map_err(usage_error)?;
     if nemesis::replacement_omitted_reason(target).is_some() {
         nemesis::without_replacements(&mut plan.faults);
+    }
+    if FaultSupport::for_target(target).first_start_crash.is_none() {
+        plan.remove_first_start();
     }
     plan.workload.consistency = plan.workload.consistency.map(|own| level.unwrap_or(own));
     if is_implied {

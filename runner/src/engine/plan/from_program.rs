@@ -6,7 +6,7 @@ use whitewater_checker::run::strength::RequiredFault;
 
 use super::pools::ClusterTraits;
 use super::{Plan, requirements};
-use crate::engine::nemesis::{AdminSupport, CUSTOM, Family, Statement, find};
+use crate::engine::nemesis::{CUSTOM, Family, FaultSupport, Statement, find};
 use crate::engine::program::{Environment, ProgramError, Timeline, library, parse};
 use crate::engine::rng::Stream;
 
@@ -30,7 +30,7 @@ impl Plan {
         lacking_reason: impl Fn(&Family) -> Option<String>,
     ) -> Result<Self, ProgramError> {
         let cluster = ClusterTraits {
-            admin: AdminSupport { has_failing_requests: true, ..cluster.admin },
+            admin: FaultSupport { has_failing_requests: true, ..cluster.admin },
             ..cluster
         };
         let unusable_reason = &|fault: &Statement| {

@@ -39,8 +39,8 @@ use whitewater_checker::store::run_folder::plan::SCHEMA_VERSION;
 use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
 
 use crate::engine::nemesis::{
-    AdminSupport, CUSTOM, Family, KILL, LivenessDemand, Requirement, SWAP, SWAP_NEXT, Statement,
-    Step, effects, family, find, slugs,
+    CUSTOM, Family, FaultSupport, KILL, LivenessDemand, Requirement, SWAP, SWAP_NEXT, Statement,
+    Step, effects, family, find, renumber, slugs,
 };
 use crate::engine::program::Timeline;
 use crate::engine::timing::Timing;
@@ -157,7 +157,7 @@ pub(crate) struct Provisional {
 /// The optional features of a target that planning depends on. The default is the bundled server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TargetFeatures {
-    pub(crate) admin: AdminSupport,
+    pub(crate) admin: FaultSupport,
     /// The names of the faults that its target file defines.
     pub(crate) custom_faults: Vec<String>,
     /// Whether its timing is only an estimate, which the run must measure.
@@ -244,6 +244,7 @@ impl Plan {
     /// Adds a fault-free period of `calm_ms` at the start of the plan, for measuring the server's own speed.
     pub(crate) fn with_quiet_start(mut self, calm_ms: u64) -> Self {
         self.time_ms += calm_ms;
+        self.remove_first_start();
         self.latency = Latency::default();
         self.choices.retain(|name, _| name != COLD_KEYS && name != VALUE_BYTES);
         self.keep_load_steady();
@@ -264,16 +265,9 @@ impl Plan {
         let PlanSettings { seed, nodes, time_ms, workload, families, timing, features, .. } =
             settings;
         workload.validate().map_err(PlanError::Workload)?;
-        let clients = workload.clients;
-        let reports_leader = settings.reports_leader;
-        let cluster = ClusterTraits {
-            nodes,
-            clients,
-            reports_leader,
-            admin: features.admin,
-            timing,
-            is_lean: features.is_lean,
-        };
+        let (clients, reports_leader) = (workload.clients, settings.reports_leader);
+        let TargetFeatures { admin, is_lean, .. } = features;
+        let cluster = ClusterTraits { nodes, clients, reports_leader, admin, timing, is_lean };
         let pools = cluster.pools(&families)?;
         let least_ms = opening::least_ms(cluster, &pools);
         if time_ms < least_ms {
@@ -295,7 +289,7 @@ impl Plan {
             if reports_leader { timing.fails_over_within_ms() } else { timing.isolation_ms };
         let (faults, from_ms) =
             opening::faults(seed, ClusterTraits { timing: expected, ..cluster }, &pools, within_ms);
-        let provisional = Provisional { opening: faults.len(), features };
+        let mut provisional = Provisional { opening: faults.len(), features };
         let mut plan = Self {
             schema_version: SCHEMA_VERSION,
             seed,
@@ -326,6 +320,7 @@ impl Plan {
             is_scripted: false,
         };
         plan.extras.retain(|name| !pools.is_empty() && cluster.usable(name).is_ok());
+        provisional.opening += plan.add_first_start(cluster);
         plan.schedule_from(from_ms, cluster, &provisional.features.custom_faults);
         match provisional.features.is_timing_estimated && provisional.opening > 0 {
             true => plan.provisional = Some(provisional),
@@ -335,9 +330,24 @@ impl Plan {
         Ok(plan)
     }
 
+    /// Puts a sequence for the first start before the opening, if the seed has one. Returns its number of statements.
+    fn add_first_start(&mut self, cluster: ClusterTraits) -> usize {
+        // A short run has no time to spare, and one with `--faults` has its own purpose.
+        if self.time_ms < schedule::FULL_RUN_MS || self.extras.is_empty() {
+            return 0;
+        }
+        let names = self.families.iter().chain(&self.extras);
+        let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
+        let Some(block) = generator::first_start(self.seed, cluster, &pools) else { return 0 };
+        let (count, mut timeline) = (block.faults.len(), Timeline::default());
+        timeline.push(block, cluster.timing);
+        (self.faults, self.program) = timeline.merged(std::mem::take(&mut self.faults));
+        count
+    }
+
     /// Adds the faults that follow the opening, from `from_ms` on, and numbers all faults.
     fn schedule_from(&mut self, from_ms: u64, cluster: ClusterTraits, custom_faults: &[String]) {
-        let admin = AdminSupport { has_failing_requests: true, ..cluster.admin };
+        let admin = FaultSupport { has_failing_requests: true, ..cluster.admin };
         let cluster = ClusterTraits { admin, ..cluster };
         let names = self.families.iter().chain(&self.extras);
         let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
@@ -345,7 +355,8 @@ impl Plan {
         for pool in &pools[..if self.is_lean { self.families.len() } else { pools.len() }] {
             let name = pool[0].0.name;
             let wanted = if name == CUSTOM.name { custom_faults.len() } else { 1 };
-            let in_opening = usize::from(self.faults.iter().any(|it| it.fault.starts_with(name)));
+            let is_own = |it: &Statement| !it.in_program && it.fault.starts_with(name);
+            let in_opening = usize::from(self.faults.iter().any(is_own));
             new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
         }
         let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
@@ -366,9 +377,11 @@ impl Plan {
                 missing: new_families,
                 shared_ms,
             };
-            let (faults, program) = schedule.fill(self.time_ms);
+            let (mut faults, mut program) = schedule.fill(self.time_ms);
+            self.prune_program();
+            renumber(&mut faults, &mut program, self.faults.len() as u32 + 1);
             self.faults.extend(faults);
-            self.program = program;
+            self.program.extend(program);
         }
         let count =
             |name: String| (name.clone(), self.covered.sequences.get(&name).copied().unwrap_or(0));
@@ -414,7 +427,7 @@ impl Plan {
         self.faults.truncate(opening);
         self.covered = features.covered;
         let mut earliest_ms = 0;
-        for fault in &mut self.faults {
+        for fault in self.faults.iter_mut().filter(|it| !it.in_program) {
             match executed.iter().find(|it| it.id == fault.id) {
                 Some(real) => fault.clone_from(real),
                 // The fault was skipped.
@@ -455,7 +468,7 @@ impl Plan {
             nodes: self.nodes,
             clients: self.workload.clients,
             reports_leader: self.reports_leader(),
-            admin: AdminSupport::default(),
+            admin: FaultSupport::default(),
             timing: Timing::default(),
             is_lean: self.is_lean,
         }
@@ -499,6 +512,13 @@ impl Plan {
         self.faults.retain(|fault| !dropped.iter().any(|name| is_of(fault, name)));
         self.prune_program();
         self
+    }
+
+    /// The same cluster and clients, without any fault, and for as short a time as possible.
+    pub(crate) fn without_faults(&self) -> Self {
+        let (faults, program, families, extras, provisional) = Default::default();
+        Self { faults, program, families, extras, provisional, time_ms: 0, ..self.clone() }
+            .with_attainable_requirements()
     }
 
     /// Sets the timing guarantees to check.
@@ -555,6 +575,7 @@ impl Plan {
     /// Turns the plan into a rolling upgrade. Each node in turn switches builds `times` times, with
     /// the plan's own faults in between. The plan's length becomes the time that this takes.
     pub(crate) fn rolling(mut self, times: u32) -> Self {
+        self.remove_first_start();
         let mut own = std::mem::take(&mut self.faults);
         // These only prepare for a later stage of their sequence.
         own.retain(|fault| fault.duration_ms > 0 && !fault.is_wait());

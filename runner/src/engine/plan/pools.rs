@@ -6,7 +6,7 @@ use whitewater_checker::recording::fault::Scope;
 
 use super::error::PlanError;
 use crate::engine::nemesis::{
-    AdminSupport, Family, Fault, Role, Statement, Targeting, family, find,
+    Family, Fault, FaultSupport, Role, Statement, Targeting, family, find,
 };
 use crate::engine::timing::Timing;
 
@@ -27,7 +27,7 @@ pub(super) struct ClusterTraits {
     pub(super) clients: u32,
     /// Whether the target reports its leader.
     pub(super) reports_leader: bool,
-    pub(super) admin: AdminSupport,
+    pub(super) admin: FaultSupport,
     pub(super) timing: Timing,
     pub(super) is_lean: bool,
 }
@@ -68,6 +68,9 @@ impl ClusterTraits {
             ));
         } else if named == 0 && !planned.roles.is_empty() {
             return Some(format!("no node has this role in a cluster of {nodes}; use more nodes"));
+        }
+        if planned.awaits_first_start() && self.admin.first_start_crash.is_none() {
+            return Some("a server need not survive faults in its first start; add \"first-start\" to `survives` in [promises]".into());
         }
         let (_, fault) = find(&planned.fault)?;
         if fault.nodes_min() > nodes {

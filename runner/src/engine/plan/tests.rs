@@ -65,7 +65,7 @@ fn settings(nodes: u32, time_ms: u64, families: Vec<String>) -> PlanSettings {
 }
 
 fn known(nodes: u32) -> ClusterTraits {
-    let (admin, timing) = (AdminSupport::default(), Timing::default());
+    let (admin, timing) = (FaultSupport::default(), Timing::default());
     ClusterTraits { nodes, clients: 10, reports_leader: true, admin, timing, is_lean: false }
 }
 
@@ -74,13 +74,14 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
     let extras = ["link", "membership", "transfer", "power", "disk", "clock", "custom"];
     let rejoin = whitewater_target::Rejoin::AddThenStartEmpty;
     let features = TargetFeatures {
-        admin: AdminSupport {
+        admin: FaultSupport {
             features: Default::default(),
             has_failing_requests: false,
             transfers_to_any: false,
             transfers_to_chosen: true,
             rejoin,
             replaces: true,
+            first_start_crash: None,
         },
         custom_faults: vec!["compact".into(), "defragment".into()],
         is_timing_estimated: true,

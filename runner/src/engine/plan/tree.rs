@@ -10,6 +10,18 @@ impl Plan {
         Block::all(&self.faults, &self.program)
     }
 
+    /// The sequence that runs while the cluster is started, if any.
+    pub(crate) fn first_start(&self) -> Option<Block> {
+        self.blocks().into_iter().find(Block::is_first_start)
+    }
+
+    pub(crate) fn remove_first_start(&mut self) {
+        let Some(block) = self.first_start() else { return };
+        self.faults.retain(|it| !(it.in_program && block.has(it.id)));
+        self.provisional.iter_mut().for_each(|it| it.opening -= block.faults.len());
+        self.number_faults();
+    }
+
     /// Removes the steps of faults that have been removed.
     pub(crate) fn prune_program(&mut self) {
         self.program = self.blocks().into_iter().map(|it| it.step).collect();
@@ -40,7 +52,16 @@ impl Plan {
                 }
             }
         }
+        let first_start = self.first_start();
         self.faults.iter().try_for_each(|it| match it.in_program {
+            _ if it.awaits_first_start()
+                && !first_start.as_ref().is_some_and(|own| own.has(it.id)) =>
+            {
+                wrong(
+                    it.id,
+                    "waits for the first start, which only one sequence can do; move it there",
+                )
+            }
             _ if !ids.insert(it.id) && done.contains(&it.id) => {
                 wrong(it.id, "appears twice in `faults`; change one id")
             }

@@ -43,10 +43,12 @@ impl Plan {
     fn lacking(&self, outcomes: &[StoredFault]) -> BTreeSet<u32> {
         let required = &self.requirements;
         let effective = || outcomes.iter().filter(|it| it.effective);
-        let mut lacking = BTreeSet::new();
+        let (mut lacking, first_start) = (BTreeSet::new(), self.first_start());
+        let repeatable =
+            || self.faults.iter().filter(|it| first_start.iter().all(|own| !own.has(it.id)));
         for wanted in &required.faults {
             let ids: Vec<u32> =
-                self.faults.iter().filter(|it| it.fault == wanted.fault).map(|it| it.id).collect();
+                repeatable().filter(|it| it.fault == wanted.fault).map(|it| it.id).collect();
             let mut own = effective().filter(|it| ids.contains(&it.planned_id()));
             if !own.any(|it| !wanted.failover || it.failed_over != Some(false)) {
                 lacking.extend(ids.first());
@@ -69,7 +71,7 @@ impl Plan {
                             fits(family.name, fault.victims.has_leader)
                         })
                     };
-                    lacking.extend(self.faults.iter().find(could_fit).map(|it| it.id));
+                    lacking.extend(repeatable().find(could_fit).map(|it| it.id));
                 }
             }
         }

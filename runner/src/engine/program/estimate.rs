@@ -63,7 +63,10 @@ impl Timeline {
     pub(crate) fn push(&mut self, block: Block, timing: Timing) {
         let mut block = block.numbered_from(self.faults.len() as u32 + 1);
         let has_time = block.step.has_time();
-        self.at_ms = if let Step::Sequence { at_ms, .. } = &mut block.step {
+        self.at_ms = if block.is_first_start() {
+            block.faults.iter_mut().for_each(|it| it.at_ms = 0);
+            self.at_ms
+        } else if let Step::Sequence { at_ms, .. } = &mut block.step {
             // Sequences run in order, so an earlier time than that of the previous one means nothing.
             let start_ms =
                 at_ms.take().unwrap_or(self.at_ms).max(self.faults.last().map_or(0, |it| it.at_ms));

@@ -55,6 +55,7 @@ pub(crate) fn parse(
         open: OpenBlock::default(),
         beside: OpenBlock::default(),
         is_repeated: false,
+        is_timed: false,
         branches: Vec::new(),
         earliest_ms: 0,
         line: 1,
@@ -103,6 +104,8 @@ struct Parser<'a> {
     /// The outermost `at` lines.
     beside: OpenBlock,
     is_repeated: bool,
+    /// Whether this line is inside an `at`.
+    is_timed: bool,
     /// The ids of the statements in the earlier branches of each `parallel` around this line.
     branches: Vec<Range<u32>>,
     /// The latest time among the blocks around this line.
@@ -253,9 +256,10 @@ impl Parser<'_> {
                 || block.is_some()
                 || replaced.is_some()
                 || fault != fault.clone().timed()
+                || fault.awaits_first_start()
             {
                 return Err(Mistake::Misplaced(
-                    "`in-turn` takes one fault outside all blocks, without roles, pauses or labels; remove it",
+                    "`in-turn` takes one fault outside all blocks, without roles, pauses, labels or `on first-start`; remove it",
                 ));
             }
             return self.check(&fault).map(|()| self.program.timed.push(fault));
@@ -264,8 +268,9 @@ impl Parser<'_> {
             |it: &mut Self| (place == Place::Top).then(|| mem::swap(&mut it.open, &mut it.beside));
         swap(self);
         let outer = (self.open.load.take(), mem::replace(&mut self.earliest_ms, at_ms));
+        let was_timed = mem::replace(&mut self.is_timed, true);
         self.nested(|it| it.step(words, block, Place::Series), |steps| Step::At { at_ms, steps })?;
-        (self.open.load, self.earliest_ms) = outer;
+        ((self.open.load, self.earliest_ms), self.is_timed) = (outer, was_timed);
         swap(self);
         Ok(())
     }
@@ -301,6 +306,7 @@ impl Parser<'_> {
         let (fault, replaced) = self.statements.statement(words)?;
         let fault = Statement { is_started, load: self.open.load.take().map(|it| it.0), ..fault };
         self.check(&fault)?;
+        self.check_first_start(&fault)?;
         refuse_futile(&fault, is_alone && self.open.is_idle)?;
         let mut replaced_ids =
             replaced.iter().flat_map(|it| it.split('+')).filter_map(|it| self.open.labels.get(it));
@@ -340,6 +346,23 @@ impl Parser<'_> {
     fn check(&self, fault: &Statement) -> Result<(), Mistake> {
         let reason = self.environment.is_strict.then(|| (self.environment.unusable_reason)(fault));
         reason.flatten().map_or(Ok(()), |reason| Err(Mistake::Unusable(reason)))
+    }
+
+    /// The first statement of a program decides whether its first sequence runs at the first start.
+    fn check_first_start(&self, fault: &Statement) -> Result<(), Mistake> {
+        let is_inside = self.program.blocks.is_empty()
+            && !self.is_timed
+            && self.faults.first().unwrap_or(fault).awaits_first_start();
+        Err(Mistake::Misplaced(match (is_inside, fault.until_failover) {
+            _ if !self.environment.is_strict => return Ok(()),
+            (false, _) if fault.awaits_first_start() => {
+                "only the first sequence can run at the first start; begin the program with this statement, without `at` or `load`"
+            }
+            (true, until) if until.is_some() || fault.load.is_some() || fault.burst => {
+                "no client runs during the first start; use `for`, or put this line in a later `sequence`"
+            }
+            _ => return Ok(()),
+        }))
     }
 
     fn stop(&mut self, labels: &str) -> Result<(), Mistake> {

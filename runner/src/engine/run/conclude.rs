@@ -207,6 +207,7 @@ fn unavailable_reason(config: &RunConfig, context: &RunContext, family: &Family)
         )),
         _ if config.plan.may_have(|it| it.name == family.name) => None,
         _ => context
+            .support
             .dropped
             .get(family.name)
             .cloned()

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::mpsc;
-use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::timeline::Promise;
+use whitewater_checker::internal::{MILLISECOND, StoredFault};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::store::run_folder::{PLAN, TRACES, write_json};
 use whitewater_processes::monotonic_ns;
@@ -54,8 +54,10 @@ impl FaultPhase {
         }
     }
 
-    pub(super) async fn run(mut self) {
+    /// `earlier` are the faults of the first start.
+    pub(super) async fn run(mut self, earlier: Vec<StoredFault>) {
         let mut interpreter = Interpreter::new(&[], self.plan.workload.clients, self.origin_ns);
+        interpreter.outcomes = earlier;
         let settled = self.plan.settled_faults().len();
         self.inject(&mut interpreter, &self.plan.faults[..settled]).await;
         if self.plan.provisional.is_some() && !interpreter.is_stopped() {

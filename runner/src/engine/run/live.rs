@@ -9,11 +9,13 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use whitewater_checker::internal::StoredFault;
 use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_processes::monotonic_ns;
 use whitewater_target::choices::{COLD_KEYS, VALUE_BYTES, number};
 
 use super::fault_phase::FaultPhase;
+use super::first_start;
 use super::options::RunConfig;
 use super::progress::{HEARTBEAT_EVERY, Progress, ProgressSnapshot, RunEvent};
 use super::script::Script;
@@ -92,6 +94,7 @@ pub(super) async fn live(
         nemesis: JoinSet::new(),
         supervisor: JoinSet::new(),
         healed: None,
+        first_outcomes: Vec::new(),
         has_cold_keys: false,
         writes_at_probe: 0,
         must_learn: config.plan.workload.has_registers()
@@ -172,20 +175,37 @@ pub(super) async fn tear_down(context: &RunContext, log: &mut PhaseLog) -> Vec<S
 /// Starts all nodes as the target specifies, and waits until they are ready if their status would
 /// not show that.
 pub(super) async fn bring_up(context: &RunContext) -> Result<(), StartError> {
-    let (cluster, lifecycle) = (&context.cluster, &context.profile.manner);
-    let location = context.target.place_of("services");
-    cluster.start_services().await.map_err(|error| StartError::Service { error, location })?;
-    for node in cluster.numbers() {
-        let started = cluster.start(node);
-        started.map_err(|error| StartError::Spawn {
-            node,
-            error,
-            location: context.target.place_of("command"),
-        })?;
-        if lifecycle.one_by_one {
-            ready(cluster, node).await?;
+    start_services(context).await?;
+    for node in context.cluster.numbers() {
+        start_node(context, node)?;
+        if context.profile.manner.one_by_one {
+            ready(&context.cluster, node).await?;
         }
     }
+    form(context).await
+}
+
+/// Like [`bring_up`], but gives up as soon as a node exits.
+pub(super) async fn start_normally(context: &RunContext) -> Result<(), StartError> {
+    tokio::select! {
+        brought_up = bring_up(context) => brought_up,
+        reason = early_end(context) => Err(reason),
+    }
+}
+
+pub(super) async fn start_services(context: &RunContext) -> Result<(), StartError> {
+    let location = context.target.place_of("services");
+    context.cluster.start_services().await.map_err(|error| StartError::Service { error, location })
+}
+
+pub(super) fn start_node(context: &RunContext, node: u32) -> Result<(), StartError> {
+    let location = context.target.place_of("command");
+    context.cluster.start(node).map_err(|error| StartError::Spawn { node, error, location })
+}
+
+/// Makes a cluster of nodes that have all been started.
+pub(super) async fn form(context: &RunContext) -> Result<(), StartError> {
+    let (cluster, lifecycle) = (&context.cluster, &context.profile.manner);
     // Normally a reported leader shows that the cluster is up. That is not enough for Maelstrom
     // nodes, which may not all have started, nor for setup commands, which need every node.
     let needs_all = context.target.capabilities().needs_all_nodes_ready;
@@ -235,6 +255,8 @@ struct Run<'a> {
     /// Restarts nodes that fail, from the first fault until the final poll.
     supervisor: JoinSet<()>,
     healed: Option<Vec<String>>,
+    /// The faults of the first start, which a pass may require.
+    first_outcomes: Vec<StoredFault>,
     has_cold_keys: bool,
     /// Whether the server's responses have yet to be learned.
     must_learn: bool,
@@ -361,9 +383,12 @@ impl Run<'_> {
     ) -> Result<(), StartError> {
         let context = self.context;
         match command {
-            PhaseCommand::Start => tokio::select! {
-                brought_up = bring_up(context) => brought_up?,
-                reason = early_end(context) => return Err(reason),
+            PhaseCommand::Start => match self.plan.first_start() {
+                None => start_normally(context).await?,
+                Some(block) => {
+                    let faults = (block, self.plan.workload.clients);
+                    self.first_outcomes = first_start::start(context, faults, log).await?;
+                }
             },
             PhaseCommand::Work(each_ns) => {
                 if std::mem::take(&mut self.must_learn) {
@@ -421,6 +446,7 @@ impl Run<'_> {
         });
         log.notes.extend(slow.inspect(|note| self.progress.info(note)));
         context.target.faults_begin();
+        context.cluster.set_founding(false);
         for promise in context.target.capabilities().promises {
             context.recorder.event(ClusterFact::Promised { promise }.event());
         }
@@ -429,7 +455,8 @@ impl Run<'_> {
         }
         self.script_driver = self.script.map(|it| ScriptDriver::start(it, self.plan, context));
         if self.script.is_none() {
-            self.nemesis.spawn(FaultPhase::new(self.plan, context, self.updates.clone()).run());
+            let phase = FaultPhase::new(self.plan, context, self.updates.clone());
+            self.nemesis.spawn(phase.run(std::mem::take(&mut self.first_outcomes)));
         }
         let (backend, recorder) = (context.backend.clone(), context.recorder.clone());
         self.supervisor.spawn(async move { backend.supervise(recorder).await });

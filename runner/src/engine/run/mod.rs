@@ -10,6 +10,7 @@ mod coverage;
 pub(crate) mod deterministic;
 mod fail_fast;
 mod fault_phase;
+mod first_start;
 mod hosts;
 mod live;
 mod loopback;
@@ -42,7 +43,7 @@ use whitewater_reports::counted;
 use whitewater_target::Reads;
 
 use crate::engine::cluster::Cluster;
-use crate::engine::nemesis::{AdminSupport, Requirement, TRANSFER};
+use crate::engine::nemesis::{FaultSupport, Requirement, TRANSFER};
 use crate::engine::phases::{CancelReason, Ending, Phases};
 use crate::engine::plan::Plan;
 use crate::engine::timing::Timing;
@@ -167,19 +168,13 @@ async fn drive(
         .log_to(&context.folder.join(RUNNER_LOG))
         .with_context(|| format!("create {RUNNER_LOG}"))?;
     announce(&config.plan, context);
-    let timing = Timing::for_target(&*config.target);
-    let rest_ms = match context.profile.promised.reads {
-        Reads::Stale => timing.settles_within_ms(),
-        Reads::Linearizable => 0,
-    };
-    let logs = context.folder.join(LOGS);
-    let reported = context.profile.tells;
-    let mut phases = Phases::new(&config.plan, logs, reported, timing);
-    phases.rest_ns = rest_ms * MILLISECOND;
-    phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name)
-        && AdminSupport::for_target(&*config.target).transfers_to_chosen;
+    let mut phases = phases(config, context);
+    let mut may_blame_first_start = false;
     let ending = tokio::select! {
-        ending = live::live(config, context, certain, &mut phases) => ending,
+        ending = live::live(config, context, certain, &mut phases) => {
+            may_blame_first_start = config.plan.first_start().is_some() && !phases.log.has_begun_faults();
+            ending
+        }
         reason = cancellation.wait() => Ending::Interrupted(reason),
         failure = context.recorder.failed() => Ending::Environment(failure),
         reason = context.cluster.lost_control() => Ending::Environment(reason),
@@ -189,7 +184,16 @@ async fn drive(
         config.plan = measured.plan.clone();
     }
     live::tear_down(context, &mut log).await;
-    let ending = hosts::finish(&context.cluster, context.recorder.clone()).unwrap_or(ending);
+    let mut ending = hosts::finish(&context.cluster, context.recorder.clone()).unwrap_or(ending);
+    if let (Ending::Environment(trouble), true) = (ending.clone(), may_blame_first_start) {
+        tokio::select! {
+            serves = Box::pin(first_start::serves_without_faults(config, context)) => if serves {
+                context.recorder.event(ClusterFact::NeverFormed { trouble }.event());
+                ending = Ending::Complete;
+            },
+            reason = cancellation.wait() => ending = Ending::Interrupted(reason),
+        }
+    }
     let watched = context.starvation_monitor.stop();
     context.environment.pace_ns = watched.pace_ns;
     let starvation = Starvation::from_events(&watched.events);
@@ -215,6 +219,20 @@ async fn drive(
     log.note(&ending, &mut context.recorder.clone());
     weakness.iter().for_each(|weakness| progress.info(weakness));
     Ok(Executed::new(config, context, ending, log))
+}
+
+fn phases<'a>(config: &'a RunConfig, context: &RunContext) -> Phases<'a> {
+    let timing = Timing::for_target(&*config.target);
+    let rest_ms = match context.profile.promised.reads {
+        Reads::Stale => timing.settles_within_ms(),
+        Reads::Linearizable => 0,
+    };
+    let mut phases =
+        Phases::new(&config.plan, context.folder.join(LOGS), context.profile.tells, timing);
+    phases.rest_ns = rest_ms * MILLISECOND;
+    phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name)
+        && FaultSupport::for_target(&*config.target).transfers_to_chosen;
+    phases
 }
 
 /// Reports the settings of a run that is about to start.

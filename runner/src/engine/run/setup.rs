@@ -65,8 +65,7 @@ pub(super) struct RunContext {
     leader: LeaderHint,
     custom_workload: Option<Arc<dyn CustomWorkload>>,
     nodes: Vec<u32>,
-    /// The families that were dropped from the plan because of this machine, with the reasons.
-    pub(super) dropped: BTreeMap<String, String>,
+    pub(super) support: MachineSupport,
     /// Set once the opening faults have measured a server of unknown speed.
     pub(super) measured: Arc<OnceLock<Measured>>,
     _loopback: JoinSet<()>,
@@ -342,7 +341,7 @@ impl RunContext {
         support: MachineSupport,
         sink: ProgressSink,
     ) -> anyhow::Result<Self> {
-        let (MachineSupport { dropped, tier }, plan) = (support, &config.plan);
+        let (tier, plan) = (support.tier.clone(), &config.plan);
         // Each proxied connection needs two file descriptors.
         whitewater_processes::internal::raise_file_limit();
         let started = jiff::Timestamp::now();
@@ -405,7 +404,7 @@ impl RunContext {
             leader,
             custom_workload: config.custom_workload.clone(),
             nodes: places.into_keys().collect(),
-            dropped,
+            support,
             measured: Arc::default(),
             _reservation: reservation,
             _held: held,

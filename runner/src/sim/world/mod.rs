@@ -258,9 +258,8 @@ impl<'a> World<'a> {
     }
 
     fn start(&mut self) {
-        for host in 0..self.hosts.len() {
-            self.start_host(host);
-        }
+        self.begin_first_start();
+        (0..self.hosts.len()).for_each(|host| self.restart(host));
         self.queue.push(self.now_ns + POLL_NS, SimEvent::Poll);
     }
 

@@ -82,6 +82,16 @@ impl Nemesis {
 }
 
 impl World<'_> {
+    /// Injects the faults of the first start that are due before any node runs.
+    pub(super) fn begin_first_start(&mut self) {
+        let plan = self.build.plan;
+        let Some(block) = plan.first_start() else { return };
+        self.nemesis.faults.interpreter =
+            Interpreter::for_first_start(block, plan.workload.clients, self.now_ns);
+        self.nemesis.is_active = true;
+        self.step_nemesis();
+    }
+
     pub(super) fn start_faults(&mut self) {
         let plan = self.build.plan;
         let now_ns = self.now_ns;
@@ -328,6 +338,10 @@ impl FaultBackend for World<'_> {
             None if !machine.is_up() => ProcessState::Down(machine.ended.clone()),
             Some(_) | None => ProcessState::Runs('S'),
         }
+    }
+
+    fn has_started(&self, node: u32) -> bool {
+        self.hosts[host_of(node)].boot > 0
     }
 
     fn kill(&mut self, node: u32, _at_once: bool) -> Result<(), BackendError> {

@@ -2,7 +2,7 @@
 //! that a target file defines.
 
 use whitewater_target::CustomFaultNodes;
-use whitewater_target::internal::AdminFeatures;
+use whitewater_target::internal::{AdminFeatures, FIRST_START};
 
 use super::*;
 use crate::engine::nemesis::Statement;
@@ -211,9 +211,9 @@ const FROM_TARGET_FILE: Effect =
         Ok(roster.resolved_each(nodes, |node| Act::Custom(node, fault.clone())))
     });
 
-/// The admin requests that decide which faults of a family a target can have.
+/// The admin requests and the claims that decide which faults of a family a target can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct AdminSupport {
+pub(crate) struct FaultSupport {
     /// Whether requests that cannot complete are included. A pass may only depend on them if a leader's
     /// status shows a transfer in progress and an uncommitted membership.
     pub(crate) has_failing_requests: bool,
@@ -225,9 +225,11 @@ pub(crate) struct AdminSupport {
     /// Whether a removed node may be wiped.
     pub(crate) replaces: bool,
     pub(crate) features: AdminFeatures,
+    /// The effect with which a node crashes in its first start, or `None` if the target does not claim to survive faults then.
+    pub(crate) first_start_crash: Option<&'static str>,
 }
 
-impl Default for AdminSupport {
+impl Default for FaultSupport {
     fn default() -> Self {
         Self {
             has_failing_requests: true,
@@ -236,19 +238,25 @@ impl Default for AdminSupport {
             rejoin: Rejoin::WithData,
             replaces: true,
             features: AdminFeatures::default(),
+            first_start_crash: None,
         }
     }
 }
 
-impl AdminSupport {
+impl FaultSupport {
     pub(crate) fn for_target(target: &dyn Target) -> Self {
-        let Some(admin) = target.operator(BTreeMap::new()) else { return Self::default() };
+        let crash = if target.syncs_first_boot() { "kill" } else { "crash" };
+        let first_start_crash = target.fault_policy().claims(FIRST_START).then_some(crash);
+        let Some(admin) = target.operator(BTreeMap::new()) else {
+            return Self { first_start_crash, ..Self::default() };
+        };
         Self {
             has_failing_requests: target.profile().traces,
             transfers_to_any: admin.supports(AdminRequest::Transfer(None)),
             transfers_to_chosen: admin.supports(AdminRequest::Transfer(Some(1))),
             rejoin: admin.rejoin(),
             features: admin.features(),
+            first_start_crash,
             replaces: replacement_omitted_reason(target).is_none(),
         }
     }

@@ -26,7 +26,7 @@ use crate::engine::machine::tier::Tier;
 use crate::engine::proxy::Rule;
 use crate::engine::rng::SeededRng;
 pub(crate) use admin::{
-    AdminSupport, CUSTOM, MEMBERSHIP, REPLACE, TRANSFER, replacement_omitted_reason, voters_min,
+    CUSTOM, FaultSupport, MEMBERSHIP, REPLACE, TRANSFER, replacement_omitted_reason, voters_min,
     without_replacements,
 };
 use clock::CLOCK;

@@ -95,6 +95,12 @@ impl Execution {
         };
         let state = context.backend.process(node);
         let ordered = match (act, state) {
+            (Act::Kill(_) | Act::CutPower(..), _) if !context.backend.has_started(node) => {
+                return Execution::done(
+                    context,
+                    vec![format!("n{node}: its first start is delayed")],
+                );
+            }
             // Most servers read their files only while they boot.
             (Act::Disk(_, fault @ DiskFault::FailsOnce(FailingCall::Read)), _) => {
                 context.backend.fail_disk(node, *fault)

@@ -88,6 +88,8 @@ pub(crate) struct Interpreter {
     /// The planned end of the last optional fault, until the optional faults have been cancelled.
     optional_end_ms: Option<u64>,
     is_stopped: bool,
+    /// Whether its sequence begins before any node runs, and so cannot wait for a working cluster.
+    is_first_start: bool,
     /// The election and restart times seen so far.
     pub(crate) samples: Samples,
     /// The typical election time according to the samples.
@@ -106,6 +108,21 @@ impl Interpreter {
         interpreter
     }
 
+    /// Creates an interpreter for the sequence of the first start, which begins at `origin_ns`.
+    pub(crate) fn for_first_start(mut block: Block, clients: u32, origin_ns: u64) -> Self {
+        for fault in &mut block.faults {
+            fault.at_ms = 0;
+            if fault.awaits_first_start() {
+                fault.after_ms += fault.trigger.take().map_or(0, |it| it.after_ms);
+            }
+        }
+        let mut interpreter = Self { origin_ns, clients, is_first_start: true, ..Self::default() };
+        interpreter.add(&block.faults, &[block.step]);
+        // There is only one first start, and it has no share of the fault phase to keep to.
+        (interpreter.retries.are_impossible, interpreter.optional_end_ms) = (true, None);
+        interpreter
+    }
+
     /// Adds faults that follow the finished ones. Does nothing after [`Self::stop`].
     pub(crate) fn add(&mut self, faults: &[Statement], program: &[Step]) {
         if self.is_stopped {
@@ -113,7 +130,10 @@ impl Interpreter {
         }
         let timed = faults.iter().filter(|it| !it.in_program).cloned();
         self.waiting.extend(timed.map(|it| Waiting::timed(it, self.origin_ns)));
-        for block in Block::all(faults, program) {
+        // The first start is over by now.
+        let (past, blocks): (Vec<_>, _) =
+            Block::all(faults, program).into_iter().partition(Block::is_first_start);
+        for block in blocks {
             self.retries.are_impossible |= block.step.has_time();
             if block.is_sequence() {
                 self.queued.push_back(block);
@@ -125,8 +145,11 @@ impl Interpreter {
         self.retries.last_id = faults.iter().map(|it| it.id).fold(self.retries.last_id, u32::max);
         self.over_by_plan_ms = None;
         // A user's program has no time to keep.
-        self.optional_end_ms =
-            faults.iter().filter(|it| it.optional && !it.is_written()).map(|it| it.end_ms()).max();
+        let optional = faults.iter().filter(|it| it.optional && !it.is_written());
+        self.optional_end_ms = optional
+            .filter(|it| past.iter().all(|own| !own.has(it.id)))
+            .map(|it| it.end_ms())
+            .max();
     }
 
     /// Makes the schedule wait during an outage. By default it does not.

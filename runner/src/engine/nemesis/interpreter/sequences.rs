@@ -30,6 +30,7 @@ impl Interpreter {
         // Nobody may be writing, if an `at` has changed the load.
         match recovery.readiness(!self.live.is_empty() || !self.scopes.load().has_writes(), backend)
         {
+            _ if self.is_first_start => {}
             Readiness::Ready => {}
             Readiness::NotYet => return Some(now_ns + LEADER_POLL_NS),
             Readiness::Stalled => {

@@ -190,6 +190,11 @@ impl RealBackend {
         interpreter.step(&mut { self }, &mut self.active_acts())
     }
 
+    /// Whether a fault keeps the node down.
+    pub(crate) fn holds_back(&self, node: u32) -> bool {
+        self.active_acts().desired_state(node) == DesiredState::Down
+    }
+
     /// Makes [`RealBackend::run`] heal and record its active faults, and return.
     pub(crate) fn stop(&self) {
         self.stop_requested.notify_one();
@@ -293,6 +298,10 @@ impl FaultBackend for &RealBackend {
 
     fn process(&self, node: u32) -> ProcessState {
         self.cluster.process(node)
+    }
+
+    fn has_started(&self, node: u32) -> bool {
+        self.cluster.boots(node) > 0
     }
 
     fn failure(&self, node: u32) -> Option<String> {

@@ -4,6 +4,7 @@
 
 mod background;
 mod cells;
+mod first_start;
 mod mix;
 mod mutate;
 mod walk;
@@ -20,6 +21,7 @@ use crate::engine::nemesis::grid::{Cell, Recovery, Victim};
 use crate::engine::nemesis::{Block, Role, Statement, Step, UntilFailover, find};
 use crate::engine::program::{Environment, library};
 use crate::engine::rng::{SeededRng, Stream};
+pub(super) use first_start::first_start;
 use mix::Mix;
 pub(super) use mix::Source;
 

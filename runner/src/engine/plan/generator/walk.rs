@@ -7,14 +7,14 @@ use whitewater_target::Rejoin;
 
 use super::{Chain, Generator};
 use crate::engine::nemesis::effects::Impact;
-use crate::engine::nemesis::{AdminSupport, slugs, voters_min};
+use crate::engine::nemesis::{FaultSupport, slugs, voters_min};
 
 /// Roles are assigned from the leader's list, so every step begins with a leader that serves.
 const SERVED: &str = "wait until write\n";
 
 struct Walk<'a, 'b> {
     generator: &'a mut Generator<'b>,
-    admin: AdminSupport,
+    admin: FaultSupport,
     /// The label of each node without a vote, and whether it is a learner.
     away: Vec<(usize, bool)>,
     labels: usize,

@@ -10,7 +10,7 @@ use super::SmokeTest;
 use super::waiting::Wait;
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis::{
-    AdminSupport, FaultUpdate, Interpreter, MEMBERSHIP, Statement, families_by_default, find, slugs,
+    FaultSupport, FaultUpdate, Interpreter, MEMBERSHIP, Statement, families_by_default, find, slugs,
 };
 
 const FAULT_MS: u64 = 200;
@@ -37,7 +37,7 @@ impl SmokeTest<'_> {
                 "no change is needed; a run with --faults custom shows its effect",
             );
         }
-        let transfer = if AdminSupport::for_target(target).transfers_to_chosen {
+        let transfer = if FaultSupport::for_target(target).transfers_to_chosen {
             slugs::TRANSFER_CHOSEN
         } else {
             slugs::TRANSFER_ANY
@@ -51,7 +51,7 @@ impl SmokeTest<'_> {
         .await;
         let advice = "[admin]: check `remove`, `add`, `promote` and `rejoin`";
         self.inject("removing a member and adding it again", slugs::REMOVE, None, advice).await;
-        if AdminSupport::for_target(target).features.demotes {
+        if FaultSupport::for_target(target).features.demotes {
             self.inject(
                 "demoting a voter and promoting it again",
                 slugs::DEMOTE,
