@@ -75,6 +75,8 @@ fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
             family["faults"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
         // No Raft server promises to survive the silent loss of its synced data.
         let names = names.filter(|it| *it != "corruption-cut-random");
+        // The bundled server's addresses are fixed. `cluster_life.rs` tests this fault on another.
+        let names = names.filter(|it| *it != "membership-readdress");
         let other = (family["family"] == "swap").then(|| format!("--other-server {WHITEWATER}"));
         // A bridge blocks nothing if it is the leader, so it is tried with several nodes.
         let names = names.flat_map(|it| vec![it; if it == "partition-bridge" { 4 } else { 1 }]);

@@ -159,5 +159,22 @@ fn a_node_must_survive_a_crash_in_its_first_boot() {
     assert_eq!(run(&bench, "correct", FIRST_START, program), PASS);
     let (exit, mut found) = run(&bench, "hermit", FIRST_START, program);
     found.retain(|it| !it.starts_with("strength/"));
-    assert_eq!((exit, found), (1, vec!["recovery/never-formed".into()]), "nothing is from the control");
+    assert_eq!(
+        (exit, found),
+        (1, vec!["recovery/never-formed".into()]),
+        "nothing is from the control"
+    );
+}
+
+#[test]
+fn a_member_must_be_reached_at_its_new_address() {
+    let Some(bench) = bench() else { return };
+    let admin = format!(
+        "{MEMBERS}readdress = {{ put = '/address/{{member.id}}', body = '{{member.host}}:{{member.raft}}' }}\nreaddress_port = 'raft'"
+    );
+    let program = "readdress chosen then 1s\nreaddress leader then 1s\nisolate chosen until write";
+    assert_eq!(run(&bench, "mobile", &admin, program), PASS);
+    assert_eq!(bench.read("faults.jsonl").matches("restarted at 127.").count(), 2);
+    let rooted = run(&bench, "mobile rooted", &admin, "readdress chosen then 1s");
+    assert_finds(rooted, 3, "liveness/left-behind");
 }

@@ -201,8 +201,8 @@ class Node:
         pass
 
     async def dial(self, peer):
-        host, port = self.peers[peer].split(":")
-        while True:
+        while peer in self.peers:
+            host, port = self.peers[peer].split(":")
             try:
                 reader, self.links[peer] = await asyncio.wait_for(asyncio.open_connection(host, int(port)), 1)
                 await reader.read()

@@ -168,6 +168,20 @@ class Hasty(Node):
             super().receive(peer, *message)
 
 
+class Mobile(Node):
+    """Its log has the addresses that have changed. With the option `rooted`, it never uses them."""
+
+    def find_members(self):
+        super().find_members()
+        moves = [it["moved"] for it in self.log if "moved" in it and "rooted" not in self.options]
+        self.peers.update((node, address) for node, address in moves if node != self.id)
+
+    async def handle(self, method, path, body):
+        if path.startswith("/address/") and self.role == "leader":
+            return await self.commit_entry({"voters": self.voters, "moved": [int(path[9:]), body]})
+        return await super().handle(method, path, body)
+
+
 class Careless(Node):
     """It ignores the errors of its journal."""
 

@@ -1,5 +1,6 @@
 //! The parts of starting a cluster that are not commands of a node: shared services, and requests.
 
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -42,6 +43,12 @@ pub trait ClusterSetup: Sync {
 
     /// The request of a step with this index, or `None` after the last one. It is sent when it is awaited.
     fn request(&self, step: SetupStep, index: usize, node: &NodeSetup) -> Option<SetupAttempt<'_>>;
+
+    /// Gives a node that has lost its data its next `{incarnation}`.
+    fn note_wipe(&self, node: u32);
+
+    /// Gives a node its other peer address, for every later command and request. `None` if it has only one.
+    fn switch_address(&self, node: &NodeSetup) -> Option<SocketAddr>;
 
     /// The readiness check, if [`Readiness::check`](crate::Readiness::check) cannot perform it.
     fn check_ready(&self, node: &NodeSetup) -> Option<SetupAttempt<'_>>;

@@ -107,11 +107,13 @@ pub struct AdminFeatures {
     pub demotes: bool,
     /// The leader accepts its own removal.
     pub removes_leader: bool,
+    /// A member can get a new address.
+    pub readdresses: bool,
 }
 
 /// Those of the bundled server.
 impl Default for AdminFeatures {
     fn default() -> Self {
-        Self { has_learners: true, demotes: false, removes_leader: true }
+        Self { has_learners: true, demotes: false, removes_leader: true, readdresses: false }
     }
 }

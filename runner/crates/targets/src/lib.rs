@@ -606,6 +606,17 @@ pub trait AdminClient: Send + Sync {
         Box::pin(std::future::ready(Err("the target has no `demote` request".into())))
     }
 
+    /// Asks a node to use the current address of `member` from now on.
+    #[doc(hidden)]
+    fn readdress(
+        &self,
+        _node: u32,
+        _member: u32,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Err("the target has no `readdress` request".into())))
+    }
+
     /// How a removed node becomes a member again.
     fn rejoin(&self) -> Rejoin {
         Rejoin::WithData

@@ -128,6 +128,15 @@ impl AdminClient for Operator {
         Box::pin(async move { self.file()?.demote(node, member, within).await })
     }
 
+    fn readdress(
+        &self,
+        node: u32,
+        member: u32,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move { self.file()?.readdress(node, member, within).await })
+    }
+
     fn rejoin(&self) -> Rejoin {
         self.file().map_or(Rejoin::WithData, AdminClient::rejoin)
     }

@@ -734,6 +734,7 @@ impl Cluster {
         // The boot counter was on the wiped disk, so the journal needs a new name to avoid
         // overwriting the old ones.
         setup.journal = setup.journal.as_deref().map(journal_after_wipe);
+        self.target.cluster_setup().iter().for_each(|it| it.note_wipe(number));
         let wiped = self.site(number, &self.spawner).empty_folder(&setup.data_dir);
         let wiped = wiped
             .and_then(|()| self.power.iter().try_for_each(|it| it.folder(number).mark_durable()));

@@ -1,6 +1,7 @@
 //! Runs a target's setup steps: files and commands before a node's first start, commands that form
 //! the cluster, and commands after every start.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -71,6 +72,23 @@ impl Cluster {
         }
         self.is_formed.store(true, Ordering::SeqCst);
         Ok(())
+    }
+
+    /// Gives a node that is down its other peer address, also in the files that name it.
+    pub(crate) fn switch_address(&self, number: u32) -> io::Result<SocketAddr> {
+        let setup = self.node(number).setup();
+        let before = self.target.prepare(&setup).files;
+        let address = self.target.cluster_setup().and_then(|it| it.switch_address(&setup));
+        let address = address.ok_or_else(|| io::Error::other("the node has only one address"))?;
+        // The server may have edited the others.
+        let mut files = self.target.prepare(&setup).files;
+        files.retain(|it| !before.contains(it));
+        if !files.is_empty() {
+            let changed = Preparation { files, commands: Vec::new() };
+            prepare(&self.site(number, &self.spawner), &setup.data_dir, &changed)?;
+            self.power.iter().try_for_each(|it| it.folder(number).mark_durable())?;
+        }
+        Ok(address)
     }
 
     /// Whether [`Self::form`] has any command or request.

@@ -73,6 +73,11 @@ impl Act {
             // Each would roll the files back in its own way.
             (Act::Disk(one, fault), Act::CutPower(two, _))
             | (Act::CutPower(two, _), Act::Disk(one, fault)) => one == two && fault.ends_node(),
+            // The other voters must be a majority until they know the new address.
+            (Act::Admin(AdminOperation::Readdress(_)), it @ Act::Admin(request))
+            | (it @ Act::Admin(request), Act::Admin(AdminOperation::Readdress(_))) => {
+                it.member().is_some() || matches!(request, AdminOperation::Readdress(_))
+            }
             // A wipe must not meet another request.
             (Act::Admin(AdminOperation::Replace(_)), _)
             | (_, Act::Admin(AdminOperation::Replace(_))) => self.member() == other.member(),
@@ -120,6 +125,8 @@ pub(crate) enum AdminOperation {
     RequestMove(u32, Place),
     /// Removes the node, wipes its disk and starts it as a joining node.
     Replace(u32),
+    /// Restarts a member at a new address, and tells the leader. It stays there.
+    Readdress(u32),
     /// Asks a leader that cannot commit to remove a node.
     RemoveUncommitted { leader: u32, node: u32 },
 }
@@ -136,7 +143,10 @@ impl AdminOperation {
             Self::Replace(node) | Self::RemoveUncommitted { node, .. } => {
                 Some((node, Place::Removed))
             }
-            Self::Transfer(_) | Self::FailTransfer(_) | Self::RequestTransfer(_) => None,
+            Self::Transfer(_)
+            | Self::FailTransfer(_)
+            | Self::RequestTransfer(_)
+            | Self::Readdress(_) => None,
         }
     }
 }

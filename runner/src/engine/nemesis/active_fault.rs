@@ -140,7 +140,7 @@ impl ActiveFault {
             // Another fault would only keep the writes from being made.
             _ if self.counts_writes() => true,
             Act::Disk(_, fault) => fault.is_corruption(),
-            Act::Custom(..) => true,
+            Act::Custom(..) | Act::Admin(AdminOperation::Readdress(_)) => true,
             _ => act.member().is_some() && !self.planned.is_background(),
         };
         // Two statements must not both get the credit for one kill.

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 
 use tokio::sync::oneshot;
 use whitewater_checker::internal::timeline::{ChangeRequest, ClusterFact, MemberChange};
@@ -153,6 +154,11 @@ pub(crate) trait FaultBackend {
     /// Deletes all data of a node that is down. It then starts as a joining node.
     fn wipe(&mut self, node: u32) -> Result<(), BackendError>;
 
+    /// Gives a node that is down another address for its peers, and returns it.
+    fn switch_address(&mut self, _: u32) -> io::Result<SocketAddr> {
+        Err(io::Error::other("the node has only one address"))
+    }
+
     fn fail_disk(&mut self, _: u32, _: DiskFault) -> Result<(), BackendError> {
         Err(BackendError::NoDiskFaults)
     }
@@ -199,6 +205,11 @@ pub(crate) trait FaultBackend {
     fn send_change(&mut self, request: ChangeRequest, _within_ns: u64) -> AdminResponse<()> {
         admin_request(request)
             .map_or_else(|| oneshot::channel().1, |it| self.send_admin_request(request.to, it))
+    }
+
+    /// Asks a node to use the current address of `member`.
+    fn send_address(&mut self, _node: u32, _member: u32) -> AdminResponse<()> {
+        oneshot::channel().1
     }
 
     fn admin_features(&self) -> AdminFeatures {

@@ -2,7 +2,7 @@
 
 use whitewater_checker::internal::timeline::{Cut, Footprint, NodeSet};
 
-use super::act::{Act, DirectedLink};
+use super::act::{Act, AdminOperation, DirectedLink};
 use crate::engine::proxy::{Endpoint, Rule};
 use crate::engine::workload::Routing;
 
@@ -26,6 +26,8 @@ pub(super) fn footprint(acts: &[Act], nodes: &[u32], clients: u32) -> Footprint 
             Act::Terminate(node) => (impaired, NodeSet::of(*node)),
             // A node may go on leading with a disk that has failed.
             Act::Disk(node, _) | Act::Clock(node, _) => (impaired, NodeSet::of(*node)),
+            // Its peers cannot reach it at first.
+            Act::Admin(AdminOperation::Readdress(node)) => (impaired, NodeSet::of(*node)),
             Act::Custom(node, fault) if fault.disrupts => (impaired, NodeSet::of(*node)),
             // The node must keep serving.
             Act::Custom(..) => continue,
@@ -70,7 +72,6 @@ pub(super) fn footprint(acts: &[Act], nodes: &[u32], clients: u32) -> Footprint 
 mod tests {
     use whitewater_target::CustomFault;
 
-    use super::super::act::AdminOperation;
     use super::*;
 
     fn stored(acts: &[Act]) -> String {

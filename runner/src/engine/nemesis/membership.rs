@@ -55,6 +55,8 @@ pub(super) struct Membership {
     pub(super) rejoining: BTreeMap<u32, Rejoining>,
     /// Empty nodes join one at a time, because a server may start only if its arguments list exactly the current members.
     pub(super) joiner: Option<u32>,
+    /// The nodes whose new address no leader has acknowledged yet.
+    pub(super) unannounced: BTreeSet<u32>,
 }
 
 impl Membership {

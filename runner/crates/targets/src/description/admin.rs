@@ -12,7 +12,7 @@ use super::request::{Exchange, Extractor};
 use super::status::StatusSource;
 use crate::faults::{CustomFault, CustomFaultNodes, Rejoin};
 use crate::profile::StatusFields;
-use crate::template::{AllowedNames, NODE_WORDS};
+use crate::template::{AllowedNames, NODE_WORDS, split_offset};
 
 const REQUEST_KEYS: &str =
     "get put post delete patch body headers port run resp shim call ok before";
@@ -35,7 +35,16 @@ pub(crate) struct AdminSection {
     pub(crate) keeps_leader: bool,
     /// Extra arguments for every start of a node after it was wiped.
     pub(crate) rejoin_arguments: Option<Arguments>,
+    /// The port that changes when a member gets a new address.
+    pub(crate) readdress_port: Option<String>,
     pub(crate) faults: Vec<FaultRequests>,
+}
+
+impl AdminSection {
+    /// The name under which each node's other value of that port is reserved.
+    pub(crate) fn spare_port(&self) -> Option<String> {
+        self.readdress_port.as_ref().map(|name| format!("{name}.spare"))
+    }
 }
 
 /// How to get the cluster's members from a node.
@@ -74,7 +83,7 @@ impl Reader<'_> {
             return Ok(AdminSection { faults, ..AdminSection::default() });
         };
         let keys = "add promote demote remove transfer transfer_any snapshot members rejoin \
-                    rejoin_arguments removes_leader";
+                    rejoin_arguments removes_leader readdress readdress_port";
         let table = self.table(value, keys)?;
         let members = optional(table, "members", |members| self.members(members, status))?;
         if let Some(request) = table.get(SNAPSHOT) {
@@ -87,7 +96,8 @@ impl Reader<'_> {
             faults.push(FaultRequests { fault, start, stop: None });
         }
         let mut requests = BTreeMap::new();
-        for name in ["add", "promote", "demote", "remove", "transfer", "transfer_any"] {
+        for name in ["add", "promote", "demote", "remove", "transfer", "transfer_any", "readdress"]
+        {
             let Some(request) = table.get(name) else { continue };
             let exchange = self.admin_request(name, request, members.is_some(), fields)?;
             requests.insert(name, exchange);
@@ -108,6 +118,7 @@ impl Reader<'_> {
         Ok(AdminSection {
             requests,
             members,
+            readdress_port: self.readdress_port(table)?,
             keeps_leader: optional(table, "removes_leader", |it| self.boolean(it))? == Some(false)
                 || omits_self,
             joins_by_itself: table.get("rejoin").and_then(|it| it.get_ref().as_str())
@@ -116,6 +127,32 @@ impl Reader<'_> {
             rejoin_arguments: optional(table, "rejoin_arguments", arguments)?,
             faults,
         })
+    }
+
+    fn readdress_port(&self, admin: &DeTable<'_>) -> Result<Option<String>, FileError> {
+        let value = match (admin.get("readdress"), admin.get("readdress_port")) {
+            (None, None) => return Ok(None),
+            (Some(_), Some(port)) => port,
+            (Some(request), None) => {
+                let error = self.error(request.span(), "`readdress` needs `readdress_port`");
+                return Err(error.with_help("name the port at which peers reach a node"));
+            }
+            (None, Some(port)) => {
+                let error = self.error(port.span(), "`readdress_port` needs `readdress`");
+                return Err(error.with_help("add the request that gives a member a new address"));
+            }
+        };
+        let name = self.string(value, "the name of a port")?;
+        let is_derived = |it: &String| {
+            split_offset(it).is_some_and(|it| it.0 == name || name.contains(['+', '-']))
+        };
+        if !self.ports.iter().skip(1).any(|it| it == name) || self.ports.iter().any(is_derived) {
+            let error = self.error(value.span(), format!("the port `{name}` cannot change"));
+            return Err(error.with_help(
+                "name one of `ports` other than the first, which clients use; it must not have or be a derived port",
+            ));
+        }
+        Ok(Some(name.to_owned()))
     }
 
     /// Parses a request about a member, and checks that a run can observe its effect.

@@ -308,7 +308,9 @@ impl Reader<'_> {
             _ => 0,
         };
         let counted = ["lists", "files", "errors", "panics", "env", "faults", "known"];
-        if ports.len() + derived.len() + count("services") > PORTS_MAX
+        let spare = table.get("admin").and_then(|it| it.get_ref().get("readdress_port"));
+        if ports.len() + derived.len() + count("services") + usize::from(spare.is_some())
+            > PORTS_MAX
             || counted.iter().any(|key| count(key) > ENTRIES_MAX)
         {
             let message = format!(
@@ -388,8 +390,6 @@ impl Reader<'_> {
         let commands = |key: &str| optional(table, key, |it| self.commands(it, &known));
         let mut profile = self.profile(table, is_wired, client.as_ref(), status_fields)?;
         let services = self.services(table)?;
-        let declared = self.ports.iter().filter(|port| split_offset(port).is_none()).count();
-        profile.ports.splice(declared..declared, services.iter().map(|it| service_port(&it.name)));
         let is_stale = profile.promised.reads == Reads::Stale;
         let consistency = self.consistency(table, client.as_ref(), is_stale)?;
         let state = |state| requests.state(state, status.is_some(), is_stale);
@@ -401,6 +401,9 @@ impl Reader<'_> {
         let env = env.map(|(name, it)| Ok((name.get_ref().to_string(), self.text(it, &known)?)));
         let times = table.get("times").and_then(|times| times.get_ref().as_table());
         let admin = requests.admin(table, status.as_ref(), status_fields)?;
+        let declared = self.ports.iter().filter(|port| split_offset(port).is_none()).count();
+        let reserved = services.iter().map(|it| service_port(&it.name)).chain(admin.spare_port());
+        profile.ports.splice(declared..declared, reserved);
         Ok(TargetFile {
             coordination: requests.coordination(table, client.as_ref())?,
             ready_request: requests.ready_request(&profile.manner.ready),

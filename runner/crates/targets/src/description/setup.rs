@@ -10,7 +10,7 @@ use super::notation::Arguments;
 use super::reader::{Reader, Value, optional};
 use super::request::Before;
 use crate::node::SetupStep;
-use crate::template::{AllowedNames, CAPTURED, CLUSTER_DIR, is_identifier};
+use crate::template::{AllowedNames, CAPTURED, CLUSTER_DIR, INCARNATION, is_identifier};
 use crate::tls::Tls;
 
 const REQUEST_KEYS: &str =
@@ -48,6 +48,11 @@ impl Reader<'_> {
     /// Declares the variables that have a value before any node starts.
     pub(super) fn declare_cluster_variables(&mut self, top: &DeTable<'_>) -> Result<(), FileError> {
         self.variables.declare(CLUSTER_DIR.to_owned());
+        // A port or a list of an existing file may have this name.
+        if !self.ports.iter().chain(&self.lists).any(|it| it == INCARNATION) {
+            self.variables.declare(INCARNATION.to_owned());
+            self.variables.set(INCARNATION, 1.to_string());
+        }
         for (name, _) in optional(top, "services", |it| self.entries(it))?.into_iter().flatten() {
             if !is_identifier(name.get_ref()) || PREFIXES.contains(&&**name.get_ref()) {
                 let error = self.error(name.span(), format!("`{name}` cannot name a service"));

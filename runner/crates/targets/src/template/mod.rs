@@ -8,6 +8,7 @@
 //! | placeholder | expands to |
 //! |---|---|
 //! | `{id}`, `{name}`, `{host}`, `{PORT}` | this node's `2`, `n2`, `127.7.7.2`, `7100` |
+//! | `{incarnation}` | `1`, and one more after each wipe of this node |
 //! | `{id-1}`, `{PORT+10000}` | the same with a number added or subtracted |
 //! | `{first.X}` | X of the first node |
 //! | `{all.X}`, `{others.X}` | X of all nodes, or of all other nodes; `host:port` if X is a port |
@@ -31,7 +32,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::node::NodeAddress;
 use variables::Variable;
-pub(crate) use variables::{CAPTURED, CHOICE, CLUSTER_DIR, Variables};
+pub(crate) use variables::{CAPTURED, CHOICE, CLUSTER_DIR, INCARNATION, Variables};
 
 /// The placeholders that every node has.
 const NODE_PLACEHOLDERS: [&str; 3] = ["id", "name", "host"];
@@ -71,6 +72,8 @@ struct Placeholder {
     source: String,
     /// The default of an environment variable, and its value once it was looked up.
     fixed: Option<String>,
+    /// Set if the name is that of a value which each node has, and which changes during a run.
+    of_node: Option<Variable>,
 }
 
 /// The prefix of a placeholder, which says whose value it is.
@@ -224,9 +227,15 @@ impl Template {
     /// Connects the placeholders that name one of `variables` to it, unless their braces are doubled.
     pub(crate) fn bind(&mut self, variables: &Variables) {
         for at in 0..self.parts.len() {
-            if !self.is_between(at, '{', '}')
-                && let Part::Placeholder(placeholder) = &mut self.parts[at]
-                && let Some(variable) = variables.find(&placeholder.inner())
+            let is_doubled = self.is_between(at, '{', '}');
+            let (Part::Placeholder(placeholder), false) = (&mut self.parts[at], is_doubled) else {
+                continue;
+            };
+            if placeholder.name == INCARNATION {
+                placeholder.of_node = variables.find(INCARNATION);
+            }
+            if let (Some(variable), None) =
+                (variables.find(&placeholder.inner()), &placeholder.of_node)
             {
                 placeholder.prefix = Prefix::Variable(variable);
             }
@@ -479,6 +488,7 @@ impl Placeholder {
             filters: words.map(filter).collect(),
             source: rest[..=end].to_owned(),
             fixed: default,
+            of_node: None,
         })
     }
 
@@ -538,7 +548,8 @@ impl Placeholder {
             (Prefix::Environment, true) => return None,
         }
         let base = split_offset(&self.name).map(|(base, _)| base.to_owned());
-        if names.contains(&self.name) || known.node && base.as_deref() == Some("id") {
+        let is_of_node = self.of_node.is_some() || base.as_deref() == Some("id");
+        if names.contains(&self.name) || known.node && is_of_node {
             return None;
         }
         if let Some(base) = base.filter(|base| names.contains(base)) {
@@ -625,6 +636,9 @@ impl Placeholder {
     }
 
     fn value(&self, scope: &Scope<'_>, is_many: bool) -> String {
+        if let Some(variable) = &self.of_node {
+            return variable.of_node(scope.node).unwrap_or_default();
+        }
         let address = scope.addresses.get(&scope.node);
         let is_declared = scope.lists.contains_key(&self.name)
             || address.is_some_and(|address| address.port(&self.name).is_some());

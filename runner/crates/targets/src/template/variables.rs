@@ -1,10 +1,12 @@
-//! Placeholders that belong to the whole cluster and get their values during a run: `{cluster.dir}`,
-//! `{SERVICE.port}`, `{choice.NAME}` and `{setup.NAME}`.
+//! Placeholders that get their values during a run: `{cluster.dir}`, `{SERVICE.port}`, `{choice.NAME}`,
+//! `{setup.NAME}` and `{incarnation}`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 pub(crate) const CLUSTER_DIR: &str = "cluster.dir";
+/// One more than the number of times that a node has been wiped.
+pub(crate) const INCARNATION: &str = "incarnation";
 /// The prefix of the values that setup requests capture.
 pub(crate) const CAPTURED: &str = "setup";
 

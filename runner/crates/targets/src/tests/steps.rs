@@ -182,6 +182,12 @@ impl Fixture {
             ("stop", name) => return Some(shown(admin.stop_fault(name, 1, TIME).await)),
             (_, "members") => return Some(shown(admin.members(1, TIME).await)),
             (_, "demote") => return Some(shown(admin.demote(1, 2, TIME).await)),
+            (_, "readdress") => {
+                let setup = self.target.cluster_setup()?;
+                setup.note_wipe(2);
+                setup.switch_address(&self.nodes[&2])?;
+                return Some(shown(admin.readdress(1, 2, TIME).await));
+            }
             (_, "features") => return Some(format!("{:?}", admin.features())),
             (_, "transfer_any") => AdminRequest::Transfer(None),
             (_, "add") => AdminRequest::AddLearner(2),

@@ -13,6 +13,7 @@ use crate::engine::nemesis::membership::Place;
 pub(crate) const REPLACE: &str = "membership-replace-follower";
 pub(crate) const REMOVE: &str = "membership-remove-follower";
 pub(crate) const DEMOTE: &str = "membership-demote";
+pub(crate) const READDRESS: &str = "membership-readdress";
 pub(super) const REQUEST_REMOVE: &str = "membership-request-remove";
 pub(super) const REQUEST_DEMOTE: &str = "membership-request-demote";
 pub(super) const REQUEST_TRANSFER: &str = "transfer-request";
@@ -67,6 +68,18 @@ pub(crate) static MEMBERSHIP: Family = Family {
             effect: each(3, "make {} a learner", |node| {
                 Act::Admin(AdminOperation::Move(node, Place::Learner))
             }),
+        },
+        Fault {
+            slug: READDRESS,
+            victims: ANY_FOLLOWER,
+            effect: whole(3, "restart {} at a new address", |roster, nodes, _| {
+                // The others must commit the change without it. The request could add a node that is no member.
+                if roster.nodes.len() < 3 || !roster.nodes.contains(&nodes[0]) {
+                    return Err(SkipReason::LastVoter);
+                }
+                Ok(roster.resolved_each(nodes, |it| Act::Admin(AdminOperation::Readdress(it))))
+            })
+            .naming(1),
         },
         Fault {
             slug: REQUEST_REMOVE,
@@ -274,6 +287,7 @@ impl FaultSupport {
             }
             TRANSFER_ANY => self.transfers_to_any,
             REPLACE => self.replaces,
+            READDRESS => self.features.readdresses,
             DEMOTE | REQUEST_DEMOTE => self.features.has_learners,
             "membership-remove-leader" => self.features.removes_leader,
             _ => true,

@@ -1,7 +1,7 @@
 //! The effects of the fault language. Each can hit any nodes, and is stored in a plan under the slug of
 //! one fault that has it. The catalogue's other faults are shorthands for an effect with a choice of nodes.
 
-use super::admin::{DEMOTE, REQUEST_DEMOTE, REQUEST_REMOVE, REQUEST_TRANSFER};
+use super::admin::{DEMOTE, READDRESS, REQUEST_DEMOTE, REQUEST_REMOVE, REQUEST_TRANSFER};
 use super::process::PLAIN_KILL;
 use Impact::*;
 
@@ -85,6 +85,7 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("transfer-to", "transfer-follower", Request),
     effect("custom", "custom-random", Request),
     effect("replace", "membership-replace-follower", Exclusive),
+    effect("readdress", READDRESS, Exclusive),
     effect("corrupt", "corruption-flip-random", Exclusive),
     effect("swap", "swap-random", Exclusive),
 ];

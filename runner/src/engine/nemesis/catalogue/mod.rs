@@ -45,7 +45,7 @@ pub(crate) use storage::{DISK, POWER_STRICT};
 /// The faults that scenarios and `whitewater try` inject by name.
 pub(crate) mod slugs {
     pub(crate) use super::admin::{
-        CUSTOM_BY_ROLE, CUSTOM_RANDOM, DEMOTE, REMOVE, TRANSFER_ANY, TRANSFER_CHOSEN,
+        CUSTOM_BY_ROLE, CUSTOM_RANDOM, DEMOTE, READDRESS, REMOVE, TRANSFER_ANY, TRANSFER_CHOSEN,
     };
     pub(crate) use super::partition::PLAIN_PARTITION;
     pub(crate) use super::process::{PLAIN_KILL, PLAIN_PAUSE};

@@ -4,7 +4,7 @@ use whitewater_checker::internal::timeline::MemberChange;
 use whitewater_target::Rejoin;
 
 use crate::engine::cluster::ProcessState;
-use crate::engine::nemesis::act::ActiveActs;
+use crate::engine::nemesis::act::{ActiveActs, DesiredState};
 use crate::engine::nemesis::backend::{BackendError, FaultBackend};
 use crate::engine::nemesis::membership::Rejoining;
 
@@ -50,6 +50,16 @@ impl Context<'_> {
             self.active.members.rejoining.insert(node, Rejoining::Leaving);
             self.backend.expect_exit(node);
         }
+    }
+
+    /// Starts the node, or leaves that to the fault that keeps it down.
+    pub(super) fn start_unless_held(&mut self, node: u32) -> Result<(), BackendError> {
+        if self.active.desired_state(node) != DesiredState::Up {
+            self.active.deferred_restarts.insert(node);
+            return Ok(());
+        }
+        self.active.deferred_restarts.remove(&node);
+        self.start(node)
     }
 
     pub(super) fn start(&mut self, node: u32) -> Result<(), BackendError> {

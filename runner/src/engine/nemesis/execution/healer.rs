@@ -67,6 +67,10 @@ impl Healer {
                     nodes.iter().map(|node| Execution::release(*node, true, &mut context)).collect()
                 }
                 2 => {
+                    let moved = context.active.members.unannounced.clone();
+                    moved.iter().map(|node| Execution::announce(*node, &mut context)).collect()
+                }
+                3 => {
                     let members = context.active.members.changed.clone();
                     members.iter().map(|node| Execution::bring_back(*node, &mut context)).collect()
                 }

@@ -10,7 +10,6 @@ use super::context::{Context, Observation, Operation};
 use super::removal::RemovalWatch;
 use super::requests::Requests;
 use crate::engine::cluster::ProcessState;
-use crate::engine::nemesis::act::DesiredState;
 use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::membership::{Place, Rejoining};
 
@@ -244,15 +243,9 @@ impl Move {
         Continue(())
     }
 
-    /// Starts the node, or leaves that to the fault that keeps it down.
     fn start(&self, context: &mut Context<'_>) -> Flow {
         let node = self.node;
-        if context.active.desired_state(node) != DesiredState::Up {
-            context.active.deferred_restarts.insert(node);
-            return Continue(());
-        }
-        context.active.deferred_restarts.remove(&node);
-        match context.start(node) {
+        match context.start_unless_held(node) {
             Ok(()) => Continue(()),
             Err(error) => {
                 Break(Some(Observation::no_effect(format!("n{node}: start failed: {error}"))))

@@ -1,6 +1,7 @@
 //! Executes and undoes acts. Each [`Execution`] issues a command, then polls until it sees the
 //! effect or times out.
 
+mod address;
 mod context;
 mod healer;
 mod impatient;
@@ -24,6 +25,7 @@ use super::act::{Act, AdminOperation, DesiredState};
 use super::backend::{AdminError, AdminResponse, BackendError, FaultBackend};
 use super::membership::Place;
 use crate::engine::cluster::{DiskFault, ProcessState};
+use address::Readdress;
 use context::Operation;
 pub(super) use context::{Context, Observation};
 pub(crate) use healer::Healer;
@@ -156,10 +158,25 @@ impl Execution {
                 ProcessState::Down(_) => Execution::done(context, Vec::new()),
                 _ => Execution::custom(*node, fault, false, context),
             },
+            Act::Admin(AdminOperation::Readdress(node)) => Execution::announce(*node, context),
             Act::Admin(request) => match request.member() {
                 Some(node) => Execution::bring_back(node, context),
                 None => Execution::done(context, Vec::new()),
             },
+        }
+    }
+
+    /// Makes sure that a node runs, and that the cluster has its address.
+    pub(super) fn announce(node: u32, context: &mut Context<'_>) -> Execution {
+        let hold = (context.fault, Act::Kill(node));
+        if context.active.acts.contains(&hold) {
+            // It was interrupted before the node had exited.
+            context.active.remove(hold.0, &hold.1);
+            return Execution::Restart { node, since_ns: context.backend.now_ns() };
+        }
+        match context.active.members.unannounced.contains(&node) {
+            true => Execution::Request(Box::new(Readdress::resume(node, context))),
+            false => Execution::done(context, Vec::new()),
         }
     }
 
@@ -264,6 +281,7 @@ impl Execution {
     fn request(request: AdminOperation, context: &mut Context<'_>) -> Execution {
         let backend = &*context.backend;
         Execution::Request(match request {
+            AdminOperation::Readdress(node) => Box::new(Readdress::begin(node, context)),
             AdminOperation::Transfer(to) => Box::new(Transfer::new(to, false, backend)),
             AdminOperation::FailTransfer(to) => Box::new(Transfer::new(Some(to), true, backend)),
             AdminOperation::Replace(node) if backend.rejoin() == Rejoin::WithData => {

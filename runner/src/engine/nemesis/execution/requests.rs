@@ -52,8 +52,17 @@ impl Requests {
     }
 
     pub(super) fn transfer(&mut self, node: u32, to: Option<u32>, backend: &mut dyn FaultBackend) {
-        let answer = Some(backend.send_admin_request(node, AdminRequest::Transfer(to)));
-        let (sent_ns, within_ns) = (backend.now_ns(), self.answer_within_ns);
+        let answer = backend.send_admin_request(node, AdminRequest::Transfer(to));
+        self.note_sent(node, answer, backend.now_ns());
+    }
+
+    pub(super) fn address(&mut self, node: u32, member: u32, backend: &mut dyn FaultBackend) {
+        let answer = backend.send_address(node, member);
+        self.note_sent(node, answer, backend.now_ns());
+    }
+
+    fn note_sent(&mut self, node: u32, answer: AdminResponse<()>, sent_ns: u64) {
+        let (answer, within_ns) = (Some(answer), self.answer_within_ns);
         self.sent = Some(SentRequest { node, sent_ns, within_ns, change: None, answer });
     }
 

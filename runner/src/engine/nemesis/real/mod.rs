@@ -33,7 +33,7 @@ use crate::engine::record::{HistoryWriter, Recorder};
 use crate::engine::timing::{Timing, until_next_poll};
 use sources::{TriggerSources, next_file_event};
 use whitewater_processes::{ClockChange, ClockReading};
-use whitewater_target::{AdminClient, AdminRequest, CustomFault, Members, Rejoin};
+use whitewater_target::{AdminClient, AdminRequest, BoxFuture, CustomFault, Members, Rejoin};
 
 const SLEEP_MIN: Duration = Duration::from_millis(1);
 /// How often to poll for events while a trigger is armed.
@@ -243,6 +243,29 @@ impl RealBackend {
         self.concluded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn admin_deadline(&self) -> Duration {
+        Duration::from_millis(FaultBackend::timing(&self).admin_answers_within_ms())
+    }
+
+    /// Sends an admin request in the background.
+    fn send<T: Send + 'static>(
+        &self,
+        deadline: Duration,
+        request: impl FnOnce(&dyn AdminClient, Duration) -> BoxFuture<'_, Result<T, String>>
+        + Send
+        + 'static,
+    ) -> AdminResponse<T> {
+        let ((waiting, answer), operator) = (oneshot::channel(), self.operator.clone());
+        tokio::spawn(async move {
+            // The caller may have stopped waiting.
+            let _ = waiting.send(match operator {
+                Some(it) => request(&*it, deadline).await.map_err(AdminError::Failed),
+                None => Err(AdminError::Unsupported),
+            });
+        });
+        answer
+    }
+
     fn active_acts(&self) -> MutexGuard<'_, ActiveActs> {
         self.active_acts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -356,6 +379,10 @@ impl FaultBackend for &RealBackend {
         Ok(self.cluster.wipe(node)?)
     }
 
+    fn switch_address(&mut self, node: u32) -> std::io::Result<std::net::SocketAddr> {
+        self.cluster.switch_address(node)
+    }
+
     fn swap(&mut self, node: u32) -> Result<(), BackendError> {
         Ok(self.cluster.swap(node)?)
     }
@@ -408,33 +435,20 @@ impl FaultBackend for &RealBackend {
     }
 
     fn send_admin_request(&mut self, node: u32, request: AdminRequest) -> AdminResponse<()> {
-        let (waiting, answer) = oneshot::channel();
-        let operator = self.operator.clone();
-        let deadline = Duration::from_millis(self.timing().admin_answers_within_ms());
-        tokio::spawn(async move {
-            // The caller may have stopped waiting.
-            let _ = waiting.send(match operator {
-                Some(operator) => {
-                    operator.ask(node, request, deadline).await.map_err(AdminError::Failed)
-                }
-                None => Err(AdminError::Unsupported),
-            });
-        });
-        answer
+        self.send(self.admin_deadline(), move |it, deadline| it.ask(node, request, deadline))
     }
 
     fn send_change(&mut self, request: ChangeRequest, within_ns: u64) -> AdminResponse<()> {
-        let (waiting, answer) = oneshot::channel();
-        let Some(operator) = self.operator.clone() else { return answer };
-        let deadline = Duration::from_nanos(within_ns);
-        tokio::spawn(async move {
-            let response = match admin_request(request) {
-                Some(it) => operator.ask(request.to, it, deadline),
-                None => operator.demote(request.to, request.member, deadline),
-            };
-            waiting.send(response.await.map_err(AdminError::Failed))
-        });
-        answer
+        self.send(Duration::from_nanos(within_ns), move |it, deadline| {
+            match admin_request(request) {
+                Some(own) => it.ask(request.to, own, deadline),
+                None => it.demote(request.to, request.member, deadline),
+            }
+        })
+    }
+
+    fn send_address(&mut self, node: u32, member: u32) -> AdminResponse<()> {
+        self.send(self.admin_deadline(), move |it, deadline| it.readdress(node, member, deadline))
     }
 
     fn admin_features(&self) -> AdminFeatures {
@@ -446,13 +460,7 @@ impl FaultBackend for &RealBackend {
     }
 
     fn request_members(&mut self, node: u32) -> AdminResponse<Members> {
-        let (waiting, answer) = oneshot::channel();
-        let Some(operator) = self.operator.clone() else { return answer };
-        let deadline = Duration::from_millis(self.timing().admin_answers_within_ms());
-        tokio::spawn(async move {
-            waiting.send(operator.members(node, deadline).await.map_err(AdminError::Failed))
-        });
-        answer
+        self.send(self.admin_deadline(), move |it, deadline| it.members(node, deadline))
     }
 
     fn rejoin(&self) -> Rejoin {

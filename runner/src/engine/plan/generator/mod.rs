@@ -18,7 +18,7 @@ use whitewater_target::Rejoin;
 use super::pools::{CatalogueEntry, ClusterTraits};
 use crate::engine::nemesis::effects::{EFFECTS, NamedEffect, TERMINATE};
 use crate::engine::nemesis::grid::{Cell, Recovery, Victim};
-use crate::engine::nemesis::{Block, Role, Statement, Step, UntilFailover, find};
+use crate::engine::nemesis::{Block, Role, Statement, Step, UntilFailover, find, slugs};
 use crate::engine::program::{Environment, library};
 use crate::engine::rng::{SeededRng, Stream};
 pub(super) use first_start::first_start;
@@ -341,6 +341,7 @@ fn endangers_rejoin(sequence: &Block) -> bool {
     };
     sequence.faults.len() > 1
         && with_scope(sequence, Scope::Members)
+            .filter(|it| it.fault != slugs::READDRESS)
             .any(|it| !sequence.faults.iter().filter(lasts).eq([it]))
 }
 

@@ -60,6 +60,10 @@ impl SmokeTest<'_> {
             )
             .await;
         }
+        if FaultSupport::for_target(target).features.readdresses {
+            let advice = "[admin]: check `readdress` and `readdress_port`";
+            self.inject("giving a member a new address", slugs::READDRESS, None, advice).await;
+        }
         self.unclaimed_promises();
     }
 
