@@ -17,11 +17,16 @@ use crate::engine::workload::values::{SPECIALS, padded, special};
 
 /// The keys are named like the others, from numbers that those never reach.
 const COLD_BASE: u64 = 800_000_000;
-/// Only two keys are large, so that the log grows quickly but a snapshot does not. The first is written once.
+/// Only two keys are large, so that the log grows much more quickly than a snapshot does. The first is written once.
 const LARGE_KEPT: &str = "k900000001";
 const LARGE_REWRITTEN: &str = "k900000002";
-/// The longest value of an ordinary cold key.
+/// The longest value of an ordinary cold key, unless the run has large ones.
 const SMALL_BYTES: usize = 100;
+/// Such a key is then up to this many times smaller than a large one. A snapshot of them takes many chunks, each of which has whole
+/// keys, so that clients see a chunk that is lost, repeated or taken from another snapshot.
+const LARGE_TO_SMALL: usize = 32;
+/// Their longest values add up to no more than this. On average they have half as much.
+const SMALL_TOTAL_BYTES: usize = 12 << 20;
 /// The most that a run writes to the large keys. It is more than a log segment of most servers.
 const LARGE_TOTAL_BYTES: u64 = 120 << 20;
 const LARGE_WRITES_MAX: u64 = 300;
@@ -135,6 +140,14 @@ impl ColdKeys {
         (key, Some(Change::Put(padded(fresh, length))))
     }
 
+    fn small_bytes_max(&self) -> usize {
+        let share = SMALL_TOTAL_BYTES / self.keys.max(1) as usize;
+        (self.kinds.value_bytes / LARGE_TO_SMALL)
+            .min(share)
+            .max(SMALL_BYTES)
+            .min(self.kinds.value_bytes)
+    }
+
     fn small(&mut self, now_ns: u64, fresh: u64, rng: &mut SeededRng) -> (String, Option<Change>) {
         let is_new = self.read.is_empty();
         if is_new {
@@ -161,7 +174,7 @@ impl ColdKeys {
         }
         // If all are accepted, half of the keys have special characters.
         let kind = key as usize % (2 * SPECIALS.len());
-        let change = match self.kinds.value_bytes.min(SMALL_BYTES) {
+        let change = match self.small_bytes_max() {
             _ if deletes => Change::Delete,
             _ if is_new && self.kinds.empty_values && rng.one_in(8) => Change::Put(Bytes::new()),
             0 => Change::Put(bytes(fresh)),
@@ -207,7 +220,7 @@ mod tests {
         });
         let total: usize =
             all.iter().map(|it| if let Change::Put(value) = &it.1 { value.len() } else { 0 }).sum();
-        assert!((64 << 20..122 << 20).contains(&total), "{total}");
+        assert!((64 << 20..125 << 20).contains(&total), "{total}");
         let last = BTreeMap::from_iter(all);
         assert_eq!(last.len(), 100 + 2);
         assert!(
@@ -215,6 +228,19 @@ mod tests {
                 .iter()
                 .all(|it| last.values().any(|own| own == it))
         );
+    }
+
+    #[test]
+    fn the_largest_values_come_with_megabytes_of_cold_keys() {
+        let state_bytes = |value_bytes| {
+            let last =
+                BTreeMap::from_iter(changes(DataKinds { value_bytes, ..DataKinds::default() }));
+            let cold = last.iter().filter(|it| it.0.starts_with("k8"));
+            cold.map(|it| if let Change::Put(value) = it.1 { value.len() } else { 0 })
+                .sum::<usize>()
+        };
+        assert!(state_bytes(100) < 10_000);
+        assert!((3 << 20..SMALL_TOTAL_BYTES).contains(&state_bytes(3 << 20)));
     }
 
     #[test]
