@@ -262,7 +262,9 @@ fn stuck(polls: &[(u32, StatusPoll)], end: &StatusPoll, bound: &CatchingUp) -> O
         same && poll.role == "follower"
     });
     let led = tail(polls, leader, bound.since_ns, |poll| {
-        poll.role == "leader" && poll.term == end.term && poll.commit > end.applied
+        // Some state machines never see no-ops, so that even the leader stays below its commit index.
+        let is_level = (poll.commit, poll.applied) == (end.commit, end.applied);
+        poll.role == "leader" && poll.term == end.term && poll.commit > end.applied && !is_level
     });
     let (first, first_led) = (stayed.first()?, led.first()?);
     let from_ns = first.1.time_ns.max(first_led.1.time_ns);
@@ -435,6 +437,12 @@ mod tests {
             finding.explanation
         );
         assert_eq!(finding.evidence.len(), 3);
+    }
+
+    #[test]
+    fn a_follower_that_equals_its_leader_has_caught_up() {
+        let level = quiet(|_, poll| (poll.commit, poll.applied) = (9, 6));
+        assert_eq!(level.state, CheckState::Holds, "{level:?}");
     }
 
     /// If there is any other explanation, the follower is not blamed.
