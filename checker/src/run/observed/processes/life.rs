@@ -208,7 +208,7 @@ impl Life<'_> {
         let last_words = exit.last_words.last();
         let explanation = match last_words {
             Some(words) => format!("{ended} Last error in its log: {}", sentence(words)),
-            None => format!("{ended} Its log shows no fatal error."),
+            None => format!("{ended} No error was found at the end of its log."),
         };
         let message = last_words.map(|words| words.trim().to_owned());
         let crash = Crash { exit: Some(exit.how.to_owned()), message };
