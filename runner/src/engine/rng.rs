@@ -19,6 +19,8 @@ pub(crate) enum Stream {
     Mix,
     CustomFaults,
     FirstStart,
+    /// The times of the built-in sequences that a program can run.
+    Library,
 }
 
 impl Stream {

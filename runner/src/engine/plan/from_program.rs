@@ -53,7 +53,7 @@ impl Plan {
             is_strict: true,
             library: &[],
         };
-        let library = &library::all(environment, rng);
+        let library = &library::all(environment, &mut Stream::Library.of(self.seed));
         let program = parse(text, Environment { library, ..environment }, rng)?;
         let mut timeline = Timeline::starting_at(MARGIN_MS);
         program.blocks.into_iter().for_each(|it| timeline.push(it, cluster.timing));
