@@ -47,6 +47,16 @@ fn a_refusal_costs_no_waiting_but_silence_is_a_finding() {
 }
 
 #[test]
+fn a_node_whose_removal_was_refused_must_not_exit() {
+    let Some(bench) = bench() else { return };
+    let admin = format!(
+        "{MEMBERS}rejoin = 'start-empty-then-add'\n[faults.backup]\nstart = {{ put = '/backup' }}"
+    );
+    let program = "remove chosen optional\ncustom chosen named backup optional then 2s";
+    assert_finds(run(&bench, "reluctant 400", &admin, program), 1, "processes/unexpected-exit");
+}
+
+#[test]
 fn an_acknowledged_removal_must_last_if_that_is_promised() {
     let Some(bench) = bench() else { return };
     let (admin, program) = (promising("durable_changes"), "request-remove chosen for 2s then 1s");

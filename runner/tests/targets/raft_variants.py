@@ -128,11 +128,17 @@ class Guarded(Node):
 
 
 class Reluctant(Node):
-    """It removes no member. Its second option is the status of its response, or 0 for no response."""
+    """It removes no member. Its second option is the status of its response, or 0 for no response.
+
+    It crashes when a backup starts.
+    """
 
     async def change_members(self, node, stays):
         await asyncio.sleep(0 if int(self.options[1]) else 3600)
         return int(self.options[1]), ""
+
+    async def handle(self, method, path, body):
+        return os._exit(1) if path == "/backup" else await super().handle(method, path, body)
 
 
 class Stubborn(Node):

@@ -136,6 +136,8 @@ struct ClusterNode {
     failure: Arc<Mutex<Option<String>>>,
     /// The custom fault that allows the latest process to crash, if any.
     exit_allowed_by: Arc<Mutex<Option<String>>>,
+    /// Whether the latest process may exit because its removal has been requested.
+    is_leaving: Arc<AtomicBool>,
     swaps: AtomicU32,
     disk: Arc<NodeDisk>,
     excuses: Arc<Excuses>,
@@ -159,6 +161,7 @@ impl ClusterNode {
             wrote: Arc::default(),
             failure: Arc::default(),
             exit_allowed_by: Arc::default(),
+            is_leaving: Arc::default(),
             swaps: AtomicU32::default(),
             output: Mutex::new(output),
             boots: AtomicU64::default(),
@@ -244,6 +247,10 @@ impl Cluster {
         self.catch_up(number);
         *locked(&node.exit_allowed_by) = Some(fault.to_owned());
         node.excuses.begin();
+    }
+
+    pub(crate) fn set_leaving(&self, number: u32, is_leaving: bool) {
+        self.node(number).is_leaving.store(is_leaving, Ordering::SeqCst);
     }
 
     /// An excuse is a range of the node's log, so that must be up to date at both ends.
@@ -408,6 +415,7 @@ impl Cluster {
         for of_last_process in [&node.wrote, &node.failure, &node.exit_allowed_by] {
             *locked(of_last_process) = None;
         }
+        self.set_leaving(number, false);
         let is_wiped = setup.is_first_start && setup.joins;
         if is_wiped || node.disk.is_corrupted() {
             output.record_data_loss();
@@ -417,11 +425,8 @@ impl Cluster {
         node.boots.fetch_add(1, Ordering::SeqCst);
         let spawner = self.isolated.get(&number).unwrap_or(&self.spawner);
         if setup.is_first_start {
-            preparation::prepare(
-                &self.site(number, spawner),
-                &setup.data_dir,
-                &self.target.prepare(&setup),
-            )?;
+            let site = self.site(number, spawner);
+            preparation::prepare(&site, &setup.data_dir, &self.target.prepare(&setup))?;
         }
         node.excuses.end();
         node.disk.start();
@@ -488,7 +493,9 @@ impl Cluster {
         let (disk, excuses) = (self.node(number).disk.clone(), self.node(number).excuses.clone());
         let (failure, allowed_by) =
             (self.node(number).failure.clone(), self.node(number).exit_allowed_by.clone());
+        let is_leaving = self.node(number).is_leaving.clone();
         move |how, is_expected| {
+            let is_expected = is_expected || is_leaving.load(Ordering::SeqCst);
             if let Some(mut folder) = power.as_ref().map(|power| power.folder(number)) {
                 if let Err(error) = folder.ended() {
                     let reason = format!("could not simulate the power loss of {name}: {error}");

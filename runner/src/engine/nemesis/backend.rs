@@ -102,8 +102,8 @@ pub(crate) trait FaultBackend {
         None
     }
 
-    /// Notes that the node's current process may exit by itself, because it is leaving the cluster.
-    fn expect_exit(&mut self, _: u32) {}
+    /// Notes whether the node's current process may exit by itself, because it is leaving the cluster.
+    fn set_leaving(&mut self, _: u32, _: bool) {}
 
     /// Kills a process, either immediately or at its next disk write if that comes soon.
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), BackendError>;

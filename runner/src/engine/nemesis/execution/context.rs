@@ -48,7 +48,7 @@ impl Context<'_> {
     pub(super) fn prepare_change(&mut self, change: MemberChange, node: u32) {
         if change == MemberChange::Remove && self.backend.rejoin() != Rejoin::WithData {
             self.active.members.rejoining.insert(node, Rejoining::Leaving);
-            self.backend.expect_exit(node);
+            self.backend.set_leaving(node, true);
         }
     }
 

@@ -179,6 +179,7 @@ impl Move {
         self.streak.refused_since_ns = None;
         if context.active.members.is(node, Rejoining::Leaving) {
             context.active.members.rejoining.remove(&node);
+            context.backend.set_leaving(node, false);
             self.start(context)?;
         }
         // A node that is wanted as a voter may still have to be promoted.

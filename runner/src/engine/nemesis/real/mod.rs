@@ -25,7 +25,7 @@ use super::supervisor::Supervisor;
 use super::trigger::TriggerKind;
 use super::trigger_event::{TriggerEvent, TriggerEventKind};
 use crate::engine::cluster::{Cluster, DiskEffect, FileEvent, NoDiskEffect};
-use crate::engine::cluster::{DiskFault, Process, ProcessState};
+use crate::engine::cluster::{DiskFault, ProcessState};
 use crate::engine::node::node_name;
 use crate::engine::observe::{ClusterView, LeaderChange, Observer};
 use crate::engine::proxy::{Network, Rule, TrafficCounters};
@@ -331,8 +331,8 @@ impl FaultBackend for &RealBackend {
         self.cluster.failure(node)
     }
 
-    fn expect_exit(&mut self, node: u32) {
-        self.cluster.child(node).iter().for_each(Process::expect_exit);
+    fn set_leaving(&mut self, node: u32, is_leaving: bool) {
+        self.cluster.set_leaving(node, is_leaving);
     }
 
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), BackendError> {
