@@ -1,16 +1,15 @@
 //! Smoke-tests the admin requests and custom faults, by injecting each once as a run would.
 
 use tokio::sync::mpsc;
-use whitewater_checker::internal::timeline::Promise;
 use whitewater_checker::recording::fault::FaultStatus;
 use whitewater_checker::store::run_folder::TRACES;
 use whitewater_processes::monotonic_ns;
 
-use super::SmokeTest;
 use super::waiting::Wait;
+use super::{SmokeTest, unclaimed};
 use crate::engine::machine::tier::Tier;
 use crate::engine::nemesis::{
-    FaultSupport, FaultUpdate, Interpreter, MEMBERSHIP, Statement, families_by_default, find, slugs,
+    FaultSupport, FaultUpdate, Interpreter, Statement, families_by_default, find, slugs,
 };
 
 const FAULT_MS: u64 = 200;
@@ -64,25 +63,7 @@ impl SmokeTest<'_> {
             let advice = "[admin]: check `readdress` and `readdress_port`";
             self.inject("giving a member a new address", slugs::READDRESS, None, advice).await;
         }
-        self.unclaimed_promises();
-    }
-
-    /// Most promises are about members, so only a file that can change them gets this advice.
-    fn unclaimed_promises(&mut self) {
-        let target = &*self.context.target;
-        let has_members =
-            families_by_default(target, Tier::Auto).iter().any(|it| it == MEMBERSHIP.name);
-        if has_members && target.source().is_some() && target.capabilities().promises.is_empty() {
-            let lines =
-                Vec::from_iter(Promise::ALL.iter().map(|(key, _)| format!("`{key} = true`")));
-            let advice =
-                format!("[promises]: add those that hold for your server: {}", lines.join(", "));
-            self.facts.limited(
-                "promises beyond Raft",
-                "none is claimed, so runs check none",
-                advice,
-            );
-        }
+        unclaimed::report(&mut self.facts, target);
     }
 
     /// Injects and heals one fault, if a default run would have it.

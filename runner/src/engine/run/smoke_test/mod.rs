@@ -37,6 +37,7 @@ mod responses;
 mod results;
 mod status;
 mod transactions;
+mod unclaimed;
 mod waiting;
 mod workloads;
 
