@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use whitewater_checker::internal::timeline::Promise;
 use whitewater_checker::recording::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::Launch;
 
@@ -29,6 +30,8 @@ use crate::{
 const ELECTION_TIMEOUT: &str = "--election-timeout=150ms-300ms";
 const CHUNK_BYTES: u64 = 256;
 const ELECTIONS: &str = "elections";
+/// The setting with both pre-vote and CheckQuorum.
+const PRE_VOTE: &str = "pre-vote";
 const ENVIRONMENT: [(&str, &str); 1] = [("WHITEWATER_SEGMENT_BYTES", "65536")];
 const STATUS_FIELDS: [&str; 7] =
     ["term", "commit", "applied", "vote", "last_index", "last_term", "snapshot_index"];
@@ -68,10 +71,17 @@ impl Target for BlackBox {
         let mut choices = self.server.capabilities().choices;
         choices.insert(
             ELECTIONS.into(),
-            ["pre-vote", "pre-vote", "check-quorum", "plain"].map(Into::into).into(),
+            [PRE_VOTE, PRE_VOTE, "check-quorum", "plain"].map(Into::into).into(),
         );
+        let chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_pre_vote =
+            !self.has_arguments && chosen.get(ELECTIONS).is_some_and(|it| it == PRE_VOTE);
+        let with_pre_vote = [Promise::ToleratesOneWayFaults, Promise::IgnoresRemovedNodes];
+        let mut promises = self.server.capabilities().promises;
+        promises.extend(with_pre_vote.into_iter().filter(|_| has_pre_vote));
         Capabilities {
             choices,
+            promises,
             writes_text: true,
             deletes: true,
             has_client: true,

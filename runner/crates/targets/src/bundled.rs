@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tonic::transport::Channel;
+use whitewater_checker::internal::timeline::Promise;
 use whitewater_checker::recording::bounds::{ElectionSettings, LivenessBounds};
 use whitewater_client::Node;
 
@@ -91,6 +92,7 @@ impl Target for Bundled {
             liveness_bounds: Some(promises),
             is_implied_by_plans: true,
             writes_journals: true,
+            promises: vec![Promise::DurableChanges, Promise::StopsInTime],
             choices: [(NODES.into(), ["5", "5", "3", "3", "3", "4"].map(Into::into).into())].into(),
             writes_text: true,
             deletes: true,
