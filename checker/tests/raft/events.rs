@@ -374,6 +374,7 @@ fn a_follower_that_keeps_up_has_the_voters_of_its_leader() {
         ("applied=5", "applied=3", "the follower was catching up"),
         ("applied=7", "applied=5", "the follower was cut off"),
         ("F applied", "F commit", "the follower may be replaying its log"),
+        ("L commit", "L applied=1 commit", "the leader has not applied the change yet"),
         ("F", "2 status term=3 voters=[1,2]", "it follows a later leader"),
         ("F", "4 status term=2 voters=[1,2]", "it is no voter"),
         ("F", "2 status term=2 voters=[1,2,3]", "they agree"),

@@ -70,7 +70,8 @@ impl FollowedMembers {
         let Some(term) = event.term else { return };
         match event.role {
             Some(Role::Leader) => {
-                let Some(now) = Sighting::new(line, event.commit) else { return };
+                // Some servers list the members that they have applied, and a leader may apply slowly.
+                let Some(now) = Sighting::new(line, event.applied.or(event.commit)) else { return };
                 self.poll_leader(term, &now, line, found);
             }
             _ => {

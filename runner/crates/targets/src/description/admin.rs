@@ -56,6 +56,7 @@ pub(crate) struct MembersSource {
     pub(crate) is_in_status: bool,
     /// Whether the list has uncommitted changes and no index, so that the leader's last index is used instead.
     pub(crate) infers_index: bool,
+    pub(crate) is_committed: bool,
     /// Whether a node lists only its peers.
     pub(crate) omits_self: bool,
 }
@@ -226,7 +227,7 @@ impl Reader<'_> {
             exchange.extractors.remove("index");
         }
         let omits_self = optional(table, "omits_self", |it| self.boolean(it))? == Some(true);
-        Ok(MembersSource { exchange, is_in_status, infers_index, omits_self })
+        Ok(MembersSource { exchange, is_in_status, infers_index, is_committed, omits_self })
     }
 
     fn fault(
