@@ -8,7 +8,6 @@
 mod extension;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use whitewater_checker::internal::timeline::{Goal, Lag};
 use whitewater_checker::internal::{MILLISECOND, UNSTABLE_LEADER_CHANGES};
@@ -187,8 +186,6 @@ pub(crate) enum PhaseInstruction {
 #[derive(Debug)]
 pub(crate) struct Phases<'a> {
     plan: &'a Plan,
-    /// The folder with the nodes' logs, for error messages.
-    logs: PathBuf,
     /// The status fields that the target reports. Conditions on other fields are skipped.
     reported: StatusFields,
     /// The source of the timeouts.
@@ -258,15 +255,9 @@ enum Awaited {
 }
 
 impl<'a> Phases<'a> {
-    pub(crate) fn new(
-        plan: &'a Plan,
-        logs: PathBuf,
-        reported: StatusFields,
-        timing: Timing,
-    ) -> Self {
+    pub(crate) fn new(plan: &'a Plan, reported: StatusFields, timing: Timing) -> Self {
         Self {
             plan,
-            logs,
             reported,
             timing,
             outage_wait_ms: plan.liveness_demand().wait_max_ms(),
@@ -331,15 +322,7 @@ impl<'a> Phases<'a> {
                 self.log.begin("start", None, history);
                 Some(self.order(PhaseCommand::Start, Awaited::Started, 0))
             }
-            // Starting the nodes has its own timeouts, and so have the faults of the first start.
-            Awaited::Started if !input.are_faults_over && self.plan.first_start().is_some() => {
-                Some(PhaseInstruction::Wait { until_ns: now_ns + SECOND })
-            }
-            Awaited::Started => {
-                let until_ns = now_ns + self.timing.starts_within_ms() * MILLISECOND;
-                (self.awaited, self.until_ns) = (Awaited::Health, until_ns);
-                self.warm_up(&input, false, shared, history)
-            }
+            Awaited::Started => self.await_health(&input, shared, history),
             Awaited::Health => self.warm_up(&input, is_late, shared, history),
             // Learning the responses of a slow server must leave the clients half of the warm-up. With all of it, a
             // setup that never serves would exceed the liveness bound, and be reported as a violation.
@@ -394,6 +377,21 @@ impl<'a> Phases<'a> {
             }
         };
         next.unwrap_or(PhaseInstruction::Wait { until_ns: self.until_ns })
+    }
+
+    /// Starting the nodes has its own timeouts, and so have the faults of the first start. This deadline begins after both.
+    fn await_health(
+        &mut self,
+        input: &PhaseInput,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Option<PhaseInstruction> {
+        if !input.are_faults_over && self.plan.first_start().is_some() {
+            return Some(PhaseInstruction::Wait { until_ns: input.now_ns + SECOND });
+        }
+        let until_ns = input.now_ns + self.timing.starts_within_ms() * MILLISECOND;
+        (self.awaited, self.until_ns) = (Awaited::Health, until_ns);
+        self.warm_up(input, false, shared, history)
     }
 
     fn await_agreement(&mut self, input: PhaseInput, is_late: bool) -> Option<PhaseInstruction> {
@@ -843,10 +841,9 @@ impl<'a> Phases<'a> {
             Some((_, status)) => format!("n{node} is {} in term {}", status.role, status.term),
         });
         format!(
-            "the cluster did not become healthy within {} s: {}; see the node logs in {}",
+            "the cluster did not become healthy within {} s: {}; see the node logs in the run's `logs` folder",
             self.timing.starts_within_ms() / 1_000,
             states.collect::<Vec<_>>().join(", "),
-            self.logs.display()
         )
     }
 }

@@ -115,7 +115,7 @@ impl Cluster {
         let mut plan = plan(self.workload);
         plan.workload.reads_at_every_node |= self.rotates_leader;
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
-        let mut phases = Phases::new(&plan, "logs".into(), self.reported, self.timing);
+        let mut phases = Phases::new(&plan, self.reported, self.timing);
         phases.rest_ns = self.rest_ns;
         phases.rotates_leader = self.rotates_leader;
         let ending = loop {

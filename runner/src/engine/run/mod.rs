@@ -37,7 +37,7 @@ use tokio::task::JoinSet;
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_checker::recording::starvation::Starvation;
-use whitewater_checker::store::run_folder::{LOGS, RUNNER_LOG};
+use whitewater_checker::store::run_folder::RUNNER_LOG;
 use whitewater_processes::monotonic_ns;
 use whitewater_reports::counted;
 use whitewater_target::Reads;
@@ -227,8 +227,7 @@ fn phases<'a>(config: &'a RunConfig, context: &RunContext) -> Phases<'a> {
         Reads::Stale => timing.settles_within_ms(),
         Reads::Linearizable => 0,
     };
-    let mut phases =
-        Phases::new(&config.plan, context.folder.join(LOGS), context.profile.tells, timing);
+    let mut phases = Phases::new(&config.plan, context.profile.tells, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
     phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name)
         && FaultSupport::for_target(&*config.target).transfers_to_chosen;

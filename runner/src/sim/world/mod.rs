@@ -9,13 +9,12 @@ mod nemesis;
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::path::PathBuf;
 
 use bytes::Bytes;
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent};
-use whitewater_checker::store::run_folder::{LOGS, SCHEMA_VERSION};
+use whitewater_checker::store::run_folder::SCHEMA_VERSION;
 use whitewater_raft::{Body, Entry, Message, NodeId, Payload, Status};
 use whitewater_server::node::{Effects, Node};
 use whitewater_server::storage::Report;
@@ -160,8 +159,7 @@ impl<'a> World<'a> {
     pub(super) fn run_to_end(&mut self) -> (Ending, PhaseLog) {
         let recording = Fact::Recording { schema_version: SCHEMA_VERSION, canary: false };
         self.recording.at(self.now_ns).fact(&recording);
-        let mut phases =
-            Phases::new(self.build.plan, PathBuf::from(LOGS), StatusFields::ALL, Timing::default());
+        let mut phases = Phases::new(self.build.plan, StatusFields::ALL, Timing::default());
         let ending = loop {
             let sight = self.observe(phases.awaits_nodes());
             let mut history = self.recording.at(self.now_ns);
