@@ -18,6 +18,7 @@ use whitewater_target::choices::{
 use whitewater_target::{Level, Target};
 
 use super::choices;
+use super::generator::is_lean_walk;
 use super::latency::Latency;
 use super::pools::ClusterTraits;
 use super::schedule::FULL_RUN_MS;
@@ -25,7 +26,7 @@ use super::{
     Plan, PlanError, PlanSettings, ProgramFile, ServerSettings, TargetFeatures, WorkloadPlan,
 };
 use crate::engine::machine::tier::Tier;
-use crate::engine::nemesis::{self, DISK, Family, FaultSupport, LINK, family};
+use crate::engine::nemesis::{self, DISK, Family, FaultSupport, LINK, MEMBERSHIP, family};
 use crate::engine::timing::Timing;
 use crate::engine::workload;
 
@@ -155,7 +156,10 @@ fn choose(
             .or_insert(["5", "5", "3", "3", "4"].map(Into::into).into());
     }
     let listed = if options.is_lean {
-        choices::lean(&capabilities.choices)
+        let named = options.faults.clone();
+        let families = if named.is_empty() { default_families(&options, target) } else { named };
+        let walks = is_lean_walk(seed) && families.iter().any(|it| it == MEMBERSHIP.name);
+        choices::lean(&capabilities.choices, walks)
     } else {
         capabilities.choices.clone()
     };
@@ -528,7 +532,7 @@ mod tests {
     use whitewater_target::{ServerBuild, TargetSource, load};
 
     use super::*;
-    use crate::engine::nemesis::{MEMBERSHIP, REPLACE};
+    use crate::engine::nemesis::REPLACE;
 
     #[test]
     fn nodes_differ_in_a_choice_only_if_the_file_allows_it() {

@@ -462,6 +462,26 @@ fn walks_demote_nodes_hit_non_voters_and_leave_a_single_voter() {
 }
 
 #[test]
+fn a_walk_changes_an_address_only_if_the_target_can_and_before_any_other_change() {
+    let moves = |readdresses| {
+        let mut features = TargetFeatures { is_lean: true, ..Default::default() };
+        features.admin.features.readdresses = readdresses;
+        let plans = (1..=4).map(|seed| {
+            let (extras, features) = (vec!["membership".into()], features.clone());
+            let usual = settings(5, 60_000, default_families());
+            Plan::new(PlanSettings { seed, extras, features, ..usual }).unwrap()
+        });
+        let walks = plans.flat_map(|it| it.blocks()).filter(|it| it.name().is_none());
+        Vec::from_iter(walks.filter(|it| it.faults.len() > 3).filter_map(|walk| {
+            let at = walk.faults.iter().position(|it| it.fault == slugs::READDRESS)?;
+            Some(walk.faults[..at].iter().all(|it| !it.fault.starts_with("membership")))
+        }))
+    };
+    assert_eq!(moves(false), [false; 0]);
+    assert_eq!(BTreeSet::from_iter(moves(true)), [true].into());
+}
+
+#[test]
 fn no_fault_overlaps_the_return_of_a_node_that_rejoins_empty() {
     for seed in 0..100 {
         let plan = measured(seed, 5, (300, 50));
@@ -876,8 +896,8 @@ fn runs_that_know_their_coverage_aim_at_other_cells() {
             complete += usize::from(recoveries.len() == 7);
             covered.cells.extend(cells.into_iter().map(|it| (it, 1)));
         }
-        // A third of the seeds spend most of their time on walks.
-        assert!(remembers || complete >= 12, "{complete} seeds aim at every recovery");
+        // Half of the seeds spend most of their time on walks.
+        assert!(remembers || complete >= 9, "{complete} seeds aim at every recovery");
         covered.cells.len()
     };
     let [with, without] = [true, false].map(distinct);

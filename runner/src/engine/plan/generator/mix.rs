@@ -53,6 +53,11 @@ const LEAN: Style =
 const LEAN_WALKS: Style = Style { shares: [38, 6, 4, 50, 400], ..LEAN };
 const STYLES: [Style; 8] = [BROAD, BROAD, BROAD, BROAD, BROAD, NEIGHBOURS, RECOVERIES, CRASHING];
 
+/// Whether a lean run with this seed spends most of its time on walks, if the target supports them.
+pub(in crate::engine::plan) fn is_lean_walk(seed: u64) -> bool {
+    stratified(seed, "style", &[false, true])
+}
+
 #[derive(Clone, Debug)]
 pub(in crate::engine::plan) struct Mix {
     /// Each source's share of the time.
@@ -67,10 +72,10 @@ pub(in crate::engine::plan) struct Mix {
 impl Mix {
     pub(super) fn from_seed(seed: u64, is_lean: bool) -> Self {
         let rng = &mut Stream::Mix.of(seed);
-        let style = if is_lean {
-            stratified(seed, "style", &[LEAN, LEAN, LEAN_WALKS])
-        } else {
-            stratified(seed, "style", &STYLES)
+        let style = match is_lean {
+            true if is_lean_walk(seed) => LEAN_WALKS,
+            true => LEAN,
+            false => stratified(seed, "style", &STYLES),
         };
         let sources =
             [Source::Library, Source::Crashes, Source::Mutated, Source::Grid, Source::Walk];

@@ -23,7 +23,7 @@ use crate::engine::program::{Environment, library};
 use crate::engine::rng::{SeededRng, Stream};
 pub(super) use first_start::first_start;
 use mix::Mix;
-pub(super) use mix::Source;
+pub(super) use mix::{Source, is_lean_walk};
 
 /// A smaller cluster cannot spare a node, so it gets only single faults.
 const NODES_MIN: u32 = 3;

@@ -30,6 +30,7 @@ impl Generator<'_> {
         let admin = self.available.cluster.admin;
         let mut walk =
             Walk { generator: self, admin, away: Vec::new(), labels: 0, text: String::new() };
+        walk.move_voter();
         for _ in 0..walk.generator.rng.between(1, 4) {
             walk.step();
         }
@@ -52,7 +53,7 @@ impl Walk<'_, '_> {
 
     /// Some servers have room for only one learner, so no other node could join beside it.
     fn is_full(&self) -> bool {
-        !self.admin.features.demotes && !self.keeps_data() && self.away.iter().any(|it| it.1)
+        !self.admin.features.demotes && !self.keeps_data() && self.learners() > 0
     }
 
     fn can_shrink(&self) -> bool {
@@ -68,7 +69,7 @@ impl Walk<'_, '_> {
     fn step(&mut self) {
         match self.generator.rng.below(10) {
             0..2 if self.can_shrink() => self.ask_impatiently(),
-            2..4 if self.can_shrink() => {
+            2 if self.can_shrink() => {
                 while self.can_shrink() {
                     self.leave(false);
                 }
@@ -79,9 +80,46 @@ impl Walk<'_, '_> {
             _ => self.rejoin(),
         }
         for _ in 0..self.generator.rng.choose(&[0, 1, 2, 3]) {
-            let faults = self.disturbance();
+            let faults = match self.learners() > 0 && self.generator.rng.one_in(2) {
+                true => self.temptation(),
+                false => self.disturbance(),
+            };
             self.with_roles(&faults);
         }
+    }
+
+    /// Sometimes gives a voter a new address. This comes first, because it cannot overlap another change.
+    fn move_voter(&mut self) {
+        if self.admin.features.readdresses && self.generator.rng.one_in(3) {
+            self.with_roles("readdress chosen|chosen|leader\nwait until write plus reads");
+        }
+    }
+
+    fn learners(&self) -> usize {
+        self.away.iter().filter(|it| it.1).count()
+    }
+
+    /// A state in which a server that takes a learner for a voter acts on it.
+    fn temptation(&mut self) -> String {
+        let nodes = match self.generator.rng.below(3) {
+            // It is as up to date as any voter, above all without writes.
+            0 if self.voters() > 1 => {
+                return "load usual|read-only\nrepeat 2 {\nrequest-transfer or wait current-leader then reads\n}"
+                    .into();
+            }
+            // It could keep the leader in office while the other voters elect another one.
+            0 | 1 if self.voters() >= 3 => {
+                // That takes enough learners to pass for a majority with the leader.
+                while self.learners() < self.voters() / 2 && self.can_shrink() {
+                    self.take_vote(true, false);
+                }
+                return "isolate-with-clients|isolate or wait leader+non-voters until write plus reads".into();
+            }
+            0 | 1 => "leader+non-voters",
+            // It hears no leader, and could campaign.
+            _ => "non-voters",
+        };
+        format!("isolate or wait {nodes} for 1.5..2.5 elections")
     }
 
     fn with_roles(&mut self, lines: &str) {
@@ -90,8 +128,12 @@ impl Walk<'_, '_> {
 
     /// Takes one node's vote. Unless the change `may_be_hard`, nothing else happens meanwhile.
     fn leave(&mut self, may_be_hard: bool) {
+        let demotes = self.admin.features.has_learners && self.generator.rng.one_in(2);
+        self.take_vote(demotes, may_be_hard);
+    }
+
+    fn take_vote(&mut self, demotes: bool, may_be_hard: bool) {
         let features = self.admin.features;
-        let demotes = features.has_learners && self.generator.rng.one_in(2);
         let verb = if demotes { "demote" } else { "remove" };
         self.labels += 1;
         let start = format!("start away{}: {verb}", self.labels);
