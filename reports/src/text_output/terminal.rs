@@ -13,6 +13,7 @@ use whitewater_checker::internal::{evidence_check, is_record_line};
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Finding, Witness};
+use whitewater_history::internal::is_violation_class;
 
 use crate::TerminalStyle;
 use crate::explanation::causes::known_in_words;
@@ -184,7 +185,7 @@ fn details(
                 },
             ]
         });
-    let more = more(story, story.others_total(&record.analysis));
+    let more = more(story, story.others_total(&record.analysis)).map(|it| paragraph(&it));
     let blocks = [
         Some(head),
         story.pattern.as_ref().map(|it| paragraph(&format!("Pattern: {}", it.summary))),
@@ -233,14 +234,25 @@ pub(crate) fn indented(
     lines.map(|line| if line.is_empty() { line } else { format!("  {line}") })
 }
 
-/// The line that counts the findings not shown here. The report lists only the first few findings
-/// of each check.
-fn more(story: &Story<'_>, more: u64) -> Option<Vec<String>> {
+/// Counts the findings not shown here. The report lists only the first few findings of each check.
+///
+/// The earliest finding leads, and that is often a crash. So the other violated checks are named, because one may be far worse.
+fn more(story: &Story<'_>, more: u64) -> Option<String> {
     let location = match story.others.len() as u64 {
         listed if listed == more => " in the report".to_owned(),
         listed => format!(", {listed} of them listed in the report"),
     };
-    (more > 0).then(|| vec![format!("{}{location}.", counted(more, "more finding"))])
+    let mut checks = Vec::new();
+    for (check, finding) in &story.others {
+        let is_violation =
+            check.state.verdict() == Verdict::Violation && is_violation_class(&finding.anomaly);
+        if is_violation && !checks.contains(&&*check.name) {
+            checks.push(&*check.name);
+        }
+    }
+    let checks = (!checks.is_empty()).then(|| format!(" Violated there: {}.", checks.join(", ")));
+    let count = counted(more, "more finding");
+    (more > 0).then(|| format!("{count}{location}.{}", checks.unwrap_or_default()))
 }
 
 /// The command that repeats the run, wrapped so that it can still be pasted into a shell.

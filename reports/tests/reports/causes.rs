@@ -46,7 +46,7 @@ fn a_consequence_is_listed_under_its_cause_and_not_among_the_others() {
     ];
     let [text, summary, page, junit] = outputs(checks, "{}");
     assert!(text.contains("Consequences:\n  - No recovery.\n\n"), "{text}");
-    assert!(text.contains("1 more finding in the report"), "{text}");
+    assert!(text.contains("1 more finding in the report. Violated there: final-state."), "{text}");
     assert!(text.contains("--known processes/panic/no-leader\n"), "{text}");
     assert!(summary.contains("Consequences:\n\n- No recovery.\n\n"), "{summary}");
     assert!(page.contains("<li>No recovery.</li></ul>") && page.contains("States differ"));
