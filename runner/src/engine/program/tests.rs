@@ -110,6 +110,7 @@ fn a_mistake_is_reported_with_its_line() {
         "load some",
         "at 1s in-turn kill leader",
         "at 1s stop a",
+        "kill on first-start",
         "at 1s at 2s kill",
         "let 1 = 1s",
         "}",
@@ -134,6 +135,7 @@ fn a_mistake_is_reported_with_its_line() {
         "repeat 2 {\nat 1s kill\n}",
         "sequence at 2s {\nat 1s kill\n}",
         "load stopped\nkill until write",
+        "kill on first-start\nkill until write",
         "\nstart pause\nsequence {\nkill\n}",
     ] {
         assert_eq!(read(text).unwrap_err().line, 2, "{text}");

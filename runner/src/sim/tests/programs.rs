@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use whitewater_checker::internal::MILLISECOND;
 
 use super::*;
+use crate::engine::plan::{PlanSettings, TargetFeatures};
 use crate::engine::program::print;
 use crate::engine::program::tests::read;
 use crate::engine::rng::SeededRng;
@@ -152,6 +153,41 @@ fn an_admin_request_has_happened_only_if_it_did_all_that_it_says() {
             "{text}: {found:?}"
         );
     }
+}
+
+#[test]
+fn the_correct_server_survives_generated_first_starts() {
+    let mut features = TargetFeatures::default();
+    features.admin.first_start_crash = Some("kill");
+    let plans = (1..=18).map(|seed| {
+        let Batch { workload, families, .. } = batch(None, "register", 0);
+        let plan = Plan::new(PlanSettings {
+            seed,
+            nodes: 3,
+            time_ms: 30_000,
+            workload: WorkloadPlan { rate: 50, ..workload },
+            families,
+            extras: vec!["link".into()],
+            reports_leader: true,
+            features: features.clone(),
+            timing: Default::default(),
+            snapshot_entries: None,
+        });
+        Plan { is_calm: true, bounds: None, ..plan.unwrap() }
+    });
+    let plans = Vec::from_iter(plans.filter(|it| it.first_start().is_some()));
+    assert_eq!(plans.len(), 6, "one seed in three");
+    let early = plans.par_iter().map(|plan| {
+        let run = simulate(plan, None);
+        assert_ne!(check(plan, &run).verdict, Verdict::Violation, "seed {}", plan.seed);
+        let first = run.recording.history.iter().find(|it| it.f == "write").unwrap();
+        let first_start = plan.first_start().unwrap();
+        let faults = run.recording.faults.iter().filter(|it| first_start.has(it.id));
+        let healed = Vec::from_iter(faults.filter_map(|it| it.healed_at_ns));
+        assert!(healed.iter().all(|it| *it <= first.time_ns), "seed {}", plan.seed);
+        healed.len()
+    });
+    assert!(early.min() >= Some(1), "each run has a fault before its first write");
 }
 
 #[test]
