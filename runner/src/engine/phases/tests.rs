@@ -223,7 +223,7 @@ fn a_cluster_that_never_works_ends_the_run_with_a_reason() {
     let mut sick = Cluster { never_healthy: true, ..Cluster::default() };
     let (ending, log) = sick.execute();
     let reason = "the cluster did not become healthy within 30 s: n1 is candidate in term 3; see the node \
-         logs in logs";
+         logs in the run's `logs` folder";
     assert_eq!(ending, Ending::Environment(reason.into()));
     assert_eq!((log.phases.len(), sick.orders), (1, vec![PhaseCommand::Start]));
     let ended = Some("n1 ended at once".to_owned());

@@ -6,6 +6,7 @@ use serde_json::Value;
 use whitewater_checker::run::strength::FamilyMinimum;
 use whitewater_checker::store::run_folder::{PLAN, PlanOutline, write_json};
 use whitewater_history::Newer;
+use whitewater_target::internal::AdminFeatures;
 
 use super::*;
 use crate::engine::nemesis::{Role, Targeting, default_families, family_names};
@@ -22,7 +23,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::engine::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        763139566,
+        2400249436,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -71,11 +72,11 @@ fn known(nodes: u32) -> ClusterTraits {
 
 /// The plan for a third-party server with every family, after its opening has measured this speed.
 fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
-    let extras = ["link", "membership", "transfer", "power", "disk", "clock", "custom"];
+    let extras = ["link", "membership", "transfer", "power", "disk", "io", "clock", "custom"];
     let rejoin = whitewater_target::Rejoin::AddThenStartEmpty;
     let features = TargetFeatures {
         admin: FaultSupport {
-            features: Default::default(),
+            features: AdminFeatures { readdresses: true, ..Default::default() },
             has_failing_requests: false,
             transfers_to_any: false,
             transfers_to_chosen: true,
@@ -285,8 +286,8 @@ fn every_sequence_is_usable_with_its_families() {
             cluster.pools(&families.split(',').map(str::to_owned).collect::<Vec<_>>()).unwrap();
         Generator::new(1, cluster, &pools, &FaultCoverage::default()).names()
     };
-    let all = "kill,pause,partition,clock,disk,link,membership,transfer,power";
-    assert_eq!(names(true, 5, all).len(), 69);
+    let all = "kill,pause,partition,clock,disk,io,link,membership,transfer,power";
+    assert_eq!(names(true, 5, all).len(), 71);
     assert_eq!(
         &names(true, 5, all) - &names(true, 3, all),
         ["candidate-cannot-receive", "election-in-ring", "follower-misses-change"]
@@ -311,9 +312,9 @@ fn sequences_of(plan: &Plan) -> Vec<Vec<&Statement>> {
 fn every_family_appears_however_slow_the_server_is() {
     for (seed, election_ms) in (0..20).flat_map(|seed| [300, 3_000, 30_000].map(|it| (seed, it))) {
         let plan = measured(seed, 3, (election_ms, 500));
-        let certain = plan.faults.iter().filter(|it| !it.optional);
+        let certain = plan.faults.iter().filter(|it| !it.optional && !it.is_wait());
         let families: BTreeSet<_> = certain.map(|it| find(&it.fault).unwrap().0.name).collect();
-        assert_eq!(families.len(), 10, "seed {seed}, {election_ms} ms: {families:?}");
+        assert_eq!(families.len(), 11, "seed {seed}, {election_ms} ms: {families:?}");
     }
 }
 
@@ -415,7 +416,9 @@ fn assert_joins_are_undisturbed<'a>(
     block: &'a crate::engine::nemesis::Block,
     open: &mut Vec<&'a Statement>,
 ) {
-    let is_change = |it: &&Statement| it.fault.starts_with("membership");
+    // A node with a new address keeps its data, so it does not join.
+    let is_change =
+        |it: &&Statement| it.fault.starts_with("membership") && it.fault != slugs::READDRESS;
     let outer = open.len();
     step.children().iter().for_each(|it| assert_joins_are_undisturbed(it, block, open));
     let own = block.faults.iter().find(|it| Some(it.id) == step.statement().or(step.stopped()));
@@ -730,10 +733,11 @@ fn a_generated_schedule_can_be_printed_and_read_again() {
             crate::engine::program::print(&plan.faults, &plan.program),
             ["compact".into(), "defragment".into()],
         );
-        let cluster = ClusterTraits {
+        let mut cluster = ClusterTraits {
             timing: Timing { election_ms: 300, ..Timing::default() },
             ..known(nodes)
         };
+        cluster.admin.features.readdresses = true;
         let read = plan
             .clone()
             .with_program(&text, cluster, &custom, |_| None)
@@ -909,7 +913,9 @@ fn a_lean_run_requires_one_failover_and_floods_only_a_server_that_has_sent_no_sn
     let floods = |plan: Plan| {
         plan.faults.iter().any(|it| it.load == Some(crate::engine::workload::Load::Flood))
     };
-    let plan = lean(1, 3, &FaultCoverage::default()).with_family_requirements().unwrap();
+    // A run of walks aims at too few snapshots to show that they are missed.
+    let seed = (1..).find(|it| !generator::is_lean_walk(*it)).unwrap();
+    let plan = lean(seed, 3, &FaultCoverage::default()).with_family_requirements().unwrap();
     assert!(
         plan.requirements
             .faults
@@ -930,5 +936,5 @@ fn a_lean_run_requires_one_failover_and_floods_only_a_server_that_has_sent_no_sn
     let aimed = aimed_cells(&plan).into_iter().map(|it| (it, 1)).collect();
     let missed = FaultCoverage { aimed, ..Default::default() };
     let reached = FaultCoverage { cells: missed.aimed.clone(), ..missed.clone() };
-    assert_eq!([plan, lean(1, 3, &missed), lean(1, 3, &reached)].map(floods), [false, true, false]);
+    assert_eq!([plan, lean(seed, 3, &missed), lean(seed, 3, &reached)].map(floods), [false, true, false]);
 }

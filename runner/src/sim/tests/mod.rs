@@ -215,7 +215,11 @@ fn clusters_have_several_sizes() {
 #[test]
 fn snapshots_are_installed_from_chunks() {
     let batch = batch(None, "register", 20_000);
-    let is_small = |seed: &u64| Conditions::for_seed(*seed).chunk_bytes <= 128;
+    // With a long interval, no node may fall behind a snapshot.
+    let is_small = |seed: &u64| {
+        let conditions = Conditions::for_seed(*seed);
+        conditions.chunk_bytes <= 128 && conditions.snapshot_entries <= 100
+    };
     let mut installed = 0;
     for seed in (1..).filter(is_small).take(4) {
         let plan = batch.plan(seed).unwrap();

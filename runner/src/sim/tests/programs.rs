@@ -165,7 +165,7 @@ fn the_correct_server_survives_generated_first_starts() {
             seed,
             nodes: 3,
             time_ms: 30_000,
-            workload: WorkloadPlan { rate: 50, ..workload },
+            workload: WorkloadPlan { rate: 80, ..workload },
             families,
             extras: vec!["link".into()],
             reports_leader: true,

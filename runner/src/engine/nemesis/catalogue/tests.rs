@@ -47,7 +47,7 @@ fn only_supported_families_are_available() {
     let target = |name: &str| by_name(name, &ServerBuild::default()).unwrap();
     let by_default = |target: &dyn Target| families_by_default(target, Tier::Auto).join(",");
     let (ours, etcd) = (target(BUNDLED), target("etcd"));
-    let all = "kill,pause,partition,link,membership,transfer,power,disk,clock";
+    let all = "kill,pause,partition,link,membership,transfer,power,disk,io,clock";
     assert_eq!(by_default(&*ours), all);
     assert_eq!(by_default(&*etcd), format!("{all},custom"));
     // This file has no admin requests and claims nothing.
@@ -69,7 +69,12 @@ fn every_fault_finds_a_target_with_few_voters() {
         faults().flat_map(|it| (2..=7).flat_map(move |n| (0..20).map(move |s| (it, n, s))))
     {
         let what = format!("{} of {voters} voters", fault.slug);
-        let resolved = resolve(fault.slug, &roster(voters), seed).expect(&what);
+        let resolved = resolve(fault.slug, &roster(voters), seed);
+        if (fault.slug, voters) == (slugs::READDRESS, 2) {
+            assert_eq!(resolved.err(), Some(SkipReason::LastVoter), "one could not commit it");
+            continue;
+        }
+        let resolved = resolved.expect(&what);
         assert!(!resolved.nodes.is_empty() && !resolved.acts.is_empty(), "{what}");
         let cuts_a_link = resolved.acts.iter().any(|act| !act.links().is_empty());
         assert!(cuts_a_link || family.scope != Scope::LinksCut, "{what}");
