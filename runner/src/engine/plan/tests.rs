@@ -936,5 +936,8 @@ fn a_lean_run_requires_one_failover_and_floods_only_a_server_that_has_sent_no_sn
     let aimed = aimed_cells(&plan).into_iter().map(|it| (it, 1)).collect();
     let missed = FaultCoverage { aimed, ..Default::default() };
     let reached = FaultCoverage { cells: missed.aimed.clone(), ..missed.clone() };
-    assert_eq!([plan, lean(seed, 3, &missed), lean(seed, 3, &reached)].map(floods), [false, true, false]);
+    assert_eq!(
+        [plan, lean(seed, 3, &missed), lean(seed, 3, &reached)].map(floods),
+        [false, true, false]
+    );
 }

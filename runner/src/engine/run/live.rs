@@ -1,7 +1,6 @@
 //! Drives a run on real processes: observes the cluster and executes the steps that the phases
 //! request.
 
-use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -21,8 +20,7 @@ use super::progress::{HEARTBEAT_EVERY, Progress, ProgressSnapshot, RunEvent};
 use super::script::Script;
 use super::script_driver::ScriptDriver;
 use super::setup::RunContext;
-use crate::engine::cluster::{Cluster, NotReady};
-use crate::engine::error::{failed, target_file_hint};
+use super::start::{StartError, start_normally};
 use crate::engine::nemesis::FaultUpdate;
 use crate::engine::node::node_name;
 use crate::engine::observe::ClusterView;
@@ -38,41 +36,6 @@ const POLL: Duration = Duration::from_millis(10);
 const SCRIPT_POLL: Duration = Duration::from_millis(1);
 /// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(200);
-
-const SPAWN_HINT: &str =
-    "check the program's path, or that it is on PATH; also check `prepare`, if set";
-const FORM_HINT: &str =
-    "check this and `join_after`, the commands that form the cluster once the nodes are up";
-
-/// Why the cluster did not start. A `location` is a position in the target file.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum StartError {
-    #[error(
-        "{}{}",
-        failed(&format!("start n{node}"), error),
-        target_file_hint(location.clone(), "command", SPAWN_HINT)
-    )]
-    Spawn { node: u32, error: io::Error, location: Option<String> },
-    #[error(
-        "{}{}",
-        failed("set up the cluster", error),
-        target_file_hint(location.clone(), "setup", FORM_HINT)
-    )]
-    Form { error: io::Error, location: Option<String> },
-    #[error("{}{}", failed("start the services", error), target_file_hint(location.clone(), "[services]", "check the command"))]
-    Service { error: io::Error, location: Option<String> },
-    #[error(transparent)]
-    NotReady(NotReady),
-    /// A running node did not become ready. The text quotes its log.
-    #[error("{0}")]
-    Timeout(String),
-    /// A node exited by itself. The text quotes its log.
-    #[error("{0}")]
-    EarlyExit(String),
-    /// The message of `Target::file_error`.
-    #[error("{0}")]
-    TargetFile(String),
-}
 
 /// Drives the run to its end, or until `certain` holds the signature of a violation. If this
 /// future is cancelled, faults stay active.
@@ -170,75 +133,6 @@ pub(super) async fn tear_down(context: &RunContext, log: &mut PhaseLog) -> Vec<S
         context.recorder.event(dial_stats.fact().event());
     }
     complaints.unwrap_or_default()
-}
-
-/// Starts all nodes as the target specifies, and waits until they are ready if their status would
-/// not show that.
-pub(super) async fn bring_up(context: &RunContext) -> Result<(), StartError> {
-    start_services(context).await?;
-    for node in context.cluster.numbers() {
-        start_node(context, node)?;
-        if context.profile.manner.one_by_one {
-            ready(&context.cluster, node).await?;
-        }
-    }
-    form(context).await
-}
-
-/// Like [`bring_up`], but gives up as soon as a node exits.
-pub(super) async fn start_normally(context: &RunContext) -> Result<(), StartError> {
-    tokio::select! {
-        brought_up = bring_up(context) => brought_up,
-        reason = early_end(context) => Err(reason),
-    }
-}
-
-pub(super) async fn start_services(context: &RunContext) -> Result<(), StartError> {
-    let location = context.target.place_of("services");
-    context.cluster.start_services().await.map_err(|error| StartError::Service { error, location })
-}
-
-pub(super) fn start_node(context: &RunContext, node: u32) -> Result<(), StartError> {
-    let location = context.target.place_of("command");
-    context.cluster.start(node).map_err(|error| StartError::Spawn { node, error, location })
-}
-
-/// Makes a cluster of nodes that have all been started.
-pub(super) async fn form(context: &RunContext) -> Result<(), StartError> {
-    let (cluster, lifecycle) = (&context.cluster, &context.profile.manner);
-    // Normally a reported leader shows that the cluster is up. That is not enough for Maelstrom
-    // nodes, which may not all have started, nor for setup commands, which need every node.
-    let needs_all = context.target.capabilities().needs_all_nodes_ready;
-    if (!context.profile.tells.leads || lifecycle.is_wired || needs_all) && !lifecycle.one_by_one {
-        for node in cluster.numbers() {
-            ready(cluster, node).await?;
-        }
-    }
-    cluster.form().await.map_err(|error| {
-        let location =
-            context.target.place_of("setup").or_else(|| context.target.place_of("join_after"));
-        StartError::Form { error, location }
-    })
-}
-
-async fn ready(cluster: &Cluster, node: u32) -> Result<(), StartError> {
-    let Err(error) = cluster.ready(node).await else { return Ok(()) };
-    Err(cluster.explain_not_ready().await.map_or(StartError::NotReady(error), StartError::Timeout))
-}
-
-/// Waits until a node exits unexpectedly or rejects a part of the target file, and describes that.
-pub(super) async fn early_end(context: &RunContext) -> StartError {
-    loop {
-        if let Some(explanation) =
-            context.cluster.explain_service_exit().or_else(|| context.cluster.explain_early_exit())
-        {
-            return StartError::EarlyExit(explanation);
-        }
-        if let Some(message) = context.target.file_error() {
-            return StartError::TargetFile(message);
-        }
-        sleep(TICK).await;
-    }
 }
 
 struct Run<'a> {

@@ -6,6 +6,7 @@
 //! [`live`]: faults are still healed, servers are stopped, and the recorded part is checked.
 
 mod conclude;
+mod control;
 mod coverage;
 pub(crate) mod deterministic;
 mod fail_fast;
@@ -23,6 +24,7 @@ mod setup;
 pub(crate) mod size;
 #[cfg(feature = "cli")]
 mod smoke_test;
+mod start;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -187,7 +189,7 @@ async fn drive(
     let mut ending = hosts::finish(&context.cluster, context.recorder.clone()).unwrap_or(ending);
     if let (Ending::Environment(trouble), true) = (ending.clone(), may_blame_first_start) {
         tokio::select! {
-            serves = Box::pin(first_start::serves_without_faults(config, context)) => if serves {
+            serves = Box::pin(control::serves_without_faults(config, context)) => if serves {
                 context.recorder.event(ClusterFact::NeverFormed { trouble }.event());
                 ending = Ending::Complete;
             },

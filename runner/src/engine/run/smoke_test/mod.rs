@@ -12,10 +12,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 use whitewater_target::Client;
 
-use super::live::{StartError, bring_up, early_end, tear_down};
+use super::live::tear_down;
 use super::options::RunConfig;
 use super::progress::ProgressSink;
 use super::setup::RunContext;
+use super::start::{StartError, bring_up, early_end};
 use crate::engine::cluster::{self, ControlError};
 use crate::engine::phases::PhaseLog;
 use processes::{report_panics, report_shutdown, unexpected_exit};
