@@ -465,7 +465,7 @@ fn walks_demote_nodes_hit_non_voters_and_leave_a_single_voter() {
 }
 
 #[test]
-fn a_walk_changes_an_address_only_if_the_target_can_and_before_any_other_change() {
+fn a_walk_changes_an_address_only_if_the_target_can_and_does_nothing_else() {
     let moves = |readdresses| {
         let mut features = TargetFeatures { is_lean: true, ..Default::default() };
         features.admin.features.readdresses = readdresses;
@@ -475,9 +475,9 @@ fn a_walk_changes_an_address_only_if_the_target_can_and_before_any_other_change(
             Plan::new(PlanSettings { seed, extras, features, ..usual }).unwrap()
         });
         let walks = plans.flat_map(|it| it.blocks()).filter(|it| it.name().is_none());
-        Vec::from_iter(walks.filter(|it| it.faults.len() > 3).filter_map(|walk| {
-            let at = walk.faults.iter().position(|it| it.fault == slugs::READDRESS)?;
-            Some(walk.faults[..at].iter().all(|it| !it.fault.starts_with("membership")))
+        Vec::from_iter(walks.filter(|it| it.faults[0].is_wait()).filter_map(|walk| {
+            walk.faults.iter().find(|it| it.fault == slugs::READDRESS)?;
+            Some(walk.faults.iter().filter(|it| !it.is_wait()).count() == 1)
         }))
     };
     assert_eq!(moves(false), [false; 0]);

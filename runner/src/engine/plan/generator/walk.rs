@@ -30,9 +30,11 @@ impl Generator<'_> {
         let admin = self.available.cluster.admin;
         let mut walk =
             Walk { generator: self, admin, away: Vec::new(), labels: 0, text: String::new() };
-        walk.move_voter();
-        for _ in 0..walk.generator.rng.between(1, 4) {
-            walk.step();
+        if admin.features.readdresses && walk.generator.rng.one_in(4) {
+            // It cannot overlap another change. And a new leader would repair a node that this one has not found.
+            walk.with_roles("readdress chosen|chosen|leader\nwait until write plus reads");
+        } else {
+            (0..walk.generator.rng.between(1, 4)).for_each(|_| walk.step());
         }
         let text = format!("sequence {{\n{}}}", walk.text);
         let text = self.choose_words(&text);
@@ -85,13 +87,6 @@ impl Walk<'_, '_> {
                 false => self.disturbance(),
             };
             self.with_roles(&faults);
-        }
-    }
-
-    /// Sometimes gives a voter a new address. This comes first, because it cannot overlap another change.
-    fn move_voter(&mut self) {
-        if self.admin.features.readdresses && self.generator.rng.one_in(3) {
-            self.with_roles("readdress chosen|chosen|leader\nwait until write plus reads");
         }
     }
 
