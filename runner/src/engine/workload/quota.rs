@@ -64,6 +64,8 @@ impl QuotaWatch {
         match failure {
             // A full disk is one of our faults, and a server must recover from it.
             _ if *had_disk_fault => {}
+            // The server has given another reason, so the liveness check must judge this outage.
+            Failure::Refused | Failure::Other if names_consensus(text) => {}
             // This is also how a cluster looks that a fault has left stuck.
             Failure::Other if *had_fault => {}
             // A node without a majority may refuse writes and still serve reads.
@@ -79,9 +81,28 @@ impl QuotaWatch {
     }
 }
 
+fn names_consensus(error: &str) -> bool {
+    let error = error.to_lowercase();
+    ["leader", "election", "quorum", "majority"].iter().any(|word| error.contains(word))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_that_names_the_consensus_is_no_quota() {
+        let is_exceeded = |text| {
+            let mut watch = QuotaWatch::default();
+            for now_ns in [0, PATIENCE_NS] {
+                watch.read(now_ns, 1);
+                watch.refused(now_ns, 1, (Failure::Refused, text), true);
+            }
+            watch.exceeded.is_some()
+        };
+        let texts = ["enough", "Leadership transfer in progress", "no quorum"];
+        assert_eq!(texts.map(is_exceeded), [true, false, false]);
+    }
 
     #[test]
     fn only_lasting_refusals_that_no_fault_explains_count() {
