@@ -125,7 +125,7 @@ pub(crate) enum AdminOperation {
     RequestMove(u32, Place),
     /// Removes the node, wipes its disk and starts it as a joining node.
     Replace(u32),
-    /// Restarts a member at a new address, and tells the leader. It stays there.
+    /// Restarts a member at a new address, and informs the leader. It stays there.
     Readdress(u32),
     /// Asks a leader that cannot commit to remove a node.
     RemoveUncommitted { leader: u32, node: u32 },

@@ -193,7 +193,7 @@ impl Trigger {
             TriggerKind::Step => "no durability step was seen",
             TriggerKind::NextStep | TriggerKind::NewStep => "no further durability step was seen",
             TriggerKind::Sync => "no sync was seen",
-            TriggerKind::FirstStart => "the cluster did not start anew",
+            TriggerKind::FirstStart => "the cluster had already started",
         };
         format!("{absence} within {} s", self.within_ms as f64 / 1000.0)
     }

@@ -64,7 +64,7 @@ impl QuotaWatch {
         match failure {
             // A full disk is one of our faults, and a server must recover from it.
             _ if *had_disk_fault => {}
-            // The server has given another reason, so the liveness check must judge this outage.
+            // The server has given another reason, so this outage is left to the liveness check.
             Failure::Refused | Failure::Other if names_consensus(text) => {}
             // This is also how a cluster looks that a fault has left stuck.
             Failure::Other if *had_fault => {}

@@ -1,4 +1,4 @@
-//! Restarts a member at a new address under its old id, and tells the leader, as when a container is rescheduled.
+//! Restarts a member at a new address under its old id, and informs the leader, as when a container is rescheduled.
 
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::timeline::ChangeOutcome;

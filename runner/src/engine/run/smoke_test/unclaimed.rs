@@ -1,4 +1,4 @@
-//! Tells the user which lines of a target file would let runs test more.
+//! Lists the lines of a target file that would let runs test more.
 
 use whitewater_checker::internal::timeline::Promise;
 use whitewater_target::Target;
