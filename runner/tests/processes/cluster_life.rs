@@ -88,6 +88,13 @@ fn members_may_adopt_the_term_of_a_removed_node_unless_they_promise_not_to() {
     let admin = promising("ignores_removed_nodes");
     assert_finds(run(&bench, "correct", &admin, UNAWARE), 1, "membership/removed-node-raised-term");
     assert_eq!(run(&bench, "guarded", &admin, UNAWARE), PASS);
+    // The rule applies again once a restarted member has caught up.
+    let program = UNAWARE.replace("for 5s", "for 1s\nkill leader for 200ms then 4s");
+    assert_finds(
+        run(&bench, "correct", &admin, &program),
+        1,
+        "membership/removed-node-raised-term",
+    );
 }
 
 #[test]

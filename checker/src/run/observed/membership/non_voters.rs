@@ -11,7 +11,6 @@ use super::{Poll, Records, quote, total_time};
 use crate::recording::member_change::MemberChange;
 use crate::recording::node_set::{NodeSet, name};
 use crate::recording::spans::{Span, length_ns, union};
-use crate::timeline::state::ClusterState;
 
 /// The members cannot hold this many elections of their own in [`UNSEEN_NS`].
 const JUMP_TERMS: u64 = 3;
@@ -51,7 +50,15 @@ pub(super) fn adopted_terms(records: &Records<'_>) -> (String, Vec<Finding>) {
             .flat_map(|it| records.absences(*it))
             .filter(|it| records.is_removed(it.node, it.span.0)),
     );
-    let found = removed.iter().filter_map(|it| records.adoption(*it)).collect();
+    let pairs = records.polls.values().flat_map(|it| it.windows(2));
+    let mut jumps = Vec::from_iter(
+        pairs.filter(|it| it[1].1.term >= it[0].1.term + JUMP_TERMS).map(|it| it[1]),
+    );
+    jumps.sort_by_key(|it| it.1.time_ns);
+    let found = removed
+        .iter()
+        .filter_map(|it| jumps.iter().find_map(|jump| records.adoption(*it, &removed, jump)))
+        .collect();
     (format!("nodes were removed for {}", total_time(removed.iter().map(|it| it.span))), found)
 }
 
@@ -73,25 +80,29 @@ impl Records<'_> {
         latest.is_some_and(|it| it.change == MemberChange::Remove)
     }
 
-    /// The first poll of a node in `span` that shows all entries that were committed at `at_ns`.
-    fn caught_up(&self, node: NodeId, at_ns: u64, span: Span) -> Option<u64> {
+    /// An index that includes all entries that were committed at the start of `span`.
+    fn commit_after(&self, span: Span) -> Option<u64> {
         // A poll may read its index before its members, so this takes the polls that follow.
-        let next = self.polls.keys().filter_map(|it| self.polls(*it, (at_ns, span.1)).first());
-        let commit = next
-            .filter(|it| it.1.role == "leader")
-            .map(|it| it.1.commit)
-            .max()
-            .filter(|it| *it > 0)?;
+        let next = self.polls.keys().filter_map(|it| self.polls(*it, span).first());
+        next.filter(|it| it.1.role == "leader").map(|it| it.1.commit).max().filter(|it| *it > 0)
+    }
+
+    /// The first poll of a node in `span` that shows the entries up to `commit`.
+    fn reached(&self, node: NodeId, commit: u64, span: Span) -> Option<u64> {
         let index = |it: &Poll| if it.1.applied > 0 { it.1.applied } else { it.1.commit };
         self.polls(node, span).iter().find(|it| index(it) >= commit).map(|it| it.1.time_ns)
+    }
+
+    /// The first poll of a node in `span` that shows all entries that were committed at its start.
+    fn caught_up(&self, node: NodeId, span: Span) -> Option<u64> {
+        self.reached(node, self.commit_after(span)?, span)
     }
 
     /// The periods in which a node had its own removal or demotion. One that has not heard of it must campaign.
     fn informed(&self, node: NodeId) -> impl Iterator<Item = Absence> {
         let own = || self.own_votes.iter().filter(|it| it.1 == node);
-        let committed = self
-            .absences(node)
-            .filter_map(|it| Some((self.caught_up(node, it.span.0, it.span)?, it.span.1)));
+        let committed =
+            self.absences(node).filter_map(|it| Some((self.caught_up(node, it.span)?, it.span.1)));
         let listed = own().filter(|it| !it.2).filter_map(|it| self.listed_without_vote(node, it.0));
         // A change can be truncated, and a server that applies changes late can forget one in a restart.
         let until_forgotten = |(from_ns, to_ns): Span| {
@@ -110,7 +121,7 @@ impl Records<'_> {
         let fault = faults.pop()?;
         // A node that lags may be replaying an earlier change, and have a later promotion in its log.
         if let Some((_, healed_ns)) = faults.pop() {
-            self.caught_up(node, healed_ns, (healed_ns, from_ns))?;
+            self.caught_up(node, (healed_ns, from_ns))?;
         }
         let mut own = self
             .requests
@@ -170,30 +181,30 @@ impl Records<'_> {
             && (timeline.state_at(0).nodes - NodeSet::of(node)).iter().all(is_lower)
     }
 
-    /// Finds a member whose term jumps to that of the removed node, further than the members' own elections could explain.
-    fn adoption(&self, Absence { node, span }: Absence) -> Option<Finding> {
-        let state = self.observed.timeline().state_at(span.0);
-        let outsiders: NodeSet =
-            state.removed().iter().filter(|it| self.is_removed(*it, span.0)).collect();
-        let members = state.nodes - outsiders;
-        // A member that has not heard of the removal must answer the node, and then passes its term on.
-        let from_ns = members.iter().try_fold(span.0, |latest_ns, it| {
-            Some(self.caught_up(it, span.0, span)?.max(latest_ns))
-        })?;
-        let is_unchanged =
-            |it: &ClusterState| it.removed().includes(outsiders) && !it.booting.meets(members);
-        let unchanged = self
-            .observed
-            .timeline()
-            .when((from_ns, span.1), is_unchanged)
-            .first()
-            .copied()
-            .filter(|it| it.0 == from_ns)?;
-        let jumps = members.iter().flat_map(|it| self.polls(it, unchanged).windows(2));
-        let jump = jumps
-            .filter(|it| it[1].1.term >= it[0].1.term + JUMP_TERMS)
-            .min_by_key(|it| it[1].1.time_ns)?[1];
-        let highest = self.highest_term(members, jump.1.time_ns)?;
+    /// Whether a member had applied a removal by `at_ns`. A server that applies changes late can forget one in a restart.
+    fn has_removal(&self, member: NodeId, removal: Absence, at_ns: u64) -> bool {
+        let since = (removal.span.0, at_ns);
+        let boots = self.observed.timeline().when(since, |it| it.booting.contains(member));
+        let from_ns = boots.last().map_or(since.0, |it| it.1);
+        self.commit_after(since)
+            .is_some_and(|it| self.reached(member, it, (from_ns, at_ns)).is_some())
+    }
+
+    /// Reports a member's `jump` if it is to the term of the removed node, and further than the members' own elections could explain.
+    fn adoption(&self, own: Absence, all: &[Absence], jump: &Poll) -> Option<Finding> {
+        let (Absence { node, span }, at_ns) = (own, jump.1.time_ns);
+        let removals = Vec::from_iter(all.iter().filter(|it| {
+            (it.span.0..it.span.1).contains(&at_ns) && self.is_removed(it.node, at_ns)
+        }));
+        removals.iter().find(|it| it.node == node && it.span == span)?;
+        let outsiders: NodeSet = removals.iter().map(|it| it.node).collect();
+        let members = self.observed.timeline().state_at(at_ns).nodes - outsiders;
+        // A member that has not heard of a removal must answer that node, and then passes its term on.
+        let is_informed = |member| removals.iter().all(|it| self.has_removal(member, **it, at_ns));
+        if !members.meets(NodeSet::named(&jump.1.node)) || !members.iter().all(is_informed) {
+            return None;
+        }
+        let highest = self.highest_term(members, at_ns)?;
         let source = self.polls(node, (span.0, jump.1.time_ns)).last()?;
         let is_its_term = (source.1.term..=source.1.term + 1).contains(&jump.1.term);
         let explanation = format!(
