@@ -104,6 +104,9 @@ pub struct Footprint {
     /// The nodes that it asks the cluster to remove or to add.
     #[serde(skip_serializing_if = "is_empty")]
     pub changing: NodeSet,
+    /// Whether those nodes are known to keep their data, so that they can vote in any configuration that has them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_data: bool,
     /// The links between nodes on which nothing is delivered.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cuts: Vec<Cut>,

@@ -133,7 +133,8 @@ impl ClusterState {
         let groups = healthy.iter().map(|node| (node, self.peers(node, healthy)));
         let mut quorums = groups.filter(|(_, group)| self.is_quorum(*group)).peekable();
         let Some(&(_, first)) = quorums.peek() else {
-            return Err(Excuse { nodes: self.nodes - healthy, ..Excuse::new(Reason::NoMajority) });
+            let excuse = Excuse { nodes: self.nodes - healthy, ..Excuse::new(Reason::NoMajority) };
+            return self.all_possible_voters().ok_or(excuse);
         };
         let majority = quorums.find_map(|(node, nodes)| match self.disturbers(nodes).is_empty() {
             // Nothing can keep these nodes from electing a leader (Raft paper, section 5.2).
@@ -147,6 +148,19 @@ impl ClusterState {
             Some(it) if !self.has_writer_for(it.nodes) => Err(Excuse::new(Reason::ClientsCutOff)),
             Some(it) => Ok(it),
         }
+    }
+
+    /// If every node that may be a voter works, each configuration has a majority, however many changes are in progress.
+    fn all_possible_voters(&self) -> Option<Majority> {
+        let nodes = self.nodes - self.never_voters - self.removed();
+        // A node that joins with an empty disk may refuse to vote until a leader has reached it.
+        let may_be_empty =
+            self.union(|it| if it.keeps_data { NodeSet::EMPTY } else { it.changing });
+        let unable = self.inactive() | self.booting | self.impaired() | may_be_empty;
+        let is_whole = !nodes.is_empty() && !nodes.meets(unable) && self.is_connected(nodes);
+        // A node that has not heard of its own change may campaign.
+        (is_whole && self.disturbers(nodes).is_empty() && self.has_writer_for(nodes))
+            .then_some(Majority { nodes, is_disturbed: true })
     }
 
     /// Whether these nodes are a majority in every configuration that may be in force.
@@ -196,8 +210,13 @@ impl ClusterState {
 
     /// Whether no fault does anything but change the members.
     pub(crate) fn has_only_membership_faults(&self) -> bool {
-        let is_it =
-            |it: &Footprint| *it == Footprint { changing: it.changing, ..Footprint::default() };
+        let is_it = |it: &Footprint| {
+            *it == Footprint {
+                changing: it.changing,
+                keeps_data: it.keeps_data,
+                ..Default::default()
+            }
+        };
         self.faults.iter().all(|it| it.footprint.as_deref().is_some_and(is_it))
     }
 

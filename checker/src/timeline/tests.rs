@@ -89,6 +89,23 @@ fn a_membership_change_excuses_nothing_while_every_configuration_has_a_majority(
 }
 
 #[test]
+fn many_changes_at_once_excuse_nothing_while_all_nodes_work_and_keep_their_data() {
+    let changes = Footprint { changing: set(&[1, 2, 3]), keeps_data: true, ..Footprint::default() };
+    let with = |footprint| state(5, footprint, &[]);
+    let all = Majority { nodes: set(&[1, 2, 3, 4, 5]), is_disturbed: true };
+    assert_eq!(with(changes.clone()).duty(), Ok(all));
+    for excused in [
+        with(Footprint { keeps_data: false, ..changes.clone() }),
+        with(Footprint { impaired: set(&[1]), ..changes.clone() }),
+        with(Footprint { cuts: cut(&[(1, 4)]).cuts, ..changes.clone() }),
+        ClusterState { down: set(&[1]), ..with(changes.clone()) },
+        ClusterState { booting: set(&[1]), ..with(changes.clone()) },
+    ] {
+        assert_eq!(reason(&excused), Some(Reason::NoMajority), "{excused:?}");
+    }
+}
+
+#[test]
 fn writers_that_are_all_cut_off_and_leaking_partitions_are_excuses() {
     let isolated = cut(&[(1, 2), (1, 3), (2, 1), (3, 1)]);
     let with =

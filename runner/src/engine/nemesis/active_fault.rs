@@ -10,6 +10,7 @@ use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, Scope};
 use whitewater_disk::FailingCall::{Read, Step};
 use whitewater_history::event::{Event, EventType, Process};
+use whitewater_target::Rejoin;
 
 use super::act::{Act, ActiveActs, AdminOperation, DesiredState};
 use super::backend::{FaultBackend, LinkWatch};
@@ -90,10 +91,15 @@ impl ActiveFault {
         record: FaultRecord,
         backend: &dyn FaultBackend,
     ) -> Self {
+        let mut footprint = footprint(&resolved.acts, &resolved.nodes, clients);
+        let wipes = |act: &Act| matches!(act, Act::Admin(AdminOperation::Replace(_)));
+        footprint.keeps_data = !footprint.changing.is_empty()
+            && backend.rejoin() == Rejoin::WithData
+            && !resolved.acts.iter().any(wipes);
         Self {
             number,
             planned: planned.clone(),
-            footprint: Arc::new(footprint(&resolved.acts, &resolved.nodes, clients)),
+            footprint: Arc::new(footprint),
             nodes: resolved.nodes,
             record,
             watch: LinkWatch::start(&resolved.acts, backend),
