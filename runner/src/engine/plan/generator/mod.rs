@@ -115,6 +115,9 @@ impl<'a> Generator<'a> {
         };
         if !generator.can_walk() {
             generator.mix.shares.remove(&Source::Walk);
+        } else if cluster.is_lean && is_lean_walk(seed) {
+            // It would take half of the time from the walks.
+            generator.mix.has_flood = false;
         }
         generator
     }

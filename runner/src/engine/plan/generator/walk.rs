@@ -136,16 +136,25 @@ impl Walk<'_, '_> {
         let plain = format!("{start} {}", if is_leader { "current-leader" } else { "" });
         let must_join = demotes && !features.demotes && !self.keeps_data();
         let lines = match self.generator.rng.below(3) {
-            // The node does not hear of its change, and has time to campaign before it returns.
-            0 if may_be_hard && !must_join => format!(
-                "start cut: partition-isolate-follower or pause-follower or wait\n\
-                 {start} previous for 0.2..4 elections\nstop cut"
-            ),
+            0 if may_be_hard && !must_join => self.unheard(&start),
             1 if may_be_hard && self.keeps_data() => self.interrupted(&plain),
             _ => plain,
         };
         self.text += &format!("{SERVED}{lines}\n");
         self.away.push((self.labels, demotes));
+    }
+
+    /// The node does not hear of its change, and has time to campaign before it returns.
+    fn unheard(&mut self, start: &str) -> String {
+        // Most servers ignore a candidate for as long as they have a leader (Raft thesis, section 4.2.3).
+        let vacancy = match self.generator.rng.one_in(2) {
+            true => "\npause|isolate or wait current-leader for 1.2..2.5 elections",
+            false => "",
+        };
+        format!(
+            "start cut: partition-isolate-follower or pause-follower or wait\n\
+             {start} previous for 0.2..4 elections\nstop cut{vacancy}"
+        )
     }
 
     fn rejoin(&mut self) {
