@@ -84,7 +84,7 @@ pub(crate) struct SmallPlan {
     pub(crate) program: String,
 }
 
-/// The first violation of each harm, and each different crash. Further violations of one harm usually have the same
+/// The first violation of each harm, each different crash, and split brain. Further violations of one harm usually have the same
 /// cause, and so do those that the recording links to an earlier one.
 fn distinct(analysis: &Analysis) -> Vec<Found<'_>> {
     let mut all: Vec<(Found<'_>, String)> = Vec::new();
@@ -97,9 +97,11 @@ fn distinct(analysis: &Analysis) -> Vec<Found<'_>> {
                 && message(finding).is_some()
                 && message(finding) == message(other)
         };
+        // Two leaders in a term must not hide behind a milder invariant that was broken earlier.
+        let stands_alone = harm(&signature) == Harm::Crash || check.name == "leader-per-term";
         let is_like = |((_, other), other_signature): &(Found<'_>, String)| {
             *other_signature == signature
-                || harm(other_signature) == harm(&signature) && harm(&signature) != Harm::Crash
+                || harm(other_signature) == harm(&signature) && !stands_alone
                 || ranking::link(other, finding).is_some()
                 || is_same_crash(other)
         };
@@ -231,4 +233,28 @@ pub(crate) fn write_failures(run: &Run, story: &Story<'_>) -> Result<(), ReportE
 pub fn share_failures(run: &Path, campaign: &Path) -> Result<(), ReportError> {
     let Ok(text) = std::fs::read_to_string(run.join(FILE)) else { return Ok(()) };
     crate::write(&copy(campaign, &run.file_name().unwrap_or_default().to_string_lossy()), &text)
+}
+
+#[cfg(test)]
+mod tests {
+    use whitewater_history::analysis::{CheckResult, CheckState};
+
+    use super::*;
+
+    #[test]
+    fn split_brain_has_an_entry_even_after_another_broken_invariant() {
+        let checks = ["terms", "monotonic", "leader-per-term"].into_iter().zip(1..);
+        let analysis = Analysis::from_checks(Vec::from_iter(checks.map(|(name, at_s)| {
+            let at_ns = Some(at_s * 1_000_000_000);
+            let findings = vec![Finding { anomaly: name.into(), at_ns, ..Finding::default() }];
+            CheckResult {
+                name: name.into(),
+                state: CheckState::Broken,
+                findings,
+                ..Default::default()
+            }
+        })));
+        let names = Vec::from_iter(distinct(&analysis).into_iter().map(|it| &it.0.name));
+        assert_eq!(names, ["terms", "leader-per-term"]);
+    }
 }
