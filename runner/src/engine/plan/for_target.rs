@@ -327,7 +327,7 @@ fn generate_with_workload(
         timing: server_settings.map_or(usual, |own| own.adjust_timing(usual)),
         features: TargetFeatures {
             admin: FaultSupport::for_target(target),
-            custom_faults: target.custom_faults().into_iter().map(|fault| fault.name).collect(),
+            custom_faults: target.custom_faults(),
             is_timing_estimated: !(has_defaults && capabilities.has_known_timing),
             covered: options.covered.clone(),
             is_lean: options.is_lean,

@@ -36,6 +36,7 @@ use whitewater_checker::recording::target::TargetOutline;
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_checker::store::objectives::Objective;
 use whitewater_checker::store::run_folder::plan::SCHEMA_VERSION;
+use whitewater_target::CustomFault;
 use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
 
 use crate::engine::nemesis::{
@@ -158,8 +159,8 @@ pub(crate) struct Provisional {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TargetFeatures {
     pub(crate) admin: FaultSupport,
-    /// The names of the faults that its target file defines.
-    pub(crate) custom_faults: Vec<String>,
+    /// The faults that its target file defines.
+    pub(crate) custom_faults: Vec<CustomFault>,
     /// Whether its timing is only an estimate, which the run must measure.
     pub(crate) is_timing_estimated: bool,
     /// Whether other runs have the required faults.
@@ -346,7 +347,12 @@ impl Plan {
     }
 
     /// Adds the faults that follow the opening, from `from_ms` on, and numbers all faults.
-    fn schedule_from(&mut self, from_ms: u64, cluster: ClusterTraits, custom_faults: &[String]) {
+    fn schedule_from(
+        &mut self,
+        from_ms: u64,
+        cluster: ClusterTraits,
+        custom_faults: &[CustomFault],
+    ) {
         let admin = FaultSupport { has_failing_requests: true, ..cluster.admin };
         let cluster = ClusterTraits { admin, ..cluster };
         let names = self.families.iter().chain(&self.extras);
@@ -392,7 +398,12 @@ impl Plan {
         // The counts of a long campaign could exceed what a plan file allows.
         self.covered.steps.iter_mut().for_each(|step| step.seen = 0);
         self.number_faults();
-        schedule::name_custom_faults(&mut self.faults, custom_faults, self.seed);
+        schedule::name_custom_faults(
+            &mut self.faults,
+            custom_faults,
+            self.seed,
+            cluster.reports_leader,
+        );
         if self.has_steady_load {
             self.keep_load_steady();
         }

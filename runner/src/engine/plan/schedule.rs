@@ -9,9 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use whitewater_target::{CustomFault, CustomFaultNodes};
+
 use super::generator::{Chain, Generator, Source, families};
 use super::pools::CatalogueEntry;
-use crate::engine::nemesis::{CUSTOM, Statement, Step, find};
+use crate::engine::nemesis::{CUSTOM, Statement, Step, find, slugs};
 use crate::engine::program::{Timeline, estimate, library};
 use crate::engine::rng::Stream;
 use crate::engine::timing::Timing;
@@ -131,14 +133,22 @@ impl Schedule<'_> {
 }
 
 /// Gives the faults of the `custom` family the names from the target file, in turn.
-pub(super) fn name_custom_faults(faults: &mut [Statement], names: &[String], seed: u64) {
+pub(super) fn name_custom_faults(
+    faults: &mut [Statement],
+    defined: &[CustomFault],
+    seed: u64,
+    reports_leader: bool,
+) {
     let is_custom =
         |it: &&mut Statement| find(&it.fault).is_some_and(|(family, _)| family.name == CUSTOM.name);
-    let first = Stream::CustomFaults.of(seed).index(names.len().max(1));
-    let names = names.iter().cycle().skip(first);
-    faults
-        .iter_mut()
-        .filter(is_custom)
-        .zip(names)
-        .for_each(|(fault, name)| fault.name = Some(name.clone()));
+    let first = Stream::CustomFaults.of(seed).index(defined.len().max(1));
+    for (fault, custom) in
+        faults.iter_mut().filter(is_custom).zip(defined.iter().cycle().skip(first))
+    {
+        fault.name = Some(custom.name.clone());
+        // A sequence has chosen its nodes without knowing that this fault is only for the leader, or for a follower.
+        if reports_leader && custom.nodes != CustomFaultNodes::Any {
+            (fault.fault, fault.roles) = (slugs::CUSTOM_BY_ROLE.into(), Vec::new());
+        }
+    }
 }

@@ -7,6 +7,7 @@ use whitewater_checker::run::strength::FamilyMinimum;
 use whitewater_checker::store::run_folder::{PLAN, PlanOutline, write_json};
 use whitewater_history::Newer;
 use whitewater_target::internal::AdminFeatures;
+use whitewater_target::{CustomFault, CustomFaultNodes};
 
 use super::*;
 use crate::engine::nemesis::{Role, Targeting, default_families, family_names};
@@ -74,6 +75,8 @@ fn known(nodes: u32) -> ClusterTraits {
 fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
     let extras = ["link", "membership", "transfer", "power", "disk", "io", "clock", "custom"];
     let rejoin = whitewater_target::Rejoin::AddThenStartEmpty;
+    let mut at_leader = CustomFault::new("defragment");
+    at_leader.nodes = CustomFaultNodes::Leader;
     let features = TargetFeatures {
         admin: FaultSupport {
             features: AdminFeatures { readdresses: true, ..Default::default() },
@@ -84,7 +87,7 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
             replaces: true,
             first_start_crash: None,
         },
-        custom_faults: vec!["compact".into(), "defragment".into()],
+        custom_faults: vec![CustomFault::new("compact"), at_leader],
         is_timing_estimated: true,
         ..TargetFeatures::default()
     };
@@ -495,6 +498,16 @@ fn no_fault_overlaps_the_return_of_a_node_that_rejoins_empty() {
         let names: BTreeSet<_> = faults.iter().filter_map(|it| it.name.as_deref()).collect();
         assert_eq!(names, ["compact", "defragment"].into());
     }
+}
+
+#[test]
+fn a_custom_fault_for_the_leader_is_not_planned_for_other_nodes() {
+    let plans = Vec::from_iter((1..=12).map(|seed| measured(seed, 5, (300, 100))));
+    let named = |name| {
+        plans.iter().flat_map(|it| &it.faults).filter(move |it| it.name.as_deref() == Some(name))
+    };
+    assert!(named("compact").any(|it| !it.roles.is_empty()));
+    assert!(named("defragment").all(|it| it.fault == "custom-by-role" && it.roles.is_empty()));
 }
 
 #[test]
