@@ -118,7 +118,10 @@ pub(super) fn draw_per_node(
     nodes: u32,
     chosen: &mut Chosen,
 ) {
+    let others = Vec::from_iter(values.iter().filter(|it| chosen.get(name) != Some(it)).cloned());
     for node in (2..=nodes).filter(|_| stratified(seed, "per_node", &[false, true])) {
+        // With independent draws alone, a rare value would leave most of these seeds with equal nodes too.
+        let values = if node == 2 && !others.is_empty() { &others } else { values };
         let value = stratified(seed, &of_node(name, node), values);
         if chosen.get(name) != Some(&value) {
             chosen.entry(of_node(name, node)).or_insert(value);

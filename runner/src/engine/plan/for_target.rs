@@ -539,7 +539,7 @@ mod tests {
         use whitewater_target::{NodeAddress, NodeSetup, TargetSource, load};
         let address = NodeAddress { host: [127, 0, 0, 1].into(), ports: vec![("a".into(), 1)] };
         let addresses = std::sync::Arc::new((1..=3).map(|it| (it, address.clone())).collect());
-        for (line, expected) in [("", 0..1), ("per_node = ['delay']", 1..5)] {
+        for (line, expected) in [("", 0..1), ("per_node = ['delay']", 4..5)] {
             let text = format!(
                 "ports = ['a']\ncommand = 'x {{choice.delay}}'\nchoices.delay = [0, 9]\n{line}"
             );
