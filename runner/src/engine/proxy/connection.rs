@@ -4,7 +4,7 @@
 //! TCP stream. It stalls during the block, and is reset when the block ends.
 //! A held connection keeps its data, and continues where it stopped.
 //! If its sender has closed it meanwhile, its data comes after that of newer connections, as it does
-//! when TCP has backed off further.
+//! when TCP has backed off further. So does the held data of a connection that is reset.
 //!
 //! Each direction ends by itself: the other one stays open after a half-close.
 
@@ -128,7 +128,7 @@ pub(super) async fn proxy_connection(
     if !is_traced() {
         let _ = (near.set_nodelay(true), far.set_nodelay(true));
     }
-    let (end, is_by_caller) = {
+    let (end, is_by_caller, held) = {
         let mut forward = Pump::new(&near, &far, &path.forward, rng.next_u64());
         let mut backward = Pump::new(&far, &near, &path.backward, rng.next_u64());
         let is_half_closed = AtomicBool::new(false);
@@ -141,7 +141,7 @@ pub(super) async fn proxy_connection(
         if !is_by_caller && forward.is_abandoned && !forward.is_shut && !path.is_reset() {
             forward.run().await;
         }
-        (end, is_by_caller)
+        (end, is_by_caller, [forward.into_held(), backward.into_held()])
     };
     if path.is_blocked() {
         // One side has closed the connection, but the other must not see that during the block.
@@ -150,6 +150,18 @@ pub(super) async fn proxy_connection(
         return Some(to_reset(near));
     }
     match end {
+        End::Reset if path.is_reset() && held.iter().any(|it| !it.is_empty()) => {
+            path.count_reset();
+            let (sender, receiver, direction, queue) = match held {
+                [queue, _] if !queue.is_empty() => (near, far, &path.forward, queue),
+                [_, queue] => (far, near, &path.backward, queue),
+            };
+            // A firewall that has forgotten the connection resets the sender, but cannot recall what has passed it.
+            drop(to_reset(sender));
+            Pump::abandoned(queue, &receiver, direction, rng.next_u64()).run().await;
+            drop(to_reset(receiver));
+            None
+        }
         End::Reset => {
             path.count_reset();
             drop(to_reset(far));
@@ -219,13 +231,16 @@ enum End {
     Reset,
 }
 
+/// Data, and when each piece of it is due.
+type Queue = VecDeque<(Instant, Bytes)>;
+
 struct Pump<'a> {
     from: &'a TcpStream,
     to: &'a TcpStream,
     direction: &'a Direction,
     rules: watch::Receiver<Rule>,
     schedule: Schedule,
-    queue: VecDeque<(Instant, Bytes)>,
+    queue: Queue,
     queued_bytes: usize,
     is_ended: bool,
     /// Whether the end has been passed on to the receiver.
@@ -259,6 +274,18 @@ impl<'a> Pump<'a> {
             buffer: BytesMut::new(),
             burst: None,
         }
+    }
+
+    /// A pump whose sender is gone, so that it only has this data left to deliver.
+    fn abandoned(queue: Queue, to: &'a TcpStream, direction: &'a Direction, seed: u64) -> Self {
+        let queued_bytes = queue.iter().map(|it| it.1.len()).sum();
+        let idle = Self::new(to, to, direction, seed);
+        Self { queue, queued_bytes, is_ended: true, is_abandoned: true, ..idle }
+    }
+
+    /// The data that [`Rule::Hold`] is keeping back.
+    fn into_held(self) -> Queue {
+        if self.direction.current() == Rule::Hold { self.queue } else { Queue::new() }
     }
 
     /// Forwards the data and then its end, which waits for `before_end`. Returns when the whole

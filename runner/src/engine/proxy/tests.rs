@@ -456,6 +456,29 @@ async fn a_reset_of_the_closed_direction_breaks_a_half_closed_connection() {
 }
 
 #[tokio::test]
+async fn held_data_still_arrives_after_its_sender_was_reset() {
+    let ends = Ends::new().await;
+    for (from, to) in [(A, B), (B, A)] {
+        let (mut sender, mut receiver) = ends.connect(from).await;
+        let direction = ends.network.direction(from, to).unwrap();
+        direction.set(Rule::Hold);
+        sender.write_all(b"late").await.unwrap();
+        let arrived = async {
+            while direction.counters().held == 0 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, arrived).await.expect("the message is held");
+        ends.network.direction(to, from).unwrap().set(Rule::Reset);
+        assert_eq!(read_all(&mut sender).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        ends.network.heal();
+        let mut message = [0; 4];
+        tokio::time::timeout(DEADLINE, receiver.read_exact(&mut message)).await.unwrap().unwrap();
+        assert_eq!(&message, b"late");
+    }
+}
+
+#[tokio::test]
 async fn writes_to_a_peer_that_has_closed_its_socket_fail() {
     let ends = Ends::new().await;
     for closing in [A, B] {
