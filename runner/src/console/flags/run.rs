@@ -38,7 +38,7 @@ pub(crate) struct RunArguments {
     #[arg(skip)]
     pub(crate) tries_sizes: bool,
     /// Number of nodes in the cluster. Without it, the seed chooses 3 to 5, or one of the sizes that the target lists
-    #[arg(long, env = "WHITEWATER_NODES", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64), help_heading = "Cluster")]
+    #[arg(long, env = "WHITEWATER_NODES", default_value_t = 5, hide_default_value = true, value_parser = clap::value_parser!(u32).range(1..=NODES_MAX as i64), help_heading = "Cluster")]
     pub(crate) nodes: u32,
     /// Length of the fault phase, such as 20s or 5m
     #[arg(long, env = "WHITEWATER_TIME", default_value = "60s", value_parser = duration, value_name = "DURATION", help_heading = "Faults")]
@@ -96,7 +96,7 @@ pub(crate) struct RunArguments {
     )]
     pub(crate) rate: u32,
     /// Make nodes take a snapshot and compact the log every N entries. A small N forces snapshot
-    /// transfers to lagging nodes [default: the server's own setting]
+    /// transfers to lagging nodes. Without it, the seed chooses
     #[arg(long, env = "WHITEWATER_SNAPSHOT_ENTRIES", value_parser = clap::value_parser!(u64).range(1..), value_name = "N", help_heading = "Cluster")]
     pub(crate) snapshot_entries: Option<u64>,
     /// Fix a setting that the seed would choose: cold_keys, value_bytes, or one under `[choices]` in the
