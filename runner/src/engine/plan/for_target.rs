@@ -13,7 +13,7 @@ use whitewater_checker::store::objectives::Objective;
 use whitewater_processes::SetupError;
 use whitewater_target::choices::{
     COLD_KEYS, Chosen, NODES, SNAPSHOT_ENTRIES, VALUE_BYTES, built_in_range, least_chunk_bytes,
-    number,
+    number, split_node,
 };
 use whitewater_target::{Level, Target};
 
@@ -412,7 +412,9 @@ pub(crate) fn adapt_to_target(
     let listed = target.capabilities().choices;
     // Another target's options mean nothing to this one.
     plan.choices.retain(|name, _| {
-        is_for_this_target || listed.contains_key(name) || built_in_range(name).is_some()
+        is_for_this_target
+            || listed.contains_key(split_node(name).0)
+            || built_in_range(name).is_some()
     });
     choices::validate(&plan.choices, &listed).map_err(usage_error)?;
     if nemesis::replacement_omitted_reason(target).is_some() {
@@ -541,15 +543,15 @@ mod tests {
         let addresses = std::sync::Arc::new((1..=3).map(|it| (it, address.clone())).collect());
         for (line, expected) in [("", 0..1), ("per_node = ['delay']", 4..5)] {
             let text = format!(
-                "ports = ['a']\ncommand = 'x {{choice.delay}}'\nchoices.delay = [0, 9]\n{line}"
+                "ports = ['a']\ncommand = 'x {{choice.delay}}'\nchoices.delay = [0, 9]\n{line}\n\
+                 client.http = {{ read = {{ get = '/{{key}}' }}, write = {{ put = '/{{key}}', body = '{{value}}' }} }}"
             );
             let target =
                 load(TargetSource::Text { name: "t", text: &text }, &Default::default(), true)
                     .unwrap();
             let differs = |seed: &u64| {
-                let (_, chosen) = choose(&options(&[]), &*target, *seed).unwrap();
-                choices::validate(&chosen, &target.capabilities().choices).unwrap();
-                target.choose(&chosen);
+                let plan = generate_plan(&options(&[]), &*target, *seed).unwrap();
+                complete_plan(plan, &options(&[]), &*target).unwrap().configure(&*target);
                 let of = |node| {
                     target
                         .launch(&NodeSetup::first(node, "", &addresses, "d".into(), "l".into()))
