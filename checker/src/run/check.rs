@@ -25,9 +25,10 @@ use crate::run::attempts::Attempts;
 use crate::run::conformance::{self, JournalReplay, Journals};
 use crate::run::coordination::{self, Circumstances};
 use crate::run::custom::StoredResults;
+use crate::run::observed::scenario::SCENARIO;
 use crate::run::observed::strength::Requirements;
 use crate::run::observed::{
-    CUT_OFF, Ending, Observed, RunRequirements, began_ns, has_found, link_consequences,
+    CUT_OFF, Ending, MEMBERSHIP, Observed, RunRequirements, began_ns, has_found, link_consequences,
     required_progress, review_quorum,
 };
 use crate::run::raft::{
@@ -657,7 +658,7 @@ pub fn is_partial(analysis: &Analysis) -> bool {
 
 /// The names of all checks of a run, in the order of their results.
 ///
-/// They come from checking an empty run, so the list cannot go out of date.
+/// Most come from checking an empty run. The others are those that such a run does not have.
 pub fn check_names() -> Vec<String> {
     let events = (EventSources::default(), std::iter::empty());
     let options = Options { canary: true, ..Options::default() };
@@ -677,6 +678,7 @@ pub fn check_names() -> Vec<String> {
         .into_iter()
         .chain(coordination::CHECKS.map(|it| it.name.to_owned()))
         .chain(checks.into_iter().map(|check| check.name))
+        .chain([MEMBERSHIP, SCENARIO].map(str::to_owned))
         .collect()
 }
 

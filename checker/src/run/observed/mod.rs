@@ -55,6 +55,7 @@ pub(crate) use ending::{CUT_OFF, Ending, has_found};
 use final_reads::FinalReads;
 pub use liveness::UNSTABLE_LEADER_CHANGES;
 pub(crate) use liveness::required_progress;
+pub(crate) use membership::MEMBERSHIP;
 pub(crate) use minority::review_quorum;
 use poll_details::PollDetails;
 pub(crate) use processes::link_consequences;

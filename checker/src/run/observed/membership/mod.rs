@@ -22,8 +22,8 @@ use crate::recording::promise::Promise;
 use crate::recording::spans::Span;
 use crate::store::run_folder::STATUS;
 
-const HEADING: Heading =
-    Heading::new("membership", "membership changes work as the target promises");
+pub(crate) const MEMBERSHIP: &str = "membership";
+const HEADING: Heading = Heading::new(MEMBERSHIP, "membership changes work as the target promises");
 
 type Poll = (u32, StatusPoll);
 
