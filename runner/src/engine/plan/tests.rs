@@ -902,6 +902,22 @@ fn aimed_cells(plan: &Plan) -> Vec<String> {
 }
 
 #[test]
+fn a_family_without_a_covered_sequence_is_preferred() {
+    let with_disk_faults = |name: &str| {
+        let mut covered = FaultCoverage::default();
+        // These have every other family of the plans.
+        let others = ["split-brain", "restart-after-removal", "congested-leader", "blackout", name];
+        covered.sequences = others.into_iter().map(|it| (it.to_owned(), 1)).collect();
+        let blocks = (0..40).flat_map(|seed| lean(seed, 3, &covered).blocks());
+        let names = ["torn-write-decides", "full-disk-decides"];
+        blocks.filter(|it| it.name().is_some_and(|it| names.contains(&it))).count()
+    };
+    let (untested, tested) =
+        (with_disk_faults("split-brain"), with_disk_faults("failed-sync-decides"));
+    assert!(untested > 3 * tested, "{untested} and {tested}");
+}
+
+#[test]
 fn runs_that_know_their_coverage_aim_at_other_cells() {
     let distinct = |remembers: bool| {
         let (mut covered, nothing) = (FaultCoverage::default(), FaultCoverage::default());

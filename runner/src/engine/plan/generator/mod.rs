@@ -244,11 +244,16 @@ impl<'a> Generator<'a> {
                 }
                 _ => &[(library::CORE, self.mix.style.core_weight), (library::OTHERS, 1)],
             };
-            for (file, factor) in files {
-                for chain in self.read(file).into_iter().filter(|it| is_wanted(&it[0])) {
-                    let weight = factor * self.weight(&chain[0]);
-                    unused.push((chain, weight));
-                }
+            let read = |(file, factor): &(&str, u64)| {
+                let factor = *factor;
+                self.read(file).into_iter().map(move |it| (it, factor))
+            };
+            let all = Vec::from_iter(files.iter().flat_map(read));
+            let covered = all.iter().map(|it| &it.0[0]).filter(|it| self.times_covered(it) > 0);
+            let tested = BTreeSet::from_iter(covered.flat_map(families));
+            for (chain, factor) in all.into_iter().filter(|it| is_wanted(&it.0[0])) {
+                let weight = factor * self.weight(&chain[0], &tested);
+                unused.push((chain, weight));
             }
         }
         let at =
@@ -258,11 +263,18 @@ impl<'a> Generator<'a> {
         chain
     }
 
+    fn times_covered(&self, sequence: &Block) -> u64 {
+        sequence.name().and_then(|name| self.covered.sequences.get(name)).map_or(0, |it| *it)
+    }
+
     /// Each of the first times that earlier runs have covered a sequence makes it 16 times less likely.
-    fn weight(&self, sequence: &Block) -> u64 {
-        let covered = sequence.name().and_then(|name| self.covered.sequences.get(name));
+    ///
+    /// `tested` are the families of the covered sequences. A short campaign gets through only a part of the library, and most of that is
+    /// crashes and partitions. So a sequence with any other family goes first.
+    fn weight(&self, sequence: &Block, tested: &BTreeSet<&str>) -> u64 {
         let of_family = families(sequence).map(|name| self.mix.families[name]).max().unwrap_or(1);
-        of_family << (4 * 2_u64.saturating_sub(covered.copied().unwrap_or(0)))
+        let is_new = !tested.is_empty() && families(sequence).any(|it| !tested.contains(it));
+        of_family << (4 * (2_u64.saturating_sub(self.times_covered(sequence)) + u64::from(is_new)))
     }
 
     /// Splits a cluster of an even size into equal halves, for long enough that each could elect a leader.
