@@ -358,19 +358,8 @@ impl Execution {
         let (seen, again_ns) = match self {
             Execution::Done(_) => return None,
             Execution::Request(request) => (request.step(context), now_ns + REQUEST_POLL_NS),
-            // The node correctly refused to start with corrupt files. Restore them and start it
-            // again.
-            Execution::Process { node, goal: ProcessGoal::Answering, since_ns }
-                if matches!(context.backend.process(*node), ProcessState::Down(_))
-                    && context.backend.restore_disk(*node) =>
-            {
-                // Earlier responses came from the previous process.
-                *since_ns = now_ns;
-                let error = context.start(*node).err();
-                (error.map(|it| Observation::no_effect(it.to_string())), now_ns + PROCESS_POLL_NS)
-            }
             Execution::Process { node, goal, since_ns } => {
-                (step_process(*node, goal, *since_ns, context), now_ns + PROCESS_POLL_NS)
+                (step_process(*node, goal, since_ns, context), now_ns + PROCESS_POLL_NS)
             }
             Execution::Custom { node, may_exit, response } => {
                 let response = match response.try_recv() {
@@ -425,15 +414,25 @@ fn custom_effect(
 fn step_process(
     node: u32,
     goal: &mut ProcessGoal,
-    since_ns: u64,
+    since_ns: &mut u64,
     context: &mut Context<'_>,
 ) -> Option<Observation> {
     if !matches!(goal, ProcessGoal::Answering | ProcessGoal::AnsweringAfterFailure) {
-        return check_process(node, *goal, since_ns, context.backend);
+        return check_process(node, *goal, *since_ns, context.backend);
+    }
+    // The state is read once, because the node may exit between two reads.
+    let state = context.backend.process(node);
+    // The node correctly refused to start with corrupt files. Restore them and start it again.
+    if matches!((*goal, &state), (ProcessGoal::Answering, ProcessState::Down(_)))
+        && context.backend.restore_disk(node)
+    {
+        // Earlier responses came from the previous process.
+        *since_ns = context.backend.now_ns();
+        return context.start(node).err().map(|it| Observation::no_effect(it.to_string()));
     }
     let is_wanted = context.active.desired_state(node) == DesiredState::Up;
     let failed = |how| Some(Observation::no_effect(format!("n{node}: {how} after its restart")));
-    match (context.backend.failure(node), context.backend.process(node)) {
+    match (context.backend.failure(node), state) {
         // The supervisor has stopped restarting the node, so the fault cannot heal.
         (Some(how), _) if context.active.given_up.contains(&node) => return failed(how),
         // The supervisor will restart it, so keep waiting.
@@ -448,10 +447,10 @@ fn step_process(
         }
         (None, _) => {}
     }
-    let seen = check_process(node, *goal, since_ns, context.backend)?;
+    let seen = check_process(node, *goal, *since_ns, context.backend)?;
     // A node with a corrupt file may answer first and exit later. The fault lasts until it has had
     // time to read the file, so that such an exit is still excused.
-    let has_read = context.backend.now_ns() >= since_ns + READING_NS;
+    let has_read = context.backend.now_ns() >= *since_ns + READING_NS;
     (seen.at_ns.is_none() || context.backend.accepts_disk(node, has_read)).then_some(seen)
 }
 
