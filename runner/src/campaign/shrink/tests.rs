@@ -213,7 +213,11 @@ fn the_rest_of_a_sequence_keeps_the_load_of_a_removed_statement() {
     let plan = generated(1);
     let positions = positions(&plan.program);
     let sequence_of = |it: &Statement| positions.get(&it.id).map(|it| it.0);
-    let sets_load = |it: &&Statement| it.load == Some(Load::Heavy) && positions[&it.id].1 == 0;
+    let has_rest = |it: &Statement| {
+        plan.faults.iter().any(|other| other.id != it.id && sequence_of(other) == sequence_of(it))
+    };
+    let sets_load =
+        |it: &&Statement| it.load == Some(Load::Heavy) && positions[&it.id].1 == 0 && has_rest(it);
     let first = plan.faults.iter().find(sets_load).unwrap();
     let rest = Edit::Remove { ids: vec![first.id], closes_gaps: true }.apply(&plan).unwrap();
     let load_of = |plan: &Plan, id| {

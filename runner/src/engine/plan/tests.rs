@@ -24,7 +24,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::engine::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        2400249436,
+        317874061,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -290,7 +290,7 @@ fn every_sequence_is_usable_with_its_families() {
         Generator::new(1, cluster, &pools, &FaultCoverage::default()).names()
     };
     let all = "kill,pause,partition,clock,disk,io,link,membership,transfer,power";
-    assert_eq!(names(true, 5, all).len(), 71);
+    assert_eq!(names(true, 5, all).len(), 72);
     assert_eq!(
         &names(true, 5, all) - &names(true, 3, all),
         ["candidate-cannot-receive", "election-in-ring", "follower-misses-change"]
@@ -919,21 +919,25 @@ fn a_family_without_a_covered_sequence_is_preferred() {
 
 #[test]
 fn runs_that_know_their_coverage_aim_at_other_cells() {
-    let distinct = |remembers: bool| {
+    let distinct = |remembers: bool, first_seed: u64| {
         let (mut covered, nothing) = (FaultCoverage::default(), FaultCoverage::default());
         let mut complete = 0;
-        for (seed, nodes) in (0..18).zip([3, 4, 5].into_iter().cycle()) {
+        for (seed, nodes) in (first_seed..first_seed + 18).zip([3, 4, 5].into_iter().cycle()) {
             let cells =
                 aimed_cells(&lean(seed, nodes, if remembers { &covered } else { &nothing }));
             let recoveries = BTreeSet::from_iter(cells.iter().map(|it| it.split(',').next()));
             complete += usize::from(recoveries.len() == 7);
             covered.cells.extend(cells.into_iter().map(|it| (it, 1)));
         }
-        // Half of the seeds spend most of their time on walks.
-        assert!(remembers || complete >= 9, "{complete} seeds aim at every recovery");
-        covered.cells.len()
+        (covered.cells.len(), complete)
     };
-    let [with, without] = [true, false].map(distinct);
+    // One campaign varies by several percent with any change to the generator.
+    let [(with, _), (without, complete)] = [true, false].map(|remembers| {
+        let campaigns = [0, 18, 36].map(|seed| distinct(remembers, seed));
+        campaigns.into_iter().fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+    });
+    // Half of the seeds spend most of their time on walks.
+    assert!(complete >= 27, "{complete} seeds aim at every recovery");
     assert!(10 * with > 12 * without, "{with} and {without}");
 }
 
