@@ -86,7 +86,7 @@ fn root_functions_keep_their_signatures() {
     let (analysis, report) = check_run_with_report(folder.path(), &options, None).unwrap();
     assert_eq!((analysis.verdict, report.unwrap().keys), (Verdict::Violation, 1));
     assert!(objectives_of_run(folder.path()).unwrap().is_empty());
-    for check in ["leader-per-term", "membership", "scenario"] {
+    for check in ["leader-per-term", "membership", "step-down", "scenario"] {
         assert!(check_names().iter().any(|name| name == check), "{check}");
     }
     assert_eq!((grouped(61_233), MILLISECOND), ("61,233".to_owned(), 1_000_000));

@@ -58,6 +58,11 @@ pub enum ClusterFact {
         /// The claim.
         promise: Promise,
     },
+    /// The target claims that a leader without a majority gives up its role.
+    StepsDown {
+        /// How soon it does.
+        within_ms: u64,
+    },
     /// A node was killed, because it had not exited in the time that its target promises.
     StopHung {
         /// The node's number.
@@ -134,6 +139,7 @@ impl ClusterFact {
         "stop-hung",
         "own-vote",
         "promised",
+        "steps-down",
         "change-requested",
         "change-answered",
         "footprint",

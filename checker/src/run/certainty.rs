@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use whitewater_history::analysis::{Analysis, CheckState, Finding};
 
+use crate::run::observed::step_down::STEP_DOWN;
 use crate::run::ranking::{CheckLevel, check_level, leading, signature};
 
 /// Checks that cannot be decided on a prefix: an active fault is not recorded yet, and the final
@@ -63,7 +64,8 @@ impl Certainty {
         let are_replaced = self.are_replaced;
         let of_beginning = |name: &str| {
             let needs_more = NEED_MORE.contains(&name) || are_replaced && name == OF_LASTING_NODES;
-            (check_level(name) <= CheckLevel::Clients || [OF_STATES, OF_OUTAGES].contains(&name))
+            (check_level(name) <= CheckLevel::Clients
+                || [OF_STATES, OF_OUTAGES, STEP_DOWN].contains(&name))
                 && !needs_more
         };
         let checks = analysis.checks.iter();

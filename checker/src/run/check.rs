@@ -26,6 +26,7 @@ use crate::run::conformance::{self, JournalReplay, Journals};
 use crate::run::coordination::{self, Circumstances};
 use crate::run::custom::StoredResults;
 use crate::run::observed::scenario::SCENARIO;
+use crate::run::observed::step_down::STEP_DOWN;
 use crate::run::observed::strength::Requirements;
 use crate::run::observed::{
     CUT_OFF, Ending, MEMBERSHIP, Observed, RunRequirements, began_ns, has_found, link_consequences,
@@ -678,7 +679,7 @@ pub fn check_names() -> Vec<String> {
         .into_iter()
         .chain(coordination::CHECKS.map(|it| it.name.to_owned()))
         .chain(checks.into_iter().map(|check| check.name))
-        .chain([MEMBERSHIP, SCENARIO].map(str::to_owned))
+        .chain([MEMBERSHIP, STEP_DOWN, SCENARIO].map(str::to_owned))
         .collect()
 }
 

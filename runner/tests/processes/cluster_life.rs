@@ -110,6 +110,18 @@ fn a_one_way_fault_may_stop_the_cluster_unless_it_promises_otherwise() {
 }
 
 #[test]
+fn a_leader_without_a_majority_must_step_down_if_a_limit_is_stated() {
+    let Some(bench) = bench() else { return };
+    let limit = format!("step_down = '1s'\n{MEMBERS}");
+    let program = "start remove chosen for 500ms\nisolate leader+non-voters for 2s then 2s";
+    let found = run(&bench, "watchful gullible", &limit, program);
+    assert_finds(found, 1, "step-down/leader-without-majority");
+    assert_eq!(run(&bench, "watchful gullible", MEMBERS, program), PASS);
+    assert_eq!(run(&bench, "watchful", &limit, program), PASS);
+    assert!(bench.read("run.json").contains("stepped down once"));
+}
+
+#[test]
 fn a_stop_must_not_crash_and_must_end_in_the_promised_time() {
     let Some(bench) = bench() else { return };
     let (promise, program) = (promising("stops_in_time"), "terminate leader then 2s");

@@ -127,6 +127,28 @@ class Guarded(Node):
             super().receive(peer, *message)
 
 
+class Watchful(Node):
+    """As leader, it steps down if it has not heard from a majority for 0.6 s.
+
+    With the option `gullible`, it counts nodes that are not voters.
+    """
+
+    def __init__(self):
+        super().__init__()
+        self.heard = {}
+
+    def receive(self, peer, *message):
+        self.heard[peer] = time.monotonic()
+        super().receive(peer, *message)
+
+    def tick(self):
+        nodes = [self.id, *(peer for peer, at in self.heard.items() if time.monotonic() < at + 0.6)]
+        is_fooled = "gullible" in self.options and 2 * len(nodes) > len(self.voters)
+        if self.role == "leader" and not self.is_majority(nodes) and not is_fooled:
+            self.step_down()
+        super().tick()
+
+
 class Reluctant(Node):
     """It removes no member. Its second option is the status of its response, or 0 for no response.
 

@@ -21,6 +21,7 @@ mod poll_details;
 mod processes;
 mod recovery;
 pub(crate) mod scenario;
+pub(crate) mod step_down;
 pub mod strength;
 mod stuck;
 mod term_zero;
@@ -197,6 +198,7 @@ impl Observed {
             conformance(&self.journals),
         ];
         checks.extend(membership::membership(self));
+        checks.extend(step_down::step_down(self));
         checks.extend(scenario::scenario(history));
         checks
     }

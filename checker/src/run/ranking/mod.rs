@@ -51,7 +51,7 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 29] = [
+const LATE: [(&str, CheckLevel); 30] = [
     ("linearizability", CheckLevel::Clients),
     (whitewater_history::txn::CHECK_NAME, CheckLevel::Clients),
     (crate::run::responses::HEADING.name, CheckLevel::Clients),
@@ -68,6 +68,7 @@ const LATE: [(&str, CheckLevel); 29] = [
     (crate::run::observed::scenario::SCENARIO, CheckLevel::Clients),
     ("liveness", CheckLevel::Service),
     ("recovery", CheckLevel::Service),
+    (crate::run::observed::step_down::STEP_DOWN, CheckLevel::Service),
     ("final-state", CheckLevel::Service),
     ("watch-catch-up", CheckLevel::Service),
     ("lease-release", CheckLevel::Service),

@@ -57,6 +57,9 @@ pub struct Capabilities {
     /// What it claims beyond Raft, with the current choices.
     #[doc(hidden)]
     pub promises: Vec<whitewater_checker::internal::timeline::Promise>,
+    /// How soon it claims that a leader without a majority gives up its role.
+    #[doc(hidden)]
+    pub step_down: Option<std::time::Duration>,
     /// Its client can delete a key.
     #[doc(hidden)]
     pub deletes: bool,

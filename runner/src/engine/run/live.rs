@@ -344,6 +344,10 @@ impl Run<'_> {
         for promise in context.target.capabilities().promises {
             context.recorder.event(ClusterFact::Promised { promise }.event());
         }
+        if let Some(limit) = context.target.capabilities().step_down {
+            let within_ms = limit.as_millis() as u64;
+            context.recorder.event(ClusterFact::StepsDown { within_ms }.event());
+        }
         if context.target.syncs_first_boot() {
             context.cluster.sync_disks();
         }

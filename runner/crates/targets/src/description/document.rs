@@ -109,6 +109,8 @@ pub struct TargetFile {
     pub(crate) per_node: Vec<String>,
     pub(crate) known: Vec<KnownFinding>,
     pub(crate) liveness: Option<Duration>,
+    /// How soon a leader without a majority must give up its role.
+    pub(crate) step_down: Option<Duration>,
     pub(crate) syncs_first_boot: bool,
     /// A sentence for each key that is accepted but not used.
     pub(crate) warnings: Vec<String>,
@@ -421,6 +423,7 @@ impl Reader<'_> {
             choices: Choices::new(),
             per_node: Vec::new(),
             known: self.known(table)?,
+            step_down: optional(times, "step_down", |limit| self.parsed(limit, TIME, time))?,
             liveness: optional(times, "liveness", |limit| self.parsed(limit, TIME, time))?,
             syncs_first_boot: optional(table, "sync_first_boot", |it| self.boolean(it))?
                 .unwrap_or(false),
@@ -523,7 +526,7 @@ impl Reader<'_> {
                 "reads persistent survives consistency only_voters_campaign ignores_removed_nodes \
                  tolerates_one_way_faults durable_changes stops_in_time",
             )?,
-            part("times", "election restart liveness")?,
+            part("times", "election restart liveness step_down")?,
         );
         let duration = |table: Option<&DeTable<'_>>, key: &str, usual: Duration| {
             let time = optional(table, key, |value| self.parsed(value, TIME, time));

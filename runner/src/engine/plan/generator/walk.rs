@@ -108,7 +108,7 @@ impl Walk<'_, '_> {
                 while self.learners() < self.voters() / 2 && self.can_shrink() {
                     self.take_vote(true, false);
                 }
-                return "isolate-with-clients|isolate or wait leader+non-voters until write plus reads".into();
+                return "isolate-with-clients|isolate or wait leader+non-voters for 2..3 elections until write plus reads".into();
             }
             0 | 1 => "leader+non-voters",
             // It hears no leader, and could campaign.

@@ -48,7 +48,9 @@ fn lines(target: &dyn Target) -> Vec<String> {
         ("`readdress`", has_members && !features.readdresses),
     ];
     let requests = requests.into_iter().filter(|it| it.1).map(|it| it.0.to_owned());
-    [("[promises]", Vec::from_iter(promises)), ("[admin]", requests.collect())]
+    let lacks_step_down = capabilities.step_down.is_none() && target.profile().tells.leads;
+    let times = Vec::from_iter(lacks_step_down.then(|| "`step_down`".to_owned()));
+    [("[promises]", Vec::from_iter(promises)), ("[times]", times), ("[admin]", requests.collect())]
         .into_iter()
         .filter(|it| !it.1.is_empty())
         .map(|(section, keys)| format!("under {section}, {}", keys.join(", ")))
@@ -73,7 +75,7 @@ mod tests {
         let plain = advice("promises = { survives = ['power'], stops_in_time = true }");
         assert_eq!(
             plain,
-            r#"under [promises], "io", "clock", "first-start" in `survives`, `tolerates_one_way_faults = true`; under [admin], `add` and `remove`"#
+            r#"under [promises], "io", "clock", "first-start" in `survives`, `tolerates_one_way_faults = true`; under [times], `step_down`; under [admin], `add` and `remove`"#
         );
         let members = advice(
             "admin = { add = 'x', remove = 'x', members = { voters = '/v', committed = true } }",
