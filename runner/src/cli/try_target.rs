@@ -149,11 +149,13 @@ fn print_conclusion(
     }
     if trouble.is_none() && facts.passed() {
         let count = arguments.nodes.to_string();
+        let server = arguments.server.as_ref().map(|it| it.to_string_lossy());
         let words = ["run", "--target", &arguments.target, "--time", "20s"];
         let faults = facts.faults.iter().flat_map(|faults| ["--faults", faults]);
         // A run has another default, for which the file may not work.
         let nodes = ["--nodes", &count];
-        let again = command(words.into_iter().chain(nodes).chain(faults));
+        let server = server.iter().flat_map(|path| ["--server", path]);
+        let again = command(words.into_iter().chain(server).chain(nodes).chain(faults));
         print(&format!("\nThe target is ready. Next: {again}\n"));
     }
 }
