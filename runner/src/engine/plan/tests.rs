@@ -345,6 +345,21 @@ fn requested_families_share_the_time() {
 }
 
 #[test]
+fn a_sequence_that_never_completes_gives_way_to_others() {
+    let count = |tries: u64| {
+        let covered = FaultCoverage {
+            sequences: [("split-brain".to_owned(), 1)].into(),
+            aimed: [("blackout".to_owned(), tries)].into(),
+            ..Default::default()
+        };
+        let blocks = (0..60).flat_map(|seed| lean(seed, 3, &covered).blocks());
+        blocks.filter(|it| it.name() == Some("blackout")).count()
+    };
+    let (untried, tried) = (count(0), count(2));
+    assert!(untried > 3 * tried, "{untried} and {tried}");
+}
+
+#[test]
 fn runs_that_know_their_coverage_soon_have_every_sequence() {
     let extras = ["link", "membership", "transfer", "power", "disk", "clock"].map(str::to_owned);
     let mut features = TargetFeatures::default();

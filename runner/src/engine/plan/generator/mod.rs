@@ -93,7 +93,7 @@ impl<'a> Generator<'a> {
     ) -> Self {
         let (mut mix, rng) = (Mix::from_seed(seed, cluster.is_lean), Stream::Schedule.of(seed));
         // A heavy load has not been enough for this server. It may also be unable to show its snapshots, so this ends.
-        let tries = covered.aimed.keys().filter(|it| it.starts_with("snapshot")).count();
+        let tries = covered.aimed.keys().filter(|it| it.starts_with("snapshot,")).count();
         mix.has_flood |= (2 + 4 * covered.reached("snapshot").count()..60).contains(&tries);
         let count = |cell: Cell| {
             let name = if covered.is_empty() { String::new() } else { cell.to_string() };
@@ -249,7 +249,7 @@ impl<'a> Generator<'a> {
                 self.read(file).into_iter().map(move |it| (it, factor))
             };
             let all = Vec::from_iter(files.iter().flat_map(read));
-            let covered = all.iter().map(|it| &it.0[0]).filter(|it| self.times_covered(it) > 0);
+            let covered = all.iter().map(|it| &it.0[0]).filter(|it| self.familiarity(it) > 0);
             let tested = BTreeSet::from_iter(covered.flat_map(families));
             for (chain, factor) in all.into_iter().filter(|it| is_wanted(&it.0[0])) {
                 let weight = factor * self.weight(&chain[0], &tested);
@@ -263,18 +263,26 @@ impl<'a> Generator<'a> {
         chain
     }
 
-    fn times_covered(&self, sequence: &Block) -> u64 {
-        sequence.name().and_then(|name| self.covered.sequences.get(name)).map_or(0, |it| *it)
+    /// Two for each time that earlier runs have covered a sequence, and one for each other try.
+    ///
+    /// A sequence that breaks the server, or that awaits something which this server never does, is never covered. If its tries did not
+    /// count, it would open every run.
+    fn familiarity(&self, sequence: &Block) -> u64 {
+        let count = |all: &BTreeMap<String, u64>| {
+            sequence.name().and_then(|name| all.get(name)).map_or(0, |it| *it)
+        };
+        let covered = count(&self.covered.sequences);
+        covered.saturating_add(covered.max(count(&self.covered.aimed)))
     }
 
-    /// Each of the first times that earlier runs have covered a sequence makes it 16 times less likely.
+    /// Each of the first two times that earlier runs have covered a sequence makes it 16 times less likely.
     ///
-    /// `tested` are the families of the covered sequences. A short campaign gets through only a part of the library, and most of that is
+    /// `tested` are the families of the sequences that were tried. A short campaign gets through only a part of the library, and most of that is
     /// crashes and partitions. So a sequence with any other family goes first.
     fn weight(&self, sequence: &Block, tested: &BTreeSet<&str>) -> u64 {
         let of_family = families(sequence).map(|name| self.mix.families[name]).max().unwrap_or(1);
         let is_new = !tested.is_empty() && families(sequence).any(|it| !tested.contains(it));
-        of_family << (4 * (2_u64.saturating_sub(self.times_covered(sequence)) + u64::from(is_new)))
+        of_family << (2 * 4_u64.saturating_sub(self.familiarity(sequence)) + 4 * u64::from(is_new))
     }
 
     /// Splits a cluster of an even size into equal halves, for long enough that each could elect a leader.

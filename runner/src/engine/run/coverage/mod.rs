@@ -29,9 +29,10 @@ pub(super) fn save(plan: &Plan, context: &RunContext) -> anyhow::Result<()> {
         ..FaultCoverage::default()
     };
     for (name, is_complete) in context.backend.concluded().drain(..) {
-        match cells.get(&name) {
-            Some(cell) => *coverage.aimed.entry(cell.to_string()).or_default() += 1,
-            None => *coverage.sequences.entry(name).or_default() += u64::from(is_complete),
+        let cell = cells.get(&name);
+        *coverage.aimed.entry(cell.map_or(name.clone(), Cell::to_string)).or_default() += 1;
+        if cell.is_none() {
+            *coverage.sequences.entry(name).or_default() += u64::from(is_complete);
         }
     }
     if coverage.is_empty() {
