@@ -11,6 +11,8 @@ use crate::engine::nemesis::{FaultSupport, slugs, voters_min};
 
 /// Roles are assigned from the leader's list, so every step begins with a leader that serves.
 const SERVED: &str = "wait until write\n";
+/// They name no successor. A learner is as up to date as any voter, above all without writes.
+const TRANSFERS: &str = "load usual|read-only\nrepeat 2 {\nrequest-transfer or wait current-leader after moment then reads\n}";
 
 struct Walk<'a, 'b> {
     generator: &'a mut Generator<'b>,
@@ -81,6 +83,10 @@ impl Walk<'_, '_> {
             }
             _ => self.rejoin(),
         }
+        // A transfer takes a tenth of the time of the other faults, so it does not compete with them for a turn.
+        if self.voters() > 1 && self.generator.rng.one_in(2) {
+            self.with_roles(TRANSFERS);
+        }
         for _ in 0..self.generator.rng.choose(&[0, 1, 2, 3]) {
             let faults = match self.learners() > 0 && self.generator.rng.one_in(2) {
                 true => self.temptation(),
@@ -96,23 +102,18 @@ impl Walk<'_, '_> {
 
     /// A state in which a server that takes a learner for a voter acts on it.
     fn temptation(&mut self) -> String {
-        let nodes = match self.generator.rng.below(3) {
-            // It is as up to date as any voter, above all without writes.
-            0 if self.voters() > 1 => {
-                return "load usual|read-only\nrepeat 2 {\nrequest-transfer or wait current-leader then reads\n}"
-                    .into();
-            }
+        let nodes = match self.generator.rng.one_in(2) {
             // It could keep the leader in office while the other voters elect another one.
-            0 | 1 if self.voters() >= 3 => {
+            true if self.voters() >= 3 => {
                 // That takes enough learners to pass for a majority with the leader.
                 while self.learners() < self.voters() / 2 && self.can_shrink() {
                     self.take_vote(true, false);
                 }
                 return "isolate-with-clients|isolate or wait leader+non-voters for 2..3 elections until write plus reads".into();
             }
-            0 | 1 => "leader+non-voters",
+            true => "leader+non-voters",
             // It hears no leader, and could campaign.
-            _ => "non-voters",
+            false => "non-voters",
         };
         format!("isolate or wait {nodes} for 1.5..2.5 elections")
     }
