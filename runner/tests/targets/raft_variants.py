@@ -149,6 +149,24 @@ class Watchful(Node):
         super().tick()
 
 
+class Hesitant(Node):
+    """It transfers its leadership only at the second request in a term."""
+
+    asked_in = None
+
+    async def handle(self, method, path, body):
+        if not path.startswith("/transfer/"):
+            return await super().handle(method, path, body)
+        if self.asked_in != self.term:
+            self.asked_in = self.term
+            return 500, "the transfer timed out"
+        self.send(int(path[10:]), "stand")
+        return 200, ""
+
+    def on_stand(self, peer):
+        self.campaign()
+
+
 class Reluctant(Node):
     """It removes no member. Its second option is the status of its response, or 0 for no response.
 

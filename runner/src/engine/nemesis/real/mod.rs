@@ -110,12 +110,16 @@ impl RealBackend {
         let mut backend = self;
         let timing = backend.timing();
         let end_ns = monotonic_ns() + 2 * timing.admin_answers_within_ms() * MILLISECOND;
-        let mut requested_from = None;
+        let (mut requested_from, mut again_ns) = (None, 0);
         while monotonic_ns() < end_ns {
             match backend.view().leader(monotonic_ns()) {
                 Some((leader, _)) if leader == node => return true,
-                // The successor can lose its election to the same leader.
-                Some(led @ (leader, _)) if requested_from.replace(led) != Some(led) => {
+                // The successor can lose its election to the same leader, and a transfer can fail without any change.
+                Some(led @ (leader, _))
+                    if requested_from != Some(led) || monotonic_ns() >= again_ns =>
+                {
+                    (requested_from, again_ns) =
+                        (Some(led), monotonic_ns() + timing.election_ms * MILLISECOND);
                     // The status shows the result.
                     drop(backend.send_admin_request(leader, AdminRequest::Transfer(Some(node))));
                 }
