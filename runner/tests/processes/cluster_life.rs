@@ -138,6 +138,7 @@ fn a_stop_must_not_crash_and_must_end_in_the_promised_time() {
     let (promise, program) = (promising("stops_in_time"), "terminate leader then 2s");
     assert_finds(run(&bench, "stubborn", &promise, program), 1, "processes/stop-hung");
     assert_finds(run(&bench, "stubborn aborts", "", program), 1, "processes/crash-on-stop");
+    assert!(bench.read("run.json").contains("a lock is still held"));
     assert_eq!(run(&bench, "stubborn", "", program), PASS);
     assert_eq!(run(&bench, "correct", &promise, program), PASS);
 }

@@ -186,7 +186,11 @@ class Stubborn(Node):
 
     def __init__(self):
         super().__init__()
-        signal.signal(signal.SIGTERM, (lambda *_: os.abort()) if "aborts" in self.options else signal.SIG_IGN)
+        signal.signal(signal.SIGTERM, self.abort if "aborts" in self.options else signal.SIG_IGN)
+
+    def abort(self, *_):
+        print("ERROR a lock is still held", file=sys.stderr, flush=True)
+        os.abort()
 
 
 class Quitter(Node):

@@ -516,7 +516,9 @@ impl Cluster {
             let expected = is_expected && !has_lost_excuse || excused_from.is_some();
             // A panic that was logged before the excuse began is still reported.
             let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
-            let last_words = last_words::last_words(&log, unexcused, expected);
+            // An abort needs an explanation even if the node was asked to stop or to leave.
+            let has_aborted = excused_from.is_none() && Exit::parse(how) == Some(Exit::Signal(6));
+            let last_words = last_words::last_words(&log, unexcused, expected && !has_aborted);
             let last_words = last_words::related_to(how, last_words);
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.

@@ -208,6 +208,8 @@ impl Life<'_> {
         let last_words = exit.last_words.last();
         let explanation = match last_words {
             Some(words) => format!("{ended} Last error in its log: {}", sentence(words)),
+            // The line that matched has a finding of its own.
+            None if !self.complaints.is_empty() => ended,
             None => format!("{ended} No error was found at the end of its log."),
         };
         let message = last_words.map(|words| words.trim().to_owned());
