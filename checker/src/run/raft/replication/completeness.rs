@@ -74,7 +74,7 @@ impl Elected {
         };
         let of_term = entry_term.map_or(String::new(), |term| format!(" of term {term}"));
         let explanation = format!(
-            "n{} logged that index {index}{of_term} was committed. When n{} was elected leader of \
+            "n{} reported that index {index}{of_term} was committed. When n{} was elected leader of \
              term {term}, {lacks}.",
             commit.by.node(),
             self.by.node(),
