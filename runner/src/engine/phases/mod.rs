@@ -565,6 +565,8 @@ impl<'a> Phases<'a> {
         history: &mut impl HistoryWriter,
     ) -> Option<PhaseInstruction> {
         self.log.unhealed.extend(input.unhealed?);
+        // Several faults can fail for the same reason.
+        self.log.unhealed.dedup();
         let within_ns = self.timing.recovers_within_ms() * MILLISECOND;
         self.log.begin("recovery", Some(within_ns), history);
         self.since = shared.tally.clone();
