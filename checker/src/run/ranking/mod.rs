@@ -68,7 +68,7 @@ const LATE: [(&str, CheckLevel); 30] = [
     (crate::run::observed::scenario::SCENARIO, CheckLevel::Clients),
     ("liveness", CheckLevel::Service),
     ("recovery", CheckLevel::Service),
-    (crate::run::observed::step_down::STEP_DOWN, CheckLevel::Service),
+    ("step-down", CheckLevel::Service),
     ("final-state", CheckLevel::Service),
     ("watch-catch-up", CheckLevel::Service),
     ("lease-release", CheckLevel::Service),
