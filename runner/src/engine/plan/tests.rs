@@ -748,9 +748,9 @@ fn most_seeds_have_time_for_the_core_of_the_library_and_the_others_go_elsewhere(
         let names: BTreeSet<_> = blocks.iter().filter_map(|it| it.name()).collect();
         100 * core.iter().filter(|it| names.contains(*it)).count() / core.len()
     };
-    let mut all = Vec::from_iter((1..=16).map(percent_of_core));
+    let mut all = Vec::from_iter((1..=160).map(percent_of_core));
     all.sort_unstable();
-    assert!(all[8] >= 70 && all[3] < 40, "{all:?}");
+    assert!(all[80] >= 70 && all[39] < 40, "{all:?}");
 }
 
 #[test]
