@@ -125,7 +125,7 @@ fn a_leader_without_a_majority_must_step_down_if_a_limit_is_stated() {
 fn a_transfer_for_the_final_reads_is_repeated_if_it_changes_nothing() {
     let Some(bench) = bench() else { return };
     let admin = "[admin]\ntransfer = { put = '/transfer/{member.id}' }";
-    assert_eq!(run(&bench, "hesitant", admin, "pause chosen for 300ms"), PASS);
+    assert_eq!(run(&bench, "hesitant", admin, "transfer-to chosen"), PASS);
     let polls = lines(&bench.latest().join("status.jsonl"));
     for node in ["n1", "n2", "n3"] {
         assert!(polls.iter().any(|it| it["node"] == node && it["role"] == "leader"), "{node}");
