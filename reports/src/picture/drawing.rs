@@ -87,8 +87,15 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
 
 /// Whether the finding's period is one without service. The cluster may serve throughout a problem of one member.
 pub(crate) fn is_outage(finding: &Finding) -> bool {
-    const OF_A_MEMBER: [&str; 4] =
-        ["left-behind", "member-not-working", "no-catch-up", "term-not-loaded"];
+    const OF_A_MEMBER: [&str; 7] = [
+        "left-behind",
+        "member-not-working",
+        "no-catch-up",
+        "term-not-loaded",
+        "leader-without-majority",
+        "stop-hung",
+        "change-unanswered",
+    ];
     finding.until_ns.is_some() && !OF_A_MEMBER.contains(&&*finding.anomaly)
 }
 

@@ -116,6 +116,8 @@ fn a_leader_without_a_majority_must_step_down_if_a_limit_is_stated() {
     let program = "start remove chosen for 500ms\nisolate leader+non-voters for 2s then 2s";
     let found = run(&bench, "watchful gullible", &limit, program);
     assert_finds(found, 1, "step-down/leader-without-majority");
+    let report = bench.read("report.html");
+    assert!(report.contains(", which had no vote") && !report.contains("The outage"));
     assert_eq!(run(&bench, "watchful gullible", MEMBERS, program), PASS);
     assert_eq!(run(&bench, "watchful", &limit, program), PASS);
     assert!(bench.read("run.json").contains("stepped down once"));

@@ -114,6 +114,7 @@ impl Isolation<'_> {
         let whom = match (others.is_empty(), non_voters.is_empty()) {
             (true, _) => "no other node".to_owned(),
             (_, true) => format!("only {others}"),
+            _ if others == non_voters => format!("only {others}, which had no vote"),
             _ => format!("only {others}, of which {non_voters} had no vote"),
         };
         let explanation = format!(
