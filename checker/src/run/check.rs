@@ -224,7 +224,7 @@ pub fn check_events(
     let membership_in_doubt =
         Vec::from_iter(faults.iter().any(may_change).then_some((0, u64::MAX)));
     let context =
-        EventContext { declared: declared.clone(), membership_in_doubt, is_volatile: false };
+        EventContext { declared: declared.clone(), membership_in_doubt, ..EventContext::default() };
     raft.events(context, records).expect("nothing is read from a file");
     raft.end(std::iter::empty());
     let text = |at: LineLocation| {
@@ -486,6 +486,7 @@ fn check_all(
     let context = EventContext {
         declared,
         membership_in_doubt: timeline.membership_in_doubt(),
+        change_requests_ns: timeline.change_requests_ns,
         is_volatile: observed.target.as_ref().is_some_and(|target| !target.promises.persistent),
     };
     let promises = observed.bounds.unwrap_or_default();

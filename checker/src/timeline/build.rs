@@ -48,6 +48,9 @@ impl Timeline {
             match ClusterFact::from_event(event) {
                 Some(ClusterFact::Voters { nodes }) => changes.push((at_ns, Change::Voters(nodes))),
                 Some(ClusterFact::Wiped { nodes }) => timeline.wipes.push((nodes, (at_ns, at_ns))),
+                Some(ClusterFact::ChangeRequested(_) | ClusterFact::ChangeAnswered { .. }) => {
+                    timeline.change_requests_ns.push(at_ns)
+                }
                 Some(ClusterFact::PartitionsLeak {}) => state.do_partitions_leak = true,
                 Some(ClusterFact::Promised { promise: Promise::ToleratesOneWayFaults }) => {
                     state.tolerates_one_way_faults = true

@@ -61,6 +61,8 @@ pub(crate) struct Timeline {
     loads: Vec<(String, Span)>,
     /// When nodes lost their data. Older releases did not record the moment.
     wipes: Vec<(NodeSet, Span)>,
+    /// When a membership change was requested or answered, in order.
+    pub(crate) change_requests_ns: Vec<u64>,
     /// When each fault may have been in effect, by its id.
     fault_spans: BTreeMap<u32, Span>,
     /// When a fault whose healing failed may have been in effect.

@@ -354,6 +354,20 @@ fn the_voters_in_a_status_survive_a_restart() {
 }
 
 #[test]
+fn a_restarted_node_may_replay_a_change_that_was_reversed() {
+    let script = "L voters=[1,2,3] applied=9; L voters=[1,2] applied=20; 2 status voters=[1,2] applied=5; \
+                  2 restart; F applied=6; F applied=8; L voters=[1,2] applied=30";
+    let script =
+        script.replace('L', "1 status role=leader").replace('F', "2 status voters=[1,2,3]");
+    let mut polls = records(&script);
+    for poll in &mut polls {
+        poll.after_ns = poll.line * 400_000_000;
+        poll.time_ns = poll.after_ns + 1;
+    }
+    assert!(signatures(&check_events(&declared(&[]), &polls, &[])).is_empty());
+}
+
+#[test]
 fn a_follower_that_keeps_up_has_the_voters_of_its_leader() {
     let script =
         "L commit=2; L commit=3; L commit=4; F applied=5; L commit=6; F applied=7; L commit=9";
@@ -375,6 +389,11 @@ fn a_follower_that_keeps_up_has_the_voters_of_its_leader() {
         ("applied=7", "applied=5", "the follower was cut off"),
         ("F applied", "F commit", "the follower may be replaying its log"),
         ("L commit", "L applied=1 commit", "the leader has not applied the change yet"),
+        (
+            "L commit",
+            "L commit=9 applied",
+            "the follower may not have the leader's last change yet",
+        ),
         ("F", "2 status term=3 voters=[1,2]", "it follows a later leader"),
         ("F", "4 status term=2 voters=[1,2]", "it is no voter"),
         ("F", "2 status term=2 voters=[1,2,3]", "they agree"),

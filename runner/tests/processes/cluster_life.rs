@@ -1,7 +1,7 @@
 //! Membership changes, orderly stops and passing disk errors, on the small Raft store of [`crate::timeline`].
 
 use crate::harness::lines;
-use crate::timeline::{MEMBERS, assert_finds, bench, run};
+use crate::timeline::{MEMBERS, assert_finds, bench, run, run_with_applied};
 
 const PASS: (i32, Vec<String>) = (0, Vec::new());
 const IO: &str = "[promises]\nsurvives = ['io']";
@@ -220,4 +220,12 @@ fn a_member_must_be_reached_at_its_new_address() {
     assert_eq!(bench.read("faults.jsonl").matches("restarted at 127.").count(), 2);
     let rooted = run(&bench, "mobile rooted", &admin, "readdress chosen then 1s");
     assert_finds(rooted, 3, "liveness/left-behind");
+}
+
+#[test]
+fn members_are_compared_only_between_requests() {
+    let Some(bench) = bench() else { return };
+    assert_eq!(run_with_applied(&bench, "fickle", MEMBERS, "remove chosen for 2s"), PASS);
+    let found = run_with_applied(&bench, "forgetful", MEMBERS, "remove chosen for 2s");
+    assert_finds(found, 1, "members-agree/members-differ");
 }

@@ -44,11 +44,27 @@ pub(crate) fn run(
     more_of_target: &str,
     program: &str,
 ) -> (i32, Vec<String>) {
+    run_target(bench, &(TARGET.replace("VARIANT", variant) + more_of_target), program)
+}
+
+/// Like [`run`], with an applied index in the status. The store applies entries as it commits them.
+pub(crate) fn run_with_applied(
+    bench: &Bench,
+    variant: &str,
+    more_of_target: &str,
+    program: &str,
+) -> (i32, Vec<String>) {
+    let target =
+        TARGET.replace("VARIANT", variant).replace("[times]", "applied = '/commit'\n[times]");
+    run_target(bench, &(target + more_of_target), program)
+}
+
+fn run_target(bench: &Bench, target: &str, program: &str) -> (i32, Vec<String>) {
     let _slots = one_core();
     for (name, text) in [
         ("raft_store.py", include_str!("../targets/raft_store.py")),
         ("raft_variants.py", include_str!("../targets/raft_variants.py")),
-        ("t.toml", &(TARGET.replace("VARIANT", variant) + more_of_target)),
+        ("t.toml", target),
         ("it.faults", program),
     ] {
         fs::write(bench.path(name), text).unwrap();

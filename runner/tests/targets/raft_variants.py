@@ -248,5 +248,29 @@ class Careless(Node):
             self.log[len(self.log) if after is None else after :] = entries
 
 
+class Forgetful(Node):
+    """As follower, it lists the first members. With the option `modest`, no node lists itself."""
+
+    def status(self):
+        voters = self.voters if self.role == "leader" else self.founders
+        return {**super().status(), "voters": [it for it in voters if it != self.id or "modest" not in self.options]}
+
+
+class Fickle(Node):
+    """For two seconds it reverses each removal, and polls happen to see that only on its followers."""
+
+    relents_at = None
+
+    async def change_members(self, node, stays):
+        self.relents_at = self.relents_at or time.monotonic() + 2
+        if time.monotonic() > self.relents_at:
+            return await super().change_members(node, stays)
+        return await self.commit_entry({"voters": self.voters, "without": node})
+
+    def status(self):
+        hidden = self.members_index and self.role != "leader" and self.log[self.members_index - 1].get("without")
+        return {**super().status(), "voters": [it for it in self.voters if it != hidden], "members_index": 0}
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

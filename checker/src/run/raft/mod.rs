@@ -146,6 +146,8 @@ pub(crate) struct EventContext {
     pub(crate) declared: EventSources,
     /// See [`Nodes::membership_in_doubt`].
     pub(crate) membership_in_doubt: Vec<Span>,
+    /// See [`Nodes::change_requests_ns`].
+    pub(crate) change_requests_ns: Vec<u64>,
     /// Whether nodes lose their state when they restart. Raft then guarantees nothing after the
     /// first restart.
     pub(crate) is_volatile: bool,
@@ -268,6 +270,7 @@ impl RaftChecks {
         records: impl Iterator<Item = ReadEvent>,
     ) -> Result<(), CheckError> {
         self.polled = Nodes::of_source(Source::Status, &context.declared);
+        self.polled.change_requests_ns.clone_from(&context.change_requests_ns);
         let mut partial = context.nodes();
         self.context = context;
         for record in records {

@@ -254,6 +254,8 @@ pub(crate) struct Nodes {
     pub(super) voters_max: usize,
     /// The periods in which a fault may have been changing the membership, in order.
     pub(super) membership_in_doubt: Arc<[Span]>,
+    /// For status polls: when a membership change was requested or answered, in order.
+    pub(super) change_requests_ns: Vec<u64>,
     /// The highest term of any node so far.
     pub(super) highest_term: Term,
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use whitewater_raft::event::Role;
 use whitewater_raft::{Index, NodeId};
 
-use super::members_kept::{SETTLED_NS, Sighting};
+use super::members_kept::{SETTLED_NS, Sighting, in_force_at, may_hide_change};
 use crate::run::raft::election::leaders::voters;
 use crate::run::raft::finding::{Draft, Findings};
 use crate::run::raft::node::Line;
@@ -29,6 +29,8 @@ struct Tenure {
     term: u64,
     leader: Series,
     polled_ns: u64,
+    /// Up to this index, a follower may be replaying earlier changes.
+    unchanged_from: Index,
     /// The followers with other voters.
     suspects: BTreeMap<NodeId, Series>,
     is_reported: bool,
@@ -87,12 +89,16 @@ impl FollowedMembers {
         }
         let polled_ns = line.record.time_ns;
         self.tenure.take_if(|it| {
-            it.term != term || polled_ns > it.polled_ns + GAP_NS || !it.leader.extend(now, line)
+            it.term != term
+                || polled_ns > it.polled_ns + GAP_NS
+                || may_hide_change(it.polled_ns, line)
+                || !it.leader.extend(now, line)
         });
         let tenure = self.tenure.get_or_insert_with(|| Tenure {
             term,
             leader: Series::new(now),
             polled_ns,
+            unchanged_from: in_force_at(line),
             suspects: BTreeMap::new(),
             is_reported: false,
         });
@@ -107,7 +113,8 @@ impl FollowedMembers {
 
     fn poll_follower(&mut self, term: u64, now: &Sighting, line: &Line<'_>) {
         let (Some(tenure), node) = (&mut self.tenure, line.record.node) else { return };
-        let leader = tenure.leader.settled_before(now.index);
+        let leader =
+            tenure.leader.settled_before(now.index).filter(|_| now.index > tenure.unchanged_from);
         let Some(leader) = leader.filter(|it| term == tenure.term && it.is_voter(node)) else {
             return;
         };

@@ -35,6 +35,19 @@ impl Sighting {
     }
 }
 
+/// Whether a change may have been made and reversed between an earlier poll and this one. For example, a
+/// server that promotes its learners by itself undoes a demotion within milliseconds.
+pub(super) fn may_hide_change(polled_ns: u64, line: &Line<'_>) -> bool {
+    let all = &line.nodes.change_requests_ns;
+    let next = all.get(all.partition_point(|it| *it < polled_ns));
+    next.is_some_and(|it| *it <= line.record.time_ns)
+}
+
+/// An index at which a leader's present voters were in force. Its applied index may be far behind their entry.
+pub(super) fn in_force_at(line: &Line<'_>) -> Index {
+    line.event.commit.max(line.event.applied).unwrap_or(0)
+}
+
 fn rolled_back(before: &Sighting, after: &Sighting) -> Draft {
     let explanation = format!(
         "The voters of n{} were {} (index {}). After a restart they were {} (index {}), although the \
@@ -55,6 +68,8 @@ fn rolled_back(before: &Sighting, after: &Sighting) -> Draft {
 pub(super) struct PolledMembers {
     /// The latest poll of a leader, with the highest term so far.
     led: Option<(u64, Sighting)>,
+    /// Up to this index, a node may be replaying earlier changes.
+    unchanged_from: Index,
     /// Each voter's latest poll that agreed with the leaders.
     agreed: BTreeMap<NodeId, Sighting>,
     suspects: BTreeMap<NodeId, Suspect>,
@@ -78,7 +93,7 @@ impl PolledMembers {
         let Some(now) = Sighting::new(line, event.applied.or(event.commit)) else { return };
         let term = event.term.unwrap_or(0);
         if event.role == Some(Role::Leader) && self.led.as_ref().is_none_or(|led| led.0 <= term) {
-            self.poll_leader(term, &now, found);
+            self.poll_leader(term, &now, line, found);
         }
         let before = self.agreed.get(&node).filter(|it| !it.by.is_same_boot(&now.by));
         if self.led.as_ref().is_some_and(|(_, led)| led.voters == now.voters) {
@@ -87,7 +102,9 @@ impl PolledMembers {
             self.agreed.insert(node, now);
             return;
         }
-        if before.is_none_or(|before| now.index <= before.index || !before.is_voter(node)) {
+        if before.is_none_or(|before| {
+            now.index <= before.index.max(self.unchanged_from) || !before.is_voter(node)
+        }) {
             return;
         }
         let continues =
@@ -107,9 +124,11 @@ impl PolledMembers {
         }
     }
 
-    fn poll_leader(&mut self, term: u64, now: &Sighting, found: &mut Findings) {
+    fn poll_leader(&mut self, term: u64, now: &Sighting, line: &Line<'_>, found: &mut Findings) {
         let earlier = self.led.replace((term, now.clone()));
-        let has_changed = earlier.is_some_and(|(_, led)| led.voters != now.voters);
+        let has_changed = earlier.is_some_and(|(_, led)| {
+            led.voters != now.voters || may_hide_change(led.by.at_ns, line)
+        });
         for (node, suspect) in &mut self.suspects {
             let Some(settled) = &suspect.settled else { continue };
             suspect.is_confirmed |= !has_changed && now.index >= settled.index;
@@ -122,6 +141,7 @@ impl PolledMembers {
             }
         }
         if has_changed {
+            self.unchanged_from = in_force_at(line);
             self.agreed.clear();
             self.suspects.clear();
         }
