@@ -229,3 +229,14 @@ fn members_are_compared_only_between_requests() {
     let found = run_with_applied(&bench, "forgetful", MEMBERS, "remove chosen for 2s");
     assert_finds(found, 1, "members-agree/members-differ");
 }
+
+#[test]
+fn a_follower_s_members_are_compared_without_an_index_and_without_itself() {
+    let Some(bench) = bench() else { return };
+    for (variant, keys) in [("forgetful", ""), ("forgetful modest", "omits_self = true")] {
+        let admin = MEMBERS.replace("index = '/members_index'", keys);
+        let found = run_with_applied(&bench, variant, &admin, "remove chosen for 2s");
+        assert_finds(found, 1, "members-agree/members-differ");
+        assert_eq!(run_with_applied(&bench, "correct", &admin, "remove chosen for 2s"), PASS);
+    }
+}

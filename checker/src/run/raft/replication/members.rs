@@ -108,7 +108,7 @@ impl Check for MembersAgree {
     fn summary(&self) -> CheckSummary {
         let idle = [
             "no two nodes committed the same index with a known membership",
-            "a run in which several nodes commit",
+            "a run in which several nodes commit, and give their members in a trace, or in a status with `applied`",
         ];
         let restarts = self.polled.restarts + self.boots.restarts;
         let spec =

@@ -97,7 +97,8 @@ impl PolledMembers {
         }
         let before = self.agreed.get(&node).filter(|it| !it.by.is_same_boot(&now.by));
         if self.led.as_ref().is_some_and(|(_, led)| led.voters == now.voters) {
-            self.restarts += u64::from(before.is_some());
+            // A leader always agrees with itself.
+            self.restarts += u64::from(before.is_some() && event.role != Some(Role::Leader));
             self.suspects.remove(&node);
             self.agreed.insert(node, now);
             return;
