@@ -15,6 +15,11 @@ pub enum Exit {
     Signal(u8),
 }
 
+/// Whether Python or Node.js prints this line along with an exception that ends the process.
+pub fn marks_exception(line: &str) -> bool {
+    line == "Traceback (most recent call last):" || line.starts_with("Node.js v")
+}
+
 /// A line of `processes.jsonl`. The released [`ProcessEvent`] has an exit only as text.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StoredProcessEvent {

@@ -141,6 +141,9 @@ fn a_stop_must_not_crash_and_must_end_in_the_promised_time() {
     assert_finds(run(&bench, "stubborn", &promise, program), 1, "processes/stop-hung");
     assert_finds(run(&bench, "stubborn aborts", "", program), 1, "processes/crash-on-stop");
     assert!(bench.read("run.json").contains("a lock is still held"));
+    assert_finds(run(&bench, "stubborn raises", "", program), 1, "processes/crash-on-stop");
+    assert!(bench.read("summary.md").contains("is not callable"));
+    assert_eq!(run(&bench, "stubborn exits", "", program), PASS);
     assert_eq!(run(&bench, "stubborn", "", program), PASS);
     assert_eq!(run(&bench, "correct", &promise, program), PASS);
 }

@@ -182,13 +182,20 @@ class Reluctant(Node):
 
 
 class Stubborn(Node):
-    """It ignores SIGTERM, or aborts on it if its second option says so."""
+    """It ignores SIGTERM, unless its second option is `aborts`, `raises` or `exits`."""
 
     def __init__(self):
         super().__init__()
-        signal.signal(signal.SIGTERM, self.abort if "aborts" in self.options else signal.SIG_IGN)
+        signal.signal(signal.SIGTERM, getattr(self, self.options[-1], signal.SIG_IGN))
 
-    def abort(self, *_):
+    def raises(self, *_):
+        self.tick = None
+
+    def exits(self, *_):
+        print("ERROR the listener is closed", file=sys.stderr, flush=True)
+        os._exit(1)
+
+    def aborts(self, *_):
         print("ERROR a lock is still held", file=sys.stderr, flush=True)
         os.abort()
 

@@ -70,7 +70,7 @@ impl Excuses {
         (!has_begun(periods.provisional)).then_some(false)
     }
 
-    fn log_length(&self) -> u64 {
+    pub(super) fn log_length(&self) -> u64 {
         self.log.metadata().map_or(0, |log| log.len())
     }
 

@@ -138,6 +138,8 @@ struct ClusterNode {
     exit_allowed_by: Arc<Mutex<Option<String>>>,
     /// Whether the latest process may exit because its removal has been requested.
     is_leaving: Arc<AtomicBool>,
+    /// The length of the log when the latest process got its stop signal from a fault.
+    terminated_at: Arc<Mutex<Option<u64>>>,
     swaps: AtomicU32,
     disk: Arc<NodeDisk>,
     excuses: Arc<Excuses>,
@@ -162,6 +164,7 @@ impl ClusterNode {
             failure: Arc::default(),
             exit_allowed_by: Arc::default(),
             is_leaving: Arc::default(),
+            terminated_at: Arc::default(),
             swaps: AtomicU32::default(),
             output: Mutex::new(output),
             boots: AtomicU64::default(),
@@ -494,6 +497,7 @@ impl Cluster {
         let (failure, allowed_by) =
             (self.node(number).failure.clone(), self.node(number).exit_allowed_by.clone());
         let is_leaving = self.node(number).is_leaving.clone();
+        let terminated_at = self.node(number).terminated_at.clone();
         move |how, is_expected| {
             let is_expected = is_expected || is_leaving.load(Ordering::SeqCst);
             if let Some(mut folder) = power.as_ref().map(|power| power.folder(number)) {
@@ -519,7 +523,10 @@ impl Cluster {
             // An abort needs an explanation even if the node was asked to stop or to leave.
             let has_aborted = excused_from.is_none() && Exit::parse(how) == Some(Exit::Signal(6));
             let last_words = last_words::last_words(&log, unexcused, expected && !has_aborted);
-            let last_words = last_words::related_to(how, last_words);
+            let has_failed = excused_from.is_none() && Exit::parse(how) == Some(Exit::Code(1));
+            let stop = locked(&terminated_at).take().filter(|_| has_failed);
+            let exception = stop.and_then(|it| last_words::uncaught_exception(&log, it));
+            let last_words = exception.unwrap_or_else(|| last_words::related_to(how, last_words));
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
             let how = match (
@@ -639,6 +646,8 @@ impl Cluster {
     pub(crate) fn terminate(&self, number: u32) -> Result<(), ControlError> {
         let child = self.running(number)?;
         child.expect_exit();
+        let node = self.node(number);
+        *locked(&node.terminated_at) = Some(node.excuses.log_length());
         send(&child, self.target.profile().manner.stop)
     }
 

@@ -6,6 +6,7 @@ use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::History;
 use whitewater_history::internal::{Crash, Problem, grouped, readable, seconds};
 
+use crate::recording::exit::marks_exception;
 use crate::recording::legacy;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::recording::spans::Span;
@@ -187,8 +188,10 @@ impl Life<'_> {
         let exit = self.exit?;
         let has_panicked = exit.last_words.iter().any(|words| is_panic(words))
             || self.complaints.iter().any(|(_, _, message)| is_panic(message));
+        let has_crashed =
+            is_crash(exit.how) || exit.last_words.iter().any(|it| marks_exception(it));
         // The `outside` check reports processes that were killed externally.
-        if has_panicked || is_sent(exit.how) || exit.is_expected && !is_crash(exit.how) {
+        if has_panicked || is_sent(exit.how) || exit.is_expected && !has_crashed {
             return None;
         }
         let (node, how) = (self.node, named(exit.how));
