@@ -54,6 +54,18 @@ fn a_node_whose_removal_was_refused_must_not_exit() {
     );
     let program = "remove chosen optional\ncustom chosen named backup optional then 2s";
     assert_finds(run(&bench, "reluctant 400", &admin, program), 1, "processes/unexpected-exit");
+    assert!(!bench.read("run.json").contains("`rejoin` under"));
+}
+
+#[test]
+fn an_exit_after_a_removal_names_the_setting_that_allows_it() {
+    let Some(bench) = bench() else { return };
+    assert_finds(
+        run(&bench, "leaving", MEMBERS, "remove chosen for 1s"),
+        1,
+        "processes/unexpected-exit",
+    );
+    assert!(bench.read("run.json").contains("`rejoin` under"));
 }
 
 #[test]

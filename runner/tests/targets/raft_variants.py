@@ -279,5 +279,14 @@ class Fickle(Node):
         return {**super().status(), "voters": [it for it in self.voters if it != hidden], "members_index": 0}
 
 
+class Leaving(Node):
+    """It exits when its removal is committed."""
+
+    def apply(self, commit):
+        super().apply(commit)
+        if self.must_step_down() and not self.restarted:
+            os._exit(0)
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

@@ -6,8 +6,11 @@ use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::History;
 use whitewater_history::internal::{Crash, Problem, grouped, readable, seconds};
 
+use crate::recording::cluster_fact::ClusterFact;
 use crate::recording::exit::marks_exception;
 use crate::recording::legacy;
+use crate::recording::member_change::{ChangeOutcome, MemberChange};
+use crate::recording::node_set::number;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::recording::spans::Span;
 use crate::run::observed::liveness::OUTAGE_OPERATIONS_MIN;
@@ -19,6 +22,9 @@ const PANICS: [&str; 3] = ["panicked at ", "panic: ", "fatal error: "];
 
 /// The most characters of a log line that an explanation quotes. The evidence has all of it.
 const QUOTED_MAX: usize = 400;
+
+/// The usual delay with which a log line is read.
+const READ_WITHIN_NS: u64 = 50_000_000;
 
 /// One process of a node, from start to exit.
 #[derive(Default)]
@@ -108,7 +114,7 @@ impl Life<'_> {
                 }
             }
         }
-        all.extend(self.wrong_exit());
+        all.extend(self.wrong_exit(history));
         let mut seen = BTreeSet::new();
         all.retain(|finding| seen.insert(identity(finding)));
         all
@@ -160,6 +166,10 @@ impl Life<'_> {
         };
         let end_ns = exit.as_ref().map_or(u64::MAX, |(at_ns, _)| *at_ns);
         let lived = match exit {
+            // Logs are read with a delay, so the stop may have come first, and caused the panic.
+            Some((at_ns, how)) if at_ns < read_ns + READ_WITHIN_NS => {
+                format!("The run was stopping it at about that time, and it ended with {how}")
+            }
             Some((at_ns, how)) => {
                 let lived = seconds(at_ns.saturating_sub(read_ns));
                 format!("The process kept running for {lived}, until the run stopped it ({how})")
@@ -184,7 +194,7 @@ impl Life<'_> {
     }
 
     /// The finding for an unexpected exit or a crash that no panic explains.
-    fn wrong_exit(&self) -> Option<Problem> {
+    fn wrong_exit(&self, history: Option<&History>) -> Option<Problem> {
         let exit = self.exit?;
         let has_panicked = exit.last_words.iter().any(|words| is_panic(words))
             || self.complaints.iter().any(|(_, _, message)| is_panic(message));
@@ -201,6 +211,16 @@ impl Life<'_> {
                 "A server crashed when it was asked to stop.",
                 format!("{node} was asked to stop or to leave the cluster, and ended with {how}."),
             ),
+            false if !has_crashed && history.is_some_and(|it| is_leaving(it, node, exit.at_ns)) => {
+                (
+                    "unexpected-exit",
+                    "A server exited unexpectedly.",
+                    format!(
+                        "{node} ended with {how} after the run had asked for its removal. If removed nodes exit \
+                     by design, `rejoin` under `[admin]` must not be `with-data`, which is the default."
+                    ),
+                )
+            }
             false => (
                 "unexpected-exit",
                 "A server exited unexpectedly.",
@@ -249,6 +269,20 @@ impl Life<'_> {
         let finding = Finding { at_ns: Some(at_ns), nodes, evidence, ..finding };
         Problem { crash: Some(crash), ..Problem::new(CheckState::Broken, finding) }
     }
+}
+
+/// Whether the latest request about a node was to remove it, and was not refused.
+fn is_leaving(history: &History, node: &str, at_ns: u64) -> bool {
+    let earlier = history.nemesis.iter().rev().filter(|it| it.1.time_ns <= at_ns);
+    let mut requests = earlier.filter_map(|it| match ClusterFact::from_event(&it.1)? {
+        ClusterFact::ChangeRequested(request) => Some((request, false)),
+        ClusterFact::ChangeAnswered { request, outcome } => {
+            Some((request, outcome == ChangeOutcome::Failed))
+        }
+        _ => None,
+    });
+    let own = requests.find(|it| number(node) == Some(it.0.member.into()));
+    own.is_some_and(|(request, is_refused)| request.change == MemberChange::Remove && !is_refused)
 }
 
 /// What repeats of a failure have in common.
