@@ -430,6 +430,8 @@ fn failovers(recording: &Recording, reigns: &[Reign]) -> Vec<u64> {
     pairs
         .filter(|(old, next)| old.term < next.term && old.start_ns < next.start_ns)
         .filter_map(|(old, next)| Some(next.start_ns - lost_at_ns(recording, old, next.start_ns)?))
+        // A node that is elected again between two polls was never seen to be lost.
+        .filter(|it| *it > 0)
         .collect()
 }
 
@@ -610,6 +612,8 @@ mod tests {
 
     #[test]
     fn an_unobserved_loss_has_no_failover_time() {
+        let again = [reign("n1", 1, &[(1, 5)]), reign("n1", 2, &[(5, 9)])];
+        assert!(failovers(&Recording::default(), &again).is_empty());
         let reigns = [reign("n1", 1, &[(1, 9)]), reign("n2", 2, &[(5, 9)])];
         assert!(failovers(&Recording::default(), &reigns).is_empty());
     }
