@@ -255,3 +255,11 @@ fn a_follower_s_members_are_compared_without_an_index_and_without_itself() {
         assert_eq!(run_with_applied(&bench, "correct", &admin, "remove chosen for 2s"), PASS);
     }
 }
+
+#[test]
+fn a_removed_node_that_keeps_deposing_leaders_prevents_a_pass() {
+    let Some(bench) = bench() else { return };
+    let (admin, program) = (promising("ignores_removed_nodes"), "remove chosen for 10s then 2s");
+    assert_finds(run(&bench, "curt", &admin, program), 3, "membership/removed-node-suspected");
+    assert_eq!(run(&bench, "curt guarded", &admin, program), PASS);
+}

@@ -288,5 +288,17 @@ class Leaving(Node):
             os._exit(0)
 
 
+class Curt(Node):
+    """It does not tell a node of its removal. With the option `guarded`, it also ignores that node."""
+
+    def send(self, peer, kind, **fields):
+        if peer in self.voters:
+            super().send(peer, kind, **fields)
+
+    def receive(self, peer, *message):
+        if peer in self.voters or "guarded" not in self.options:
+            super().receive(peer, *message)
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

@@ -55,7 +55,9 @@ pub(super) fn membership(observed: &Observed) -> Option<Assessment> {
     add(Promise::OnlyVotersCampaign, non_voters::campaigns);
     add(Promise::IgnoresRemovedNodes, non_voters::adopted_terms);
     let state = if found.is_empty() { CheckState::Holds } else { CheckState::Broken };
-    Some(HEADING.result(state, summary, found).listing(SHOWN_MAX))
+    let may_suspect = found.is_empty() && records.promises.contains(&Promise::IgnoresRemovedNodes);
+    let suspected = may_suspect.then(|| non_voters::suspected_disruption(&records)).flatten();
+    Some(HEADING.result(state, summary, found).with_undecided(suspected).listing(SHOWN_MAX))
 }
 
 impl<'a> Records<'a> {

@@ -43,13 +43,7 @@ pub(super) fn adopted_terms(records: &Records<'_>) -> (String, Vec<Finding>) {
             Vec::new(),
         );
     }
-    let removed = Vec::from_iter(
-        records
-            .polls
-            .keys()
-            .flat_map(|it| records.absences(*it))
-            .filter(|it| records.is_removed(it.node, it.span.0)),
-    );
+    let removed = records.removals();
     let pairs = records.polls.values().flat_map(|it| it.windows(2));
     let mut jumps = Vec::from_iter(
         pairs.filter(|it| it[1].1.term >= it[0].1.term + JUMP_TERMS).map(|it| it[1]),
@@ -62,7 +56,42 @@ pub(super) fn adopted_terms(records: &Records<'_>) -> (String, Vec<Finding>) {
     (format!("nodes were removed for {}", total_time(removed.iter().map(|it| it.span))), found)
 }
 
+/// A removed node that is connected is only one term ahead, which the members adopt between two polls. That proves nothing
+/// about who was first. But a healthy cluster does not keep losing its leader to elections that nobody wins.
+pub(super) fn suspected_disruption(records: &Records<'_>) -> Option<Finding> {
+    let removed = Some(records.removals()).filter(|_| records.has_polled_terms())?;
+    let pairs = records.polls.values().flat_map(|it| it.windows(2));
+    let deposed = pairs.filter(|it| it[0].1.role == "leader" && it[1].1.term > it[0].1.term);
+    let mut cases = Vec::from_iter(deposed.filter_map(|pair| {
+        let source = removed.iter().find_map(|it| records.disruption(*it, &removed, pair))?;
+        Some([pair[0], pair[1], source])
+    }));
+    cases.sort_by_key(|it| it[1].1.time_ns);
+    let [first, second, ..] = cases[..] else { return None };
+    let explanation = format!(
+        "{} times, a healthy leader moved to a term in which no leader was seen, just as a removed node \
+         entered it. The target promises `ignores_removed_nodes`, but polls cannot show who was first. To \
+         decide that, run a program that isolates a node, removes it, and reconnects it five elections later.",
+        cases.len()
+    );
+    Some(Finding {
+        at_ns: Some(first[1].1.time_ns),
+        nodes: vec![first[1].1.node.clone(), first[2].1.node.clone()],
+        evidence: first.into_iter().chain(second).map(quote).collect(),
+        ..Finding::new(
+            "removed-node-suspected",
+            "A removed node seems to depose leaders.",
+            explanation,
+        )
+    })
+}
+
 impl Records<'_> {
+    fn removals(&self) -> Vec<Absence> {
+        let all = self.polls.keys().flat_map(|it| self.absences(*it));
+        all.filter(|it| self.is_removed(it.node, it.span.0)).collect()
+    }
+
     fn has_polled_terms(&self) -> bool {
         self.observed.target.as_ref().is_none_or(|it| it.tells_term && !it.logs_term)
     }
@@ -190,8 +219,8 @@ impl Records<'_> {
             .is_some_and(|it| self.reached(member, it, (from_ns, at_ns)).is_some())
     }
 
-    /// Reports a member's `jump` if it is to the term of the removed node, and further than the members' own elections could explain.
-    fn adoption(&self, own: Absence, all: &[Absence], jump: &Poll) -> Option<Finding> {
+    /// The members at the time of `jump`, if it is a poll of one of them, and all must ignore this removed node.
+    fn informed_members(&self, own: Absence, all: &[Absence], jump: &Poll) -> Option<NodeSet> {
         let (Absence { node, span }, at_ns) = (own, jump.1.time_ns);
         let removals = Vec::from_iter(all.iter().filter(|it| {
             (it.span.0..it.span.1).contains(&at_ns) && self.is_removed(it.node, at_ns)
@@ -201,10 +230,33 @@ impl Records<'_> {
         let members = self.observed.timeline().state_at(at_ns).nodes - outsiders;
         // A member that has not heard of a removal must answer that node, and then passes its term on.
         let is_informed = |member| removals.iter().all(|it| self.has_removal(member, **it, at_ns));
-        if !members.meets(NodeSet::named(&jump.1.node)) || !members.iter().all(is_informed) {
-            return None;
-        }
-        let highest = self.highest_term(members, at_ns)?;
+        (members.meets(NodeSet::named(&jump.1.node)) && members.iter().all(is_informed))
+            .then_some(members)
+    }
+
+    /// The poll in which a removed node entered the term that ended a leadership, if nothing else explains that term.
+    fn disruption(&self, own: Absence, all: &[Absence], leader: &[&Poll]) -> Option<&Poll> {
+        let members = self.informed_members(own, all, leader[1])?;
+        let (led, lost, timeline) = (&leader[0].1, &leader[1].1, self.observed.timeline());
+        let span = (led.time_ns.saturating_sub(UNSEEN_NS), lost.time_ns);
+        let is_calm = timeline.starvation.counted_ns(span) == span.1 - span.0
+            && timeline.states(span).all(|it| {
+                it.has_only_membership_faults() && !(it.down | it.booting).meets(members)
+            })
+            && self.highest_term(members, span.0)? <= led.term;
+        let is_won = |it: &&Poll| it.1.term == lost.term && it.1.role == "leader";
+        let entry = self
+            .polls(own.node, own.span)
+            .windows(2)
+            .find(|it| it[0].1.term < lost.term && it[1].1.term == lost.term)?;
+        let is_then = entry[0].1.time_ns < lost.time_ns && led.time_ns < entry[1].1.time_ns;
+        (is_calm && is_then && !self.polls.values().flatten().any(is_won)).then_some(entry[1])
+    }
+
+    /// Reports a member's `jump` if it is to the term of the removed node, and further than the members' own elections could explain.
+    fn adoption(&self, own: Absence, all: &[Absence], jump: &Poll) -> Option<Finding> {
+        let Absence { node, span } = own;
+        let highest = self.highest_term(self.informed_members(own, all, jump)?, jump.1.time_ns)?;
         let source = self.polls(node, (span.0, jump.1.time_ns)).last()?;
         let is_its_term = (source.1.term..=source.1.term + 1).contains(&jump.1.term);
         let explanation = format!(
