@@ -36,6 +36,11 @@ pub enum ClusterFact {
         /// The new voters.
         nodes: NodeSet,
     },
+    /// The leader reported a committed membership with other learners than before.
+    Learners {
+        /// The new learners.
+        nodes: NodeSet,
+    },
     /// The runner asked for a membership change.
     ChangeRequested(ChangeRequest),
     /// Such a request has ended. There is no such fact if the runner stopped waiting before that.
@@ -145,6 +150,7 @@ impl ClusterFact {
         "footprint",
         "in-force",
         "voters",
+        "learners",
         "wiped",
         "patient-write",
         "partitions-leak",
@@ -185,6 +191,7 @@ mod tests {
             footprint,
             ClusterFact::InForce { fault: 4, from_ns: 1, to_ns: 2 },
             ClusterFact::Voters { nodes: others },
+            ClusterFact::Learners { nodes: one },
             ClusterFact::Wiped { nodes: one },
             ClusterFact::NeverFormed { trouble: "no leader".into() },
             ClusterFact::PatientWrite { invoked_at_ns: 3 },

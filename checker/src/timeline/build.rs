@@ -22,6 +22,7 @@ enum Change<'a> {
     FaultEnds(&'a TimedFault),
     Leads(NodeSet, bool),
     Voters(NodeSet),
+    Learners(NodeSet),
     Traced(NodeId, &'a Membership),
 }
 
@@ -47,6 +48,9 @@ impl Timeline {
             let at_ns = event.time_ns;
             match ClusterFact::from_event(event) {
                 Some(ClusterFact::Voters { nodes }) => changes.push((at_ns, Change::Voters(nodes))),
+                Some(ClusterFact::Learners { nodes }) => {
+                    changes.push((at_ns, Change::Learners(nodes)))
+                }
                 Some(ClusterFact::Wiped { nodes }) => timeline.wipes.push((nodes, (at_ns, at_ns))),
                 Some(ClusterFact::ChangeRequested(_) | ClusterFact::ChangeAnswered { .. }) => {
                     timeline.change_requests_ns.push(at_ns)
@@ -135,6 +139,7 @@ fn apply<'a>(
         Change::Leads(node, true) => state.leaders = state.leaders | node,
         Change::Leads(node, false) => state.leaders = state.leaders - node,
         Change::Voters(voters) => state.non_voters = state.nodes - voters,
+        Change::Learners(nodes) => state.learners = nodes,
         // Even an outdated membership counts, because its node may act on it.
         Change::Traced(node, members) => {
             traced.insert(node, members);

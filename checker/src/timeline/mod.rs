@@ -165,6 +165,16 @@ impl Timeline {
         })
     }
 
+    /// The parts of `span` in which a voter or a learner had to keep up with a majority that nothing disturbed.
+    pub(crate) fn following(&self, node: NodeId, span: Span) -> Vec<Span> {
+        self.spans_where(span, |period| {
+            period.duty.is_ok_and(|it| {
+                !it.is_disturbed
+                    && (it.nodes.contains(node) || period.state.is_healthy_learner(node, it.nodes))
+            })
+        })
+    }
+
     /// The longest stretch within `span`.
     pub(crate) fn longest_stretch(&self, span: Span) -> Option<Stretch> {
         let (mut rest, mut best) = (self.during(span), None::<Stretch>);

@@ -27,6 +27,8 @@ pub struct ClusterState {
     pub stopped: NodeSet,
     /// The nodes that the leader does not list as voters.
     pub non_voters: NodeSet,
+    /// Those of them that it lists as learners.
+    pub learners: NodeSet,
     /// The nodes that are voters at no time of the run, such as permanent learners.
     pub never_voters: NodeSet,
     /// The nodes that report being leader.
@@ -206,6 +208,13 @@ impl ClusterState {
             self.faults.iter().filter(|it| !it.is_certain).filter_map(|it| it.footprint.as_deref());
         (self.non_voters & self.certain().map(|it| it.changing).collect())
             - unsettled.map(|it| it.changing).collect()
+    }
+
+    /// Whether a fault has made this node a learner, and nothing keeps it from following `majority`.
+    pub(crate) fn is_healthy_learner(&self, node: NodeId, majority: NodeSet) -> bool {
+        let unable = self.inactive() | self.booting | self.impaired();
+        ((self.learners & self.removed()) - unable).contains(node)
+            && self.peers(node, majority) == majority
     }
 
     /// Whether no fault does anything but change the members.

@@ -263,3 +263,14 @@ fn a_removed_node_that_keeps_deposing_leaders_prevents_a_pass() {
     assert_finds(run(&bench, "curt", &admin, program), 3, "membership/removed-node-suspected");
     assert_eq!(run(&bench, "curt guarded", &admin, program), PASS);
 }
+
+#[test]
+fn a_learner_must_keep_up_even_if_its_promotion_would_repair_it() {
+    let Some(bench) = bench() else { return };
+    // The store sends its log to every node, so one without a vote can be described as a learner.
+    let admin = MEMBERS.replace("[admin]", "learners = '/nodes'\n[admin]")
+        + "demote = { delete = '/members/{member.id}' }\npromote = { put = '/members/{member.id}' }";
+    let program = "start demote chosen for 1s\nload stopped\nwait for 7s\nload usual";
+    assert_finds(run(&bench, "curt guarded", &admin, program), 1, "liveness/no-catch-up");
+    assert_eq!(run(&bench, "correct", &admin, program), PASS);
+}

@@ -224,7 +224,8 @@ class Node:
 
     def status(self):
         return {"leads": self.role == "leader", "leader": self.leader, "term": self.term, "commit": self.commit,
-                "last_index": len(self.log), "voters": self.voters, "members_index": self.members_index}
+                "last_index": len(self.log), "voters": self.voters, "members_index": self.members_index,
+                "nodes": [self.id, *self.peers]}
 
     async def commit_entry(self, entry):
         index = self.propose(entry)

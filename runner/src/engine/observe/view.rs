@@ -47,6 +47,8 @@ pub(crate) struct ClusterView {
     pub(crate) reported: BTreeMap<u32, Reported>,
     /// The latest voters that a leader has reported as committed, and that leader's term.
     pub(crate) voters: (u64, NodeSet),
+    /// The learners of that membership.
+    pub(crate) learners: NodeSet,
     /// The nodes whose own list of members does not have them as voters.
     pub(crate) without_own_vote: NodeSet,
     /// The nodes that were among those voters earlier, but are not now.
@@ -54,19 +56,24 @@ pub(crate) struct ClusterView {
 }
 
 impl ClusterView {
-    /// Keeps what a status shows beyond its moment. Returns the fact to record if the voters have changed.
-    pub(crate) fn note_status(&mut self, node: u32, status: &NodeStatus) -> Option<ClusterFact> {
+    /// Keeps what a status shows beyond its moment. Returns the facts to record if the members have changed.
+    pub(crate) fn note_status(&mut self, node: u32, status: &NodeStatus) -> Vec<ClusterFact> {
         let reported = self.reported.entry(node).or_default();
         *reported = reported.with(&standing(node, status));
         let nodes: NodeSet = status.members.voters.iter().copied().collect();
         let is_committed = !nodes.is_empty() && status.members.is_settled(status.commit);
         // A deposed leader may still report an earlier membership.
         if !status.is_leader() || !is_committed || status.term < self.voters.0 {
-            return None;
+            return Vec::new();
         }
         let (_, before) = std::mem::replace(&mut self.voters, (status.term, nodes));
         self.demoted = (self.demoted | before) - nodes;
-        (before != nodes).then_some(ClusterFact::Voters { nodes })
+        let mut facts = Vec::from_iter((before != nodes).then_some(ClusterFact::Voters { nodes }));
+        let nodes = status.members.learners.iter().copied().collect();
+        if std::mem::replace(&mut self.learners, nodes) != nodes {
+            facts.push(ClusterFact::Learners { nodes });
+        }
+        facts
     }
 
     /// Returns the fact to record if a node has gained or lost the vote in its own list.

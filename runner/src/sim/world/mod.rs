@@ -555,7 +555,7 @@ impl<'a> World<'a> {
             if let Some(status) = self.node_status(host) {
                 let poll = to_status_poll(node_of(host), self.now_ns, &status, false);
                 self.recording.status.push(poll);
-                if let Some(fact) = self.polled.note_status(node_of(host), &status) {
+                for fact in self.polled.note_status(node_of(host), &status) {
                     self.recording.at(self.now_ns).event(fact.event());
                 }
             }

@@ -91,7 +91,7 @@ impl<'a> Laggards<'a> {
             });
             stays.max_by_key(|it| it.length_ns).filter(|it| it.length_ns > self.bound_ns)
         };
-        self.timeline.undisturbed(NodeSet::of(node), idle).into_iter().filter_map(longest).collect()
+        self.timeline.following(node, idle).into_iter().filter_map(longest).collect()
     }
 
     /// A finding for each follower that did not work for too long, unless one of `reported` names it. The load is the
@@ -109,7 +109,7 @@ impl<'a> Laggards<'a> {
     /// Faults and elections interrupt this stay, but do not end it. Frequent short ones would otherwise hide it.
     fn longest_stay(&self, node: NodeId, spans: &[Span]) -> Option<Stay> {
         let (mut stay, mut longest) = (None::<Stay>, None::<Stay>);
-        for span in spans.iter().flat_map(|it| self.timeline.undisturbed(NodeSet::of(node), *it)) {
+        for span in spans.iter().flat_map(|it| self.timeline.following(node, *it)) {
             // A new process may have to load its data or receive a snapshot all over again.
             stay.take_if(|it| {
                 self.timeline.states((it.span.1, span.0)).any(|it| it.down.contains(node))
