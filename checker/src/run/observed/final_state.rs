@@ -287,7 +287,8 @@ fn stuck(polls: &[(u32, StatusPoll)], end: &StatusPoll, bound: &CatchingUp) -> O
     let headline = "A follower never caught up, although no fault was active.";
     Some(Finding {
         at_ns: Some(end.time_ns),
-        nodes: vec![leader.clone(), end.node.clone()],
+        // Reports take the first node for the one that failed.
+        nodes: vec![end.node.clone(), leader.clone()],
         evidence: [first_led, first, stayed.last()?].map(|poll| evidence(poll)).to_vec(),
         ..Finding::new("never-caught-up", headline, explanation)
     })
@@ -427,7 +428,7 @@ mod tests {
             (finding.anomaly.as_str(), stuck.clone().into_result().findings.len()),
             ("never-caught-up", 1)
         );
-        assert_eq!(finding.nodes, ["n1", "n2"]);
+        assert_eq!(finding.nodes, ["n2", "n1"]);
         assert!(
             finding.explanation.contains(
                 "n2 followed n1 in term 3 and stayed at applied index 6 for 12.0 s, while n1 had committed \
