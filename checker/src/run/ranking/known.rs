@@ -52,6 +52,19 @@ pub fn is_covered(known: &str, signature: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// Whether `signature` is that of the log line which the signature of an `exit` quotes.
+///
+/// A failed assertion gives two findings: its line, and the abort. This compares only signatures,
+/// because the line is recorded first, and `--fail-fast` must not stop before the exit follows.
+fn is_last_error_of(exit: &str, signature: &str) -> bool {
+    match exit.split_terminator('/').collect::<Vec<_>>()[..] {
+        ["processes", "unexpected-exit" | "crash-on-stop", _how, error] => {
+            signature.strip_prefix("processes/complaint/") == Some(error)
+        }
+        _ => false,
+    }
+}
+
 impl KnownFinding {
     /// Marks the findings with this signature as known.
     pub fn new(signature: impl Into<String>, reason: impl Into<String>) -> Self {
@@ -60,9 +73,11 @@ impl KnownFinding {
     }
 
     /// Whether this entry covers a finding with the given
-    /// [`full_signature`](super::full_signature).
+    /// [`full_signature`](super::full_signature). An entry for an exit with a certain last error
+    /// also covers the finding for that log line.
     pub fn matches(&self, signature: &str) -> bool {
-        !self.has_expired && is_covered(&self.signature, signature)
+        let own = &self.signature;
+        !self.has_expired && (is_covered(own, signature) || is_last_error_of(own, signature))
     }
 
     /// The reason, owner, link and expiry, as far as they are given.

@@ -6,7 +6,7 @@ use whitewater_history::internal::written::Events;
 
 use super::*;
 use crate::run::observed::outside::outside;
-use crate::run::ranking::cause;
+use crate::run::ranking::{KnownFinding, apply_known, cause};
 
 fn exited(how: &str, expected: bool, last_words: &[&str]) -> (u32, ProcessEvent) {
     let last_words = last_words.iter().map(|word| (*word).to_owned()).collect();
@@ -73,6 +73,29 @@ fn a_fatal_log_line_is_a_violation() {
     assert_eq!((check.state, check.findings.len()), (CheckState::Broken, 1));
     assert!(check.findings[0].explanation.ends_with("target: data corruption at 7."));
     assert_eq!(check.summary, "0 starts, 1 exits, 1 fatal log lines");
+}
+
+#[test]
+fn marking_an_abort_as_known_covers_its_assertion_and_no_other() {
+    const MARKED: &str = "kv: log.c:7: append: Assertion `is_leader' failed.";
+    let state = |known: &str, logged: &str, is_stopping: bool| {
+        let (line, exit) = exited("signal 6", is_stopping, &[MARKED]);
+        let change = ProcessChange::Complained { line: logged.to_owned() };
+        let check = checked(&[(6, ProcessEvent { change, ..exit.clone() }), (line, exit)]);
+        assert_eq!(check.findings.len(), 2, "{check:?}");
+        let of_exit = check.signature(&check.findings[0]);
+        let known = KnownFinding::new(if known.is_empty() { &of_exit } else { known }, "");
+        let mut checks = vec![check];
+        apply_known(&[known], &mut checks);
+        checks[0].state
+    };
+    for is_stopping in [false, true] {
+        assert_eq!(state("", MARKED, is_stopping), CheckState::NotExercised);
+        assert_eq!(state("", "kv: replicas differ", is_stopping), CheckState::Broken);
+    }
+    for broad in ["processes/unexpected-exit", "processes/unexpected-exit/signal-6"] {
+        assert_eq!(state(broad, MARKED, false), CheckState::Broken, "{broad}");
+    }
 }
 
 #[test]
