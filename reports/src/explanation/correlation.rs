@@ -33,6 +33,8 @@ const OUTAGES: [&str; 4] = [OUTAGE, "no-service", "no-change", "too-little-servi
 const FAULTS_MAX: usize = 4;
 /// The fault families whose name already says that a node was restarted.
 const RESTARTING: [&str; 2] = ["kill", "power"];
+/// The fault families that consist of a request to the server.
+const REQUESTING: [&str; 3] = ["membership", "transfer", "custom"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Correlation {
@@ -95,6 +97,17 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
     let unnamed = fault.filter(|(fault, _)| !names_fault(finding, fault));
     sentences.extend(unnamed.map(|fault| fault_then(fault, clock, at_ns)));
     Correlation { sentences, fault: fault.map(|(fault, _)| fault.id) }
+}
+
+/// The faults that were active, each from the time at which it could do harm.
+///
+/// A request counts as effective only when its result is seen. A server that crashes on it does so
+/// before that, and the crash would be blamed on an earlier fault.
+pub(crate) fn possible_causes(statistics: &Statistics) -> impl Iterator<Item = InForce<'_>> {
+    statistics.in_force().map(|(fault, (from_ns, to_ns))| {
+        let sent_ns = fault.started_at_ns.filter(|_| REQUESTING.contains(&&*fault.kind));
+        (fault, (sent_ns.map_or(from_ns, |it| it.min(from_ns)), to_ns))
+    })
 }
 
 /// The nodes of a fault. A sequence assigns its roles when it begins, so a "follower" may lead by now.
@@ -194,7 +207,7 @@ fn who_led(nodes: &[NodeRoles], clock: Clock, (from_ns, to_ns): (u64, u64)) -> S
 
 /// Lists the last faults that hit a node.
 fn faults_before(statistics: &Statistics, clock: Clock, node: &str, at_ns: u64) -> String {
-    let own = statistics.in_force().filter(|(it, span)| {
+    let own = possible_causes(statistics).filter(|(it, span)| {
         it.effective && span.0 <= at_ns && it.nodes.iter().any(|it| it == node)
     });
     let own: Vec<String> = own
@@ -358,7 +371,7 @@ fn nearest_fault<'a>(
             *from_ns <= at_ns + within_ns && at_ns <= to_ns.saturating_add(FAULT_REACH_NS);
         fault.effective && touches && is_near
     };
-    statistics.in_force().filter(is_candidate).max_by_key(|(fault, (from_ns, to_ns))| {
+    possible_causes(statistics).filter(is_candidate).max_by_key(|(fault, (from_ns, to_ns))| {
         let lifted_ns = at_ns.saturating_sub(*to_ns);
         let hits_suspect = fault.nodes.iter().any(|node| Some(node.as_str()) == suspect);
         let closeness = match (lifted_ns, hits_suspect) {
@@ -374,8 +387,7 @@ fn nearest_fault<'a>(
 }
 
 fn last_on_leader(statistics: &Statistics, at_ns: u64) -> Option<InForce<'_>> {
-    let near = statistics
-        .in_force()
+    let near = possible_causes(statistics)
         .filter(|(_, span)| (span.0..=span.1.saturating_add(FAULT_REACH_NS)).contains(&at_ns));
     near.filter(|(it, _)| it.effective && it.leader_hit == Some(true))
         .max_by_key(|(_, span)| span.0)
@@ -587,6 +599,17 @@ mod tests {
         };
         assert!(described(None).contains("leader of term 8"), "{}", described(None));
         assert!(described(Some(7)).contains("a follower in term 7"), "{}", described(Some(7)));
+    }
+
+    #[test]
+    fn a_request_is_named_from_when_it_was_sent() {
+        let named = |kind| {
+            let mut later = fault(2, kind, "n1", 11, 12);
+            later.record.started_at_ns = Some(9 * S);
+            found(&[], &[fault(1, "link", "n1", 5, 7), later], &stale_read("n1", 10)).fault
+        };
+        // A crash that waits for a durability step does nothing until then.
+        assert_eq!(["membership", "transfer", "custom", "kill"].map(named), [2, 2, 2, 1].map(Some));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use whitewater_checker::store::statistics::{InForce, Statistics};
 use whitewater_history::analysis::{CheckResult, CheckState};
 use whitewater_history::internal::{NodeOccurrences, Occurrences};
 
-use super::correlation::{leads, nodes_hit};
+use super::correlation::{leads, nodes_hit, possible_causes};
 use crate::format::words::{Clock, counted, duration, listed, thousands};
 
 /// A fault that begins within this time after the last occurrence may have ended them.
@@ -195,8 +195,7 @@ fn deposed(
 }
 
 fn faults_on<'a>(statistics: &'a Statistics, node: &str) -> impl Iterator<Item = InForce<'a>> {
-    statistics
-        .in_force()
+    possible_causes(statistics)
         .filter(move |(fault, _)| fault.effective && fault.nodes.iter().any(|it| it == node))
 }
 
