@@ -265,7 +265,9 @@ fn command(line: &str, width: usize) -> Vec<String> {
     if line.contains(['\'', '"']) {
         return vec!["again".to_owned(), line.to_owned()];
     }
-    let parts = wrapped(line, width - NAME.len() - 2);
+    // A break inside a long path or signature would make two arguments of it.
+    let longest = line.split_whitespace().map(|it| it.chars().count()).max().unwrap_or(0);
+    let parts = wrapped(line, longest.max(width - NAME.len() - 2));
     let last = parts.len() - 1;
     let part = |(index, part): (usize, String)| {
         let name = if index == 0 { NAME } else { "        " };
@@ -348,5 +350,19 @@ fn order(text: &mut String, witness: &Witness) {
             "\nWeaker guarantee that still holds: {}.",
             weaker.trim_end_matches('.')
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrapped_command_has_the_same_arguments() {
+        let line = format!("whitewater run --known processes/panic/{} --seed 3", "a-b".repeat(20));
+        for width in 30..130 {
+            let shown = command(&line, width).join("\n").replace("\\\n", "");
+            assert!(shown.split_whitespace().skip(1).eq(line.split(' ')), "{width}: {shown}");
+        }
     }
 }
