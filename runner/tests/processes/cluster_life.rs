@@ -47,6 +47,16 @@ fn a_refusal_costs_no_waiting_but_silence_is_a_finding() {
 }
 
 #[test]
+fn a_leader_that_must_keep_its_vote_gets_no_request_about_itself() {
+    let Some(bench) = bench() else { return };
+    let admin = format!("{MEMBERS}removes_leader = false");
+    let program = "remove leader optional\nrequest-remove leader optional\nkill chosen then 1s";
+    assert_eq!(run(&bench, "correct", &admin, program), PASS);
+    let faults = bench.read("faults.jsonl");
+    assert_eq!(faults.matches("`removes_leader = false`").count(), 2, "{faults}");
+}
+
+#[test]
 fn a_node_whose_removal_was_refused_must_not_exit() {
     let Some(bench) = bench() else { return };
     let admin = format!(

@@ -24,6 +24,10 @@ impl Observation {
     pub(super) fn no_effect(reason: String) -> Self {
         Self { at_ns: None, effects: vec![reason] }
     }
+
+    pub(super) fn leader_spared(node: u32) -> Self {
+        Self::no_effect(format!("n{node} leads, and the target file has `removes_leader = false`"))
+    }
 }
 
 /// An act that takes several steps, such as a series of admin requests.
@@ -50,6 +54,11 @@ impl Context<'_> {
             self.active.members.rejoining.insert(node, Rejoining::Leaving);
             self.backend.set_leaving(node, true);
         }
+    }
+
+    /// Whether the target forbids this change to its leader.
+    pub(super) fn spares_leader(&self, change: MemberChange) -> bool {
+        change.takes_vote() && !self.backend.admin_features().removes_leader
     }
 
     /// Starts the node, or leaves that to the fault that keeps it down.

@@ -52,6 +52,14 @@ impl Impatient {
         self.rounds += 1;
     }
 
+    /// The node that the request is about, if it says that it leads and must then keep its vote.
+    fn spared_leader(&self, context: &Context<'_>) -> Option<u32> {
+        let Subject::Change(change, member) = self.subject else { return None };
+        let (view, now_ns) = (context.backend.view(), context.backend.now_ns());
+        let leads = view.fresh(now_ns).any(|it| it.0 == member && it.1.is_leader());
+        (leads && context.spares_leader(change)).then_some(member)
+    }
+
     fn describe(&self) -> String {
         let count = |outcome| self.sent.iter().filter(|it| it.1 == Some(outcome)).count();
         let what = match self.subject {
@@ -77,7 +85,13 @@ impl Operation for Impatient {
         }
         if let Some(due_ms) = ROUNDS_MS.get(self.rounds) {
             if now_ns >= self.since_ns + due_ms * MILLISECOND {
-                self.send_round(context);
+                match self.spared_leader(context) {
+                    None => self.send_round(context),
+                    Some(node) if self.sent.is_empty() => {
+                        return Some(Observation::leader_spared(node));
+                    }
+                    Some(_) => self.rounds += 1,
+                }
             }
             return None;
         }

@@ -91,6 +91,10 @@ impl Move {
         if self.has_added && change == MemberChange::Remove && wanted == Place::Learner {
             return Break(Some(Observation::no_effect(format!("n{node} was added as a voter"))));
         }
+        // The schedule cannot ensure this, because the node may have been elected since it was chosen.
+        if !must_leave && self.streak.leader.0 == node && context.spares_leader(change) {
+            return Break(Some(Observation::leader_spared(node)));
+        }
         let may_give_up =
             wanted != Place::Voter && (!context.is_patient || desired == Place::Voter);
         if may_give_up && self.is_refused(context.backend) {
