@@ -41,6 +41,11 @@ pub enum ClusterFact {
         /// The new learners.
         nodes: NodeSet,
     },
+    /// While the cluster has fewer voters than it once had: the nodes that have applied the latest change of its voters.
+    Informed {
+        /// All such nodes.
+        nodes: NodeSet,
+    },
     /// The runner asked for a membership change.
     ChangeRequested(ChangeRequest),
     /// Such a request has ended. There is no such fact if the runner stopped waiting before that.
@@ -151,6 +156,7 @@ impl ClusterFact {
         "in-force",
         "voters",
         "learners",
+        "informed",
         "wiped",
         "patient-write",
         "partitions-leak",
@@ -192,6 +198,7 @@ mod tests {
             ClusterFact::InForce { fault: 4, from_ns: 1, to_ns: 2 },
             ClusterFact::Voters { nodes: others },
             ClusterFact::Learners { nodes: one },
+            ClusterFact::Informed { nodes: one },
             ClusterFact::Wiped { nodes: one },
             ClusterFact::NeverFormed { trouble: "no leader".into() },
             ClusterFact::PatientWrite { invoked_at_ns: 3 },

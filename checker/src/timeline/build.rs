@@ -23,6 +23,7 @@ enum Change<'a> {
     Leads(NodeSet, bool),
     Voters(NodeSet),
     Learners(NodeSet),
+    Informed(NodeSet),
     Traced(NodeId, &'a Membership),
 }
 
@@ -50,6 +51,9 @@ impl Timeline {
                 Some(ClusterFact::Voters { nodes }) => changes.push((at_ns, Change::Voters(nodes))),
                 Some(ClusterFact::Learners { nodes }) => {
                     changes.push((at_ns, Change::Learners(nodes)))
+                }
+                Some(ClusterFact::Informed { nodes }) => {
+                    changes.push((at_ns, Change::Informed(nodes)))
                 }
                 Some(ClusterFact::Wiped { nodes }) => timeline.wipes.push((nodes, (at_ns, at_ns))),
                 Some(ClusterFact::ChangeRequested(_) | ClusterFact::ChangeAnswered { .. }) => {
@@ -140,6 +144,7 @@ fn apply<'a>(
         Change::Leads(node, false) => state.leaders = state.leaders - node,
         Change::Voters(voters) => state.non_voters = state.nodes - voters,
         Change::Learners(nodes) => state.learners = nodes,
+        Change::Informed(nodes) => state.informed = nodes,
         // Even an outdated membership counts, because its node may act on it.
         Change::Traced(node, members) => {
             traced.insert(node, members);

@@ -39,6 +39,11 @@ pub struct Reported {
 }
 
 impl Reported {
+    /// Whether the node reports its applied index.
+    pub fn has_applied(self) -> bool {
+        self.applied
+    }
+
     /// Adds the fields of another status of the node.
     #[must_use]
     pub fn with(self, standing: &Standing) -> Reported {

@@ -29,6 +29,8 @@ pub struct ClusterState {
     pub non_voters: NodeSet,
     /// Those of them that it lists as learners.
     pub learners: NodeSet,
+    /// The nodes that are known to have applied the latest change of the voters.
+    pub informed: NodeSet,
     /// The nodes that are voters at no time of the run, such as permanent learners.
     pub never_voters: NodeSet,
     /// The nodes that report being leader.
@@ -154,7 +156,7 @@ impl ClusterState {
 
     /// If every node that may be a voter works, each configuration has a majority, however many changes are in progress.
     fn all_possible_voters(&self) -> Option<Majority> {
-        let nodes = self.nodes - self.never_voters - self.removed();
+        let nodes = self.possible_voters();
         // A node that joins with an empty disk may refuse to vote until a leader has reached it.
         let may_be_empty =
             self.union(|it| if it.keeps_data { NodeSet::EMPTY } else { it.changing });
@@ -167,6 +169,10 @@ impl ClusterState {
 
     /// Whether these nodes are a majority in every configuration that may be in force.
     pub fn is_quorum(&self, nodes: NodeSet) -> bool {
+        // A node that has applied a removal never acts on an earlier configuration again.
+        if (nodes & self.informed).is_majority_of(self.possible_voters()) {
+            return true;
+        }
         match &self.traced_voters[..] {
             // A node that may be a voter makes the majority larger, so it counts.
             [] => {
@@ -177,9 +183,14 @@ impl ClusterState {
         }
     }
 
-    /// A majority of a cluster that has shrunk is not enough, because the others may be the only ones that know of the commit.
+    /// Unless it is informed, a majority of a cluster that has shrunk is not enough, because the others may be the only ones that know of the commit.
     fn has_all_remaining_voters(&self, nodes: NodeSet) -> bool {
-        !nodes.is_empty() && nodes.includes(self.nodes - self.never_voters - self.removed())
+        !nodes.is_empty() && nodes.includes(self.possible_voters())
+    }
+
+    /// The voters of the latest committed configuration, and of any that may follow it.
+    fn possible_voters(&self) -> NodeSet {
+        self.nodes - self.never_voters - self.removed()
     }
 
     /// Whether these nodes are a majority in any configuration that may be in force.

@@ -89,6 +89,21 @@ fn a_membership_change_excuses_nothing_while_every_configuration_has_a_majority(
 }
 
 #[test]
+fn a_majority_of_a_shrunk_cluster_must_serve_once_it_has_applied_the_removals() {
+    let shrunk = |informed: &[u64]| ClusterState {
+        down: set(&[1]),
+        non_voters: set(&[4, 5]),
+        informed: set(informed),
+        ..state(5, Footprint { changing: set(&[4, 5]), ..Footprint::default() }, &[])
+    };
+    assert_eq!(shrunk(&[2, 3]).duty(), Ok(Majority { nodes: set(&[2, 3]), is_disturbed: false }));
+    assert_eq!(reason(&shrunk(&[1, 2, 4, 5])), Some(Reason::NoMajority));
+    let mut growing = shrunk(&[2, 3]);
+    growing.faults[0].is_certain = false;
+    assert_eq!(reason(&growing), Some(Reason::NoMajority));
+}
+
+#[test]
 fn many_changes_at_once_excuse_nothing_while_all_nodes_work_and_keep_their_data() {
     let changes = Footprint { changing: set(&[1, 2, 3]), keeps_data: true, ..Footprint::default() };
     let with = |footprint| state(5, footprint, &[]);

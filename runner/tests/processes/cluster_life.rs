@@ -1,7 +1,7 @@
 //! Membership changes, orderly stops and passing disk errors, on the small Raft store of [`crate::timeline`].
 
 use crate::harness::lines;
-use crate::timeline::{MEMBERS, assert_finds, bench, run, run_with_applied};
+use crate::timeline::{MEMBERS, assert_finds, bench, run, run_on, run_with_applied};
 
 const PASS: (i32, Vec<String>) = (0, Vec::new());
 const IO: &str = "[promises]\nsurvives = ['io']";
@@ -283,4 +283,12 @@ fn a_learner_must_keep_up_even_if_its_promotion_would_repair_it() {
     let program = "start demote chosen for 1s\nload stopped\nwait for 7s\nload usual";
     assert_finds(run(&bench, "curt guarded", &admin, program), 1, "liveness/no-catch-up");
     assert_eq!(run(&bench, "correct", &admin, program), PASS);
+}
+
+#[test]
+fn a_cluster_that_has_shrunk_must_fail_over() {
+    let Some(bench) = bench() else { return };
+    let program = "start remove minority for 1s\nkill leader until write anyway";
+    assert_finds(run_on(5, &bench, "nostalgic", MEMBERS, program), 1, "liveness/no-service");
+    assert_eq!(run_on(5, &bench, "correct", MEMBERS, program), PASS);
 }

@@ -44,7 +44,18 @@ pub(crate) fn run(
     more_of_target: &str,
     program: &str,
 ) -> (i32, Vec<String>) {
-    run_target(bench, &(TARGET.replace("VARIANT", variant) + more_of_target), program)
+    run_on(3, bench, variant, more_of_target, program)
+}
+
+/// Like [`run`], with this many nodes.
+pub(crate) fn run_on(
+    nodes: u32,
+    bench: &Bench,
+    variant: &str,
+    more_of_target: &str,
+    program: &str,
+) -> (i32, Vec<String>) {
+    run_target(nodes, bench, &(TARGET.replace("VARIANT", variant) + more_of_target), program)
 }
 
 /// Like [`run`], with an applied index in the status. The store applies entries as it commits them.
@@ -56,10 +67,10 @@ pub(crate) fn run_with_applied(
 ) -> (i32, Vec<String>) {
     let target =
         TARGET.replace("VARIANT", variant).replace("[times]", "applied = '/commit'\n[times]");
-    run_target(bench, &(target + more_of_target), program)
+    run_target(3, bench, &(target + more_of_target), program)
 }
 
-fn run_target(bench: &Bench, target: &str, program: &str) -> (i32, Vec<String>) {
+fn run_target(nodes: u32, bench: &Bench, target: &str, program: &str) -> (i32, Vec<String>) {
     let _slots = one_core();
     for (name, text) in [
         ("raft_store.py", include_str!("../targets/raft_store.py")),
@@ -69,7 +80,9 @@ fn run_target(bench: &Bench, target: &str, program: &str) -> (i32, Vec<String>) 
     ] {
         fs::write(bench.path(name), text).unwrap();
     }
-    let line = "run --deterministic --target t.toml --program it.faults --nodes 3 --seed 1 --rate 40 --clients 4 --keys 3";
+    let line = &format!(
+        "run --deterministic --target t.toml --program it.faults --nodes {nodes} --seed 1 --rate 40 --clients 4 --keys 3"
+    );
     let outcome = finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line);
     eprintln!("{}{}", outcome.stderr, outcome.stdout);
     let (record, mut found) = (bench.record(), Vec::new());

@@ -300,5 +300,12 @@ class Curt(Node):
             super().receive(peer, *message)
 
 
+class Nostalgic(Node):
+    """A candidate needs as many votes as it did in the first configuration."""
+
+    def has_won(self):
+        return super().has_won() and 2 * len(self.votes & {*self.voters}) > len(self.founders)
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

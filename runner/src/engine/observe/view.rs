@@ -53,6 +53,10 @@ pub(crate) struct ClusterView {
     pub(crate) without_own_vote: NodeSet,
     /// The nodes that were among those voters earlier, but are not now.
     pub(crate) demoted: NodeSet,
+    /// A commit index that includes the latest change of the voters, or 0 if none is known yet.
+    pub(crate) voters_commit: u64,
+    /// The nodes that have applied that index, as long as any node is `demoted`.
+    pub(crate) informed: NodeSet,
 }
 
 impl ClusterView {
@@ -60,6 +64,20 @@ impl ClusterView {
     pub(crate) fn note_status(&mut self, node: u32, status: &NodeStatus) -> Vec<ClusterFact> {
         let reported = self.reported.entry(node).or_default();
         *reported = reported.with(&standing(node, status));
+        let applied = if reported.has_applied() { status.applied } else { status.commit };
+        let before = self.informed;
+        let members = self.note_members(status);
+        // A restarted node may have to learn of the commit again.
+        let is_informed = (1..=applied).contains(&self.voters_commit) && !self.demoted.is_empty();
+        let own = NodeSet::of(node);
+        self.informed = if is_informed { self.informed | own } else { self.informed - own };
+        // It comes first, so that no node counts as informed of new voters in between.
+        let informed =
+            (self.informed != before).then_some(ClusterFact::Informed { nodes: self.informed });
+        informed.into_iter().chain(members).collect()
+    }
+
+    fn note_members(&mut self, status: &NodeStatus) -> Vec<ClusterFact> {
         let nodes: NodeSet = status.members.voters.iter().copied().collect();
         let is_committed = !nodes.is_empty() && status.members.is_settled(status.commit);
         // A deposed leader may still report an earlier membership.
@@ -68,6 +86,12 @@ impl ClusterView {
         }
         let (_, before) = std::mem::replace(&mut self.voters, (status.term, nodes));
         self.demoted = (self.demoted | before) - nodes;
+        if before != nodes {
+            (self.voters_commit, self.informed) = (0, NodeSet::EMPTY);
+        } else if self.voters_commit == 0 {
+            // The poll that showed the change may have read the index before the members.
+            self.voters_commit = status.commit;
+        }
         let mut facts = Vec::from_iter((before != nodes).then_some(ClusterFact::Voters { nodes }));
         let nodes = status.members.learners.iter().copied().collect();
         if std::mem::replace(&mut self.learners, nodes) != nodes {
@@ -95,6 +119,7 @@ impl ClusterView {
             nodes,
             non_voters,
             never_voters: non_voters - self.demoted,
+            informed: self.informed,
             ..ClusterState::default()
         }
     }
@@ -197,6 +222,26 @@ mod tests {
         assert_eq!(two.leader(NOW), Some((2, 8)));
         let silent = view(&[(1, NOW - 2_000_000_000, "leader", 7, Some(1))]);
         assert_eq!(silent.leader(NOW), None);
+    }
+
+    #[test]
+    fn a_node_is_informed_of_a_removal_only_while_it_has_applied_it() {
+        let mut view = ClusterView::default();
+        let mut poll = |node, voters: u32, commit, applied| {
+            let role = if node == 1 { "leader" } else { "follower" }.into();
+            let mut status = NodeStatus { role, commit, applied, ..Default::default() };
+            status.members.voters = (1..=voters).collect();
+            view.note_status(node, &status);
+            Vec::from_iter(view.informed.iter())
+        };
+        poll(1, 5, 9, 9);
+        poll(1, 4, 10, 10);
+        assert_eq!(poll(1, 4, 12, 12), [1]);
+        assert_eq!(poll(2, 4, 12, 11), [1]);
+        assert_eq!(poll(2, 4, 12, 12), [1, 2]);
+        assert_eq!(poll(2, 4, 12, 0), [1], "it has restarted");
+        assert_eq!(poll(3, 4, 12, 0), [1, 3], "it reports no applied index");
+        assert!(poll(1, 3, 20, 20).is_empty());
     }
 
     #[test]
