@@ -15,6 +15,8 @@ pub enum Promise {
     ToleratesOneWayFaults,
     /// A membership change is acknowledged only once it is committed, and the server makes none by itself.
     DurableChanges,
+    /// The server changes its voters only on request. [`Self::DurableChanges`] includes this.
+    ChangesOnlyOnRequest,
     /// A node exits within `stop_within` of its stop signal, although clients and peers are still connected.
     StopsInTime,
 }
@@ -26,6 +28,12 @@ impl Promise {
         ("ignores_removed_nodes", Self::IgnoresRemovedNodes),
         ("tolerates_one_way_faults", Self::ToleratesOneWayFaults),
         ("durable_changes", Self::DurableChanges),
+        ("changes_only_on_request", Self::ChangesOnlyOnRequest),
         ("stops_in_time", Self::StopsInTime),
     ];
+
+    /// Whether a server that promises this also promises `other`.
+    pub fn includes(self, other: Self) -> bool {
+        self == other || (self, other) == (Self::DurableChanges, Self::ChangesOnlyOnRequest)
+    }
 }

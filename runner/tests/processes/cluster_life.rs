@@ -292,3 +292,15 @@ fn a_cluster_that_has_shrunk_must_fail_over() {
     assert_finds(run_on(5, &bench, "nostalgic", MEMBERS, program), 1, "liveness/no-service");
     assert_eq!(run_on(5, &bench, "correct", MEMBERS, program), PASS);
 }
+
+#[test]
+fn a_committed_removal_must_last_unless_the_server_may_change_its_members() {
+    let Some(bench) = bench() else { return };
+    let admin = promising("changes_only_on_request");
+    let program = "start remove chosen\nkill leader for 100ms\nwait until write plus 1s";
+    assert_finds(run(&bench, "revisionist", &admin, program), 1, "membership/change-lost");
+    assert_eq!(run(&bench, "revisionist", MEMBERS, program), PASS);
+    assert_eq!(run(&bench, "correct", &admin, program), PASS);
+    // A response alone promises nothing.
+    assert_eq!(run(&bench, "reluctant 200", &admin, "request-remove chosen for 2s then 1s"), PASS);
+}

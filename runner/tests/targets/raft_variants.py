@@ -307,5 +307,12 @@ class Nostalgic(Node):
         return super().has_won() and 2 * len(self.votes & {*self.voters}) > len(self.founders)
 
 
+class Revisionist(Node):
+    """A new leader begins its term with the first members."""
+
+    def propose(self, entry):
+        return super().propose(entry or {"voters": self.founders})
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

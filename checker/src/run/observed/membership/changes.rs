@@ -1,4 +1,4 @@
-//! The rules for requests: a healthy cluster answers them, and keeps the changes that it has acknowledged.
+//! The rules for requests: a healthy cluster answers them, and keeps the changes that it has committed or acknowledged.
 
 use whitewater_history::analysis::Finding;
 use whitewater_history::internal::{MILLISECOND, seconds};
@@ -6,6 +6,7 @@ use whitewater_history::internal::{MILLISECOND, seconds};
 use super::{Poll, Records, quote};
 use crate::recording::member_change::{ChangeOutcome, ChangeRequest, MemberChange};
 use crate::recording::node_set::name;
+use crate::recording::promise::Promise;
 use crate::recording::spans::{Span, length_ns};
 use crate::timeline::state::ClusterState;
 
@@ -56,14 +57,47 @@ pub(super) fn unanswered(records: &Records<'_>) -> Vec<Finding> {
         .collect()
 }
 
-pub(super) fn lost(records: &Records<'_>) -> (String, Vec<Finding>) {
-    let (mut examined, mut found) = (0, Vec::new());
+/// A change that the cluster must keep from `since_ns` on.
+struct Binding {
+    request: ChangeRequest,
+    since_ns: u64,
+    /// Whether it binds through its response. Otherwise a leader has listed it as committed.
+    is_acknowledged: bool,
+}
+
+fn bindings(records: &Records<'_>) -> Vec<Binding> {
+    let is_durable = records.promises.contains(&Promise::DurableChanges);
     // An added node may be a learner or a voter.
-    let is_binding = |it: &&(u64, ChangeRequest, ChangeOutcome)| {
-        it.2 == ChangeOutcome::Acknowledged && it.1.change != MemberChange::Add
-    };
-    for (at_ns, request, _) in records.answers.iter().filter(is_binding) {
-        let Some(span) = binding_span(records, request, *at_ns) else { continue };
+    let acknowledged = records.answers.iter().filter(|it| {
+        is_durable && it.2 == ChangeOutcome::Acknowledged && it.1.change != MemberChange::Add
+    });
+    let mut all = Vec::from_iter(acknowledged.map(|it| Binding {
+        request: it.1,
+        since_ns: it.0,
+        is_acknowledged: true,
+    }));
+    for (&(_, before), &(since_ns, after)) in
+        records.voters.iter().zip(records.voters.iter().skip(1))
+    {
+        for node in ((before - after) | (after - before)).iter() {
+            let cause = records.requests.iter().rfind(|it| {
+                it.sent_ns < since_ns
+                    && u64::from(it.member) == node
+                    && it.change.takes_vote() != after.contains(node)
+            });
+            if let Some(&request) = cause.filter(|own| all.iter().all(|it| it.request != **own)) {
+                all.push(Binding { request, since_ns, is_acknowledged: false });
+            }
+        }
+    }
+    all.sort_by_key(|it| it.since_ns);
+    all
+}
+
+pub(super) fn lost(records: &Records<'_>) -> (String, Vec<Finding>) {
+    let (mut examined, mut found, bindings) = (0, Vec::new(), bindings(records));
+    for binding @ Binding { request, since_ns, .. } in &bindings {
+        let Some(span) = binding_span(records, request, *since_ns) else { continue };
         let lists = lists_of_leaders(records, request, span);
         examined += usize::from(!lists.is_empty());
         let tenures = lists.chunk_by(|one, next| {
@@ -76,21 +110,29 @@ pub(super) fn lost(records: &Records<'_>) -> (String, Vec<Finding>) {
             let first = wrong.iter().find(|it| it.0.1.time_ns > written_ns)?.0;
             (last.1.time_ns >= first.1.time_ns + LASTS_NS).then_some([first, last])
         });
-        found.extend(proof.map(|it| lost_change(request, *at_ns, it)));
+        found.extend(proof.map(|it| lost_change(binding, it)));
     }
     found.dedup_by(|next, first| next.evidence.last() == first.evidence.last());
-    (format!("{examined} acknowledged changes compared with later leaders' members"), found)
+    (
+        format!("{examined} of {} changes compared with later leaders' members", bindings.len()),
+        found,
+    )
 }
 
 /// The time until the opposite is requested. `None` if an earlier such request may still take effect.
-fn binding_span(records: &Records<'_>, request: &ChangeRequest, answered_ns: u64) -> Option<Span> {
+fn binding_span(records: &Records<'_>, request: &ChangeRequest, since_ns: u64) -> Option<Span> {
     let is_opposite = |it: &&ChangeRequest| {
         it.member == request.member && it.change.takes_vote() != request.change.takes_vote()
     };
     let was_answered = |other: &ChangeRequest| {
+        // A follower that responds before the commit may only have forwarded the request, which can then arrive late.
+        let is_final = records.promises.contains(&Promise::DurableChanges)
+            || records.observed.timeline().state_at(other.sent_ns).leaders.contains(other.to);
         let mut earlier = records.answers.iter().take_while(|it| it.0 <= request.sent_ns);
         earlier.any(|it| {
-            it.1 == *other && matches!(it.2, ChangeOutcome::Acknowledged | ChangeOutcome::Failed)
+            it.1 == *other
+                && (it.2 == ChangeOutcome::Failed
+                    || it.2 == ChangeOutcome::Acknowledged && is_final)
         })
     };
     let open = records
@@ -98,7 +140,7 @@ fn binding_span(records: &Records<'_>, request: &ChangeRequest, answered_ns: u64
         .iter()
         .filter(is_opposite)
         .find(|it| it.sent_ns + PENDING_NS > request.sent_ns && !was_answered(it));
-    Some((answered_ns, open.map_or(u64::MAX, |it| it.sent_ns))).filter(|it| it.0 < it.1)
+    Some((since_ns, open.map_or(u64::MAX, |it| it.sent_ns))).filter(|it| it.0 < it.1)
 }
 
 /// The polls of the newest leader that have a committed list, and whether that shows the change.
@@ -123,13 +165,21 @@ fn lists_of_leaders<'a>(
     lists
 }
 
-fn lost_change(request: &ChangeRequest, answered_ns: u64, polls: [&Poll; 2]) -> Finding {
-    let (ChangeRequest { to, change, member, .. }, poll) = (request, &polls[1].1);
+fn lost_change(binding: &Binding, polls: [&Poll; 2]) -> Finding {
+    let (ChangeRequest { to, change, member, .. }, poll) = (binding.request, &polls[1].1);
+    let (headline, result, promise) = match binding.is_acknowledged {
+        true => ("An acknowledged membership change was lost.", "succeeded", "`durable_changes`"),
+        false => (
+            "A committed membership change was undone.",
+            "was committed, as the leader's status showed",
+            "to change its voters only on request",
+        ),
+    };
     let explanation = format!(
-        "A request to n{to} to {} n{member} succeeded, and nobody asked for the opposite. {} later, the leader {} had served a \
-         write, and {} n{member} as a voter. The target promises `durable_changes`.",
+        "A request to n{to} to {} n{member} {result}, and nobody asked for the opposite. {} later, the leader {} had served a \
+         write, and {} n{member} as a voter. The target promises {promise}.",
         change.verb(),
-        seconds(poll.time_ns - answered_ns),
+        seconds(poll.time_ns - binding.since_ns),
         poll.node,
         if change.takes_vote() { "still listed" } else { "did not list" },
     );
@@ -137,6 +187,6 @@ fn lost_change(request: &ChangeRequest, answered_ns: u64, polls: [&Poll; 2]) -> 
         at_ns: Some(polls[0].1.time_ns),
         nodes: vec![poll.node.clone()],
         evidence: polls.map(quote).into(),
-        ..Finding::new("change-lost", "An acknowledged membership change was lost.", explanation)
+        ..Finding::new("change-lost", headline, explanation)
     }
 }

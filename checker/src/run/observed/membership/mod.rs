@@ -16,7 +16,7 @@ use super::Observed;
 use super::stuck::is_write;
 use crate::recording::cluster_fact::ClusterFact;
 use crate::recording::member_change::{ChangeOutcome, ChangeRequest};
-use crate::recording::node_set::number;
+use crate::recording::node_set::{NodeSet, number};
 use crate::recording::observation::StatusPoll;
 use crate::recording::promise::Promise;
 use crate::recording::spans::Span;
@@ -33,6 +33,8 @@ struct Records<'a> {
     history: &'a History,
     requests: Vec<ChangeRequest>,
     answers: Vec<(u64, ChangeRequest, ChangeOutcome)>,
+    /// The committed voters, whenever a leader listed other ones than before.
+    voters: Vec<(u64, NodeSet)>,
     /// When a node's own list gave it a vote or took it.
     own_votes: Vec<(u64, NodeId, bool)>,
     promises: Vec<Promise>,
@@ -45,13 +47,13 @@ pub(super) fn membership(observed: &Observed) -> Option<Assessment> {
     let mut summary = format!("{} requests", records.requests.len());
     let mut found = changes::unanswered(&records);
     let mut add = |promise, rule: fn(&Records<'_>) -> (String, Vec<Finding>)| {
-        if records.promises.contains(&promise) {
+        if records.promises.iter().any(|it| it.includes(promise)) {
             let (examined, findings) = rule(&records);
             summary += &format!("; {examined}");
             found.extend(findings);
         }
     };
-    add(Promise::DurableChanges, changes::lost);
+    add(Promise::ChangesOnlyOnRequest, changes::lost);
     add(Promise::OnlyVotersCampaign, non_voters::campaigns);
     add(Promise::IgnoresRemovedNodes, non_voters::adopted_terms);
     let state = if found.is_empty() { CheckState::Holds } else { CheckState::Broken };
@@ -63,8 +65,9 @@ pub(super) fn membership(observed: &Observed) -> Option<Assessment> {
 impl<'a> Records<'a> {
     fn read(observed: &'a Observed) -> Option<Self> {
         let history = observed.history()?;
-        let (requests, answers, own_votes, promises, polls) = Default::default();
-        let mut all = Self { observed, history, requests, answers, own_votes, promises, polls };
+        let (requests, answers, voters, own_votes, promises, polls) = Default::default();
+        let mut all =
+            Self { observed, history, requests, answers, voters, own_votes, promises, polls };
         for (_, event) in &history.nemesis {
             match ClusterFact::from_event(event) {
                 Some(ClusterFact::ChangeRequested(request)) => all.requests.push(request),
@@ -74,6 +77,7 @@ impl<'a> Records<'a> {
                 Some(ClusterFact::OwnVote { node, may_vote }) => {
                     all.own_votes.push((event.time_ns, node.into(), may_vote))
                 }
+                Some(ClusterFact::Voters { nodes }) => all.voters.push((event.time_ns, nodes)),
                 Some(ClusterFact::Promised { promise }) => all.promises.push(promise),
                 _ => {}
             }

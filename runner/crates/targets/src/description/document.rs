@@ -524,7 +524,7 @@ impl Reader<'_> {
             part(
                 "promises",
                 "reads persistent survives consistency only_voters_campaign ignores_removed_nodes \
-                 tolerates_one_way_faults durable_changes stops_in_time",
+                 tolerates_one_way_faults durable_changes changes_only_on_request stops_in_time",
             )?,
             part("times", "election restart liveness step_down")?,
         );

@@ -36,7 +36,8 @@ fn lines(target: &dyn Target) -> Vec<String> {
         let needs_members =
             !matches!(promise, Promise::StopsInTime | Promise::ToleratesOneWayFaults);
         // One that depends on a choice may not hold with the choices of `try`.
-        let is_claimed = capabilities.promises.contains(promise) || target.place_of(key).is_some();
+        let is_claimed = capabilities.promises.iter().any(|it| it.includes(*promise))
+            || target.place_of(key).is_some();
         !is_claimed && (has_members || !needs_members)
     });
     let promises = survives.into_iter().chain(promises.map(|(key, _)| format!("`{key} = true`")));
