@@ -110,6 +110,7 @@ fn fire_every_trigger(mode: &str) {
             "snapshot-sent restart served-again next-step caught-up",
         ),
         (Some(deaf), "behind catch-up"),
+        (Some(fault("membership-remove-follower", 500)), "change"),
     ];
     for (cause, triggers) in causes {
         let sequence = |on| {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use whitewater_disk::LossKind;
 
 use super::membership::{Membership, Place};
+use super::trigger_event::TriggerEvent;
 use crate::engine::cluster::DiskFault;
 use crate::engine::proxy::{Endpoint, Rule};
 use whitewater_processes::ClockChange;
@@ -170,8 +171,8 @@ pub(crate) struct ActiveActs {
     /// Killed nodes whose restart is deferred because another fault still holds them. They restart
     /// when the last such fault ends.
     pub(super) deferred_restarts: BTreeSet<u32>,
-    /// Recent restarts as `(time, node)`. The interpreter drains this list.
-    pub(super) started: Vec<(u64, u32)>,
+    /// Recent restarts and requests. The interpreter drains this list.
+    pub(super) events: Vec<TriggerEvent>,
     pub(super) members: Membership,
     /// Nodes that fail again after every restart, so that the supervisor has stopped trying.
     pub(super) given_up: BTreeSet<u32>,

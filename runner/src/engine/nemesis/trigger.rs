@@ -68,10 +68,12 @@ pub(crate) enum TriggerKind {
     CaughtUp,
     /// The cluster is started for the first time. The whole sequence runs then, before the warm-up.
     FirstStart,
+    /// A fault asks the leader to add, promote, demote or remove a node. Retries do not count.
+    Change,
 }
 
 impl TriggerKind {
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::NewLeader,
         Self::SnapshotSent,
         Self::Behind,
@@ -90,6 +92,7 @@ impl TriggerKind {
         Self::NewStep,
         Self::CaughtUp,
         Self::FirstStart,
+        Self::Change,
     ];
 
     pub(crate) fn is_step(self) -> bool {
@@ -146,6 +149,7 @@ impl Trigger {
                 self.on == TriggerKind::Election
             }
             TriggerEventKind::CaughtUp => self.on == TriggerKind::CaughtUp,
+            TriggerEventKind::ChangeRequested(_) => self.on == TriggerKind::Change,
             TriggerEventKind::Voted => self.on == TriggerKind::Vote,
             TriggerEventKind::Restarted => self.on == TriggerKind::Restart,
             TriggerEventKind::Burst { .. } => self.on == TriggerKind::CatchUp,
@@ -183,6 +187,7 @@ impl Trigger {
             }
             TriggerKind::Election => "no election was seen",
             TriggerKind::CaughtUp => "not every member was seen to catch up",
+            TriggerKind::Change => "no membership change was requested",
             TriggerKind::Vote => "no vote was seen",
             TriggerKind::Restart => "no node was restarted",
             TriggerKind::CatchUp => "no catch-up traffic was seen",

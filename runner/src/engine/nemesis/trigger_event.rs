@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::timeline::MemberChange;
 use whitewater_checker::recording::raft_event::{EventKind, EventRecord};
 use whitewater_history::event::{Event as HistoryEvent, EventType};
 use whitewater_raft::event::{Record, Role};
@@ -41,6 +42,7 @@ pub(crate) enum TriggerEventKind {
     Served,
     CaughtUp,
     Halted(CrashPoint),
+    ChangeRequested(MemberChange),
 }
 
 impl TriggerEvent {
@@ -114,6 +116,9 @@ impl TriggerEvent {
             }
             TriggerEventKind::Burst { from, bytes } => {
                 format!("n{from} sent n{node} a burst of {bytes} bytes")
+            }
+            TriggerEventKind::ChangeRequested(change) => {
+                format!("the request to {} n{node}", change.verb())
             }
             TriggerEventKind::Served => format!("n{node} served a client"),
             TriggerEventKind::Halted(point) => format!("n{node} was halted {point}"),

@@ -7,6 +7,7 @@ use crate::engine::cluster::ProcessState;
 use crate::engine::nemesis::act::{ActiveActs, DesiredState};
 use crate::engine::nemesis::backend::{BackendError, FaultBackend};
 use crate::engine::nemesis::membership::Rejoining;
+use crate::engine::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
 
 /// The observed result of executing or undoing an act.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,6 +57,11 @@ impl Context<'_> {
         }
     }
 
+    /// Lets the statements that wait for this event begin.
+    pub(super) fn announce(&mut self, node: u32, kind: TriggerEventKind) {
+        self.active.events.push(TriggerEvent::new(self.backend.now_ns(), node, kind));
+    }
+
     /// Whether the target forbids this change to its leader.
     pub(super) fn spares_leader(&self, change: MemberChange) -> bool {
         change.takes_vote() && !self.backend.admin_features().removes_leader
@@ -76,7 +82,7 @@ impl Context<'_> {
         self.backend.start(node)?;
         if is_down {
             self.active.note_start(node);
-            self.active.started.push((self.backend.now_ns(), node));
+            self.announce(node, TriggerEventKind::Restarted);
         }
         Ok(())
     }

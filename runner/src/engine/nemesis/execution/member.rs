@@ -12,6 +12,7 @@ use super::requests::Requests;
 use crate::engine::cluster::ProcessState;
 use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::membership::{Place, Rejoining};
+use crate::engine::nemesis::trigger_event::TriggerEventKind;
 
 /// The pause before a refused request is sent again.
 const RETRY_PAUSE_NS: u64 = 50 * MILLISECOND;
@@ -31,7 +32,8 @@ pub(super) struct Move {
     /// When a leader last reported a committed membership.
     known_ns: Option<u64>,
     streak: Streak,
-    has_added: bool,
+    /// The kinds of request that have been sent.
+    requested: Vec<MemberChange>,
     /// For a node that is going to be wiped: which nodes have its removal.
     removal: Option<RemovalWatch>,
     effects: Vec<String>,
@@ -64,7 +66,7 @@ impl Move {
             requests,
             known_ns: None,
             streak: Streak::default(),
-            has_added: false,
+            requested: Vec::new(),
             removal: None,
             effects: Vec::new(),
         }
@@ -88,7 +90,8 @@ impl Move {
         let Some(change) = place.next_change(wanted, features.demotes) else {
             return Break(Some(self.arrived(now_ns)));
         };
-        if self.has_added && change == MemberChange::Remove && wanted == Place::Learner {
+        let has_added = self.requested.contains(&MemberChange::Add);
+        if has_added && change == MemberChange::Remove && wanted == Place::Learner {
             return Break(Some(Observation::no_effect(format!("n{node} was added as a voter"))));
         }
         // The schedule cannot ensure this, because the node may have been elected since it was chosen.
@@ -154,7 +157,10 @@ impl Move {
             is_patient,
             context.backend,
         );
-        self.has_added |= change == MemberChange::Add;
+        if !self.requested.contains(&change) {
+            self.requested.push(change);
+            context.announce(self.node, TriggerEventKind::ChangeRequested(change));
+        }
         if is_patient {
             self.until_ns = context.backend.now_ns() + self.requests.within_ns;
         }

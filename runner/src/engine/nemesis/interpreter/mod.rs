@@ -25,7 +25,7 @@ use super::catalogue::{SkipReason, Targeting, find};
 use super::outage_wait::{LivenessDemand, OutageWait, Situation};
 use super::recovery::RecoveryWait;
 use super::tree::{Block, Step};
-use super::trigger_event::{TriggerEvent, TriggerEventKind};
+use super::trigger_event::TriggerEvent;
 use crate::engine::timing::Samples;
 use crate::engine::workload::Load;
 use cursor::Cursor;
@@ -379,9 +379,9 @@ impl Interpreter {
                 self.given_up.extend(silent.map(|node| (node, self.over_ns)));
             }
         }
-        for (at_ns, node) in mem::take(&mut active_acts.started) {
+        for event in mem::take(&mut active_acts.events) {
             let now_ns = backend.now_ns();
-            if self.on_event(now_ns, &TriggerEvent::new(at_ns, node, TriggerEventKind::Restarted)) {
+            if self.on_event(now_ns, &event) {
                 again_ns = Some(now_ns);
             }
         }

@@ -3,6 +3,7 @@
 use whitewater_checker::internal::{CrashPoint, Side, StatementOutcome};
 
 use super::*;
+use crate::engine::nemesis::TriggerEventKind;
 use crate::engine::nemesis::tests::{FakeBackend, execute_with, interpreting, times};
 
 /// A cluster in which n1 acknowledges writes from this time on.
