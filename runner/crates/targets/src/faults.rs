@@ -22,6 +22,8 @@ pub(crate) const REPLACEMENT: &str = "replacement";
 
 /// The claim that a cluster forms although its nodes start late, or get faults before the first write.
 pub const FIRST_START: &str = "first-start";
+/// The claim that a wiped node joins the cluster although it or its peers get faults meanwhile.
+pub const JOINING: &str = "joining";
 /// The claim to survive a power loss with only the guarantees of POSIX. It includes `power`.
 pub(crate) const POWER_STRICT: &str = "power-strict";
 

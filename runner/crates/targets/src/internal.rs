@@ -4,7 +4,7 @@ pub use crate::capabilities::{Capabilities, TextValues};
 pub use crate::catalogue::{SHIM_TEMPLATE, built_program, is_secret, variables_read};
 pub use crate::cluster_setup::{ClusterSetup, Service, SetupAttempt, SetupRequestError};
 pub use crate::description::known::known_entries;
-pub use crate::faults::{AdminFeatures, FIRST_START};
+pub use crate::faults::{AdminFeatures, FIRST_START, JOINING};
 pub use crate::hosts::{CommandResult, HostCommands, HostEntry, HostsSection};
 #[cfg(feature = "grpc")]
 pub use crate::protobuf::draft_target_file;

@@ -85,6 +85,7 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
             transfers_to_chosen: true,
             rejoin,
             replaces: true,
+            disturbs_joins: false,
             first_start_crash: None,
         },
         custom_faults: vec![CustomFault::new("compact"), at_leader],

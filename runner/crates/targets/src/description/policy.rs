@@ -7,19 +7,20 @@ use super::admin::AdminSection;
 use super::error::FileError;
 use super::reader::{Reader, Value, optional};
 use crate::choices::Chosen;
-use crate::faults::{FIRST_START, FaultPolicy, POWER_STRICT, REPLACEMENT, Rejoin};
+use crate::faults::{FIRST_START, FaultPolicy, JOINING, POWER_STRICT, REPLACEMENT, Rejoin};
 
 /// The fault families, which are the keys of `[skip]`.
 const FAMILIES: &str =
     "kill pause partition link loss membership transfer swap power disk io corruption clock custom";
 /// The faults that are injected by default only if the file claims to survive them.
-const CLAIMS: [(&str, &str); 6] = [
+const CLAIMS: [(&str, &str); 7] = [
     ("power", "power"),
     (POWER_STRICT, POWER_STRICT),
     ("clock", "clock"),
     (REPLACEMENT, REPLACEMENT),
     ("io", "io"),
     (FIRST_START, FIRST_START),
+    (JOINING, JOINING),
 ];
 
 impl Reader<'_> {

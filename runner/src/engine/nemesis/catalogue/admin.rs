@@ -2,7 +2,7 @@
 //! that a target file defines.
 
 use whitewater_target::CustomFaultNodes;
-use whitewater_target::internal::{AdminFeatures, FIRST_START};
+use whitewater_target::internal::{AdminFeatures, FIRST_START, JOINING};
 
 use super::*;
 use crate::engine::nemesis::Statement;
@@ -237,6 +237,8 @@ pub(crate) struct FaultSupport {
     pub(crate) rejoin: Rejoin,
     /// Whether a removed node may be wiped.
     pub(crate) replaces: bool,
+    /// Whether other faults may hit while a node returns. An empty one may give up if its peers are away, so that takes a claim.
+    pub(crate) disturbs_joins: bool,
     pub(crate) features: AdminFeatures,
     /// The effect with which a node crashes in its first start, or `None` if the target does not claim to survive faults then.
     pub(crate) first_start_crash: Option<&'static str>,
@@ -250,6 +252,7 @@ impl Default for FaultSupport {
             transfers_to_chosen: true,
             rejoin: Rejoin::WithData,
             replaces: true,
+            disturbs_joins: true,
             features: AdminFeatures::default(),
             first_start_crash: None,
         }
@@ -268,6 +271,8 @@ impl FaultSupport {
             transfers_to_any: admin.supports(AdminRequest::Transfer(None)),
             transfers_to_chosen: admin.supports(AdminRequest::Transfer(Some(1))),
             rejoin: admin.rejoin(),
+            disturbs_joins: admin.rejoin() == Rejoin::WithData
+                || target.fault_policy().claims(JOINING),
             features: admin.features(),
             first_start_crash,
             replaces: replacement_omitted_reason(target).is_none(),

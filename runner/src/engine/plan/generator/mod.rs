@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::recording::fault::Scope;
-use whitewater_target::Rejoin;
 
 use super::pools::{CatalogueEntry, ClusterTraits};
 use crate::engine::nemesis::effects::{EFFECTS, NamedEffect, TERMINATE};
@@ -61,7 +60,7 @@ impl Available<'_> {
         self.cluster.nodes >= NODES_MIN
             && self.has_all(sequence)
             && (self.cluster.nodes % 2 == 1 || !needs_odd_size(sequence))
-            && (self.cluster.admin.rejoin == Rejoin::WithData || !endangers_rejoin(sequence))
+            && (self.cluster.admin.disturbs_joins || !endangers_rejoin(sequence))
     }
 
     fn read<T>(self, read: impl FnOnce(Environment<'_>) -> T) -> T {

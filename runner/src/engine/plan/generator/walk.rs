@@ -165,7 +165,7 @@ impl Walk<'_, '_> {
         let may_cancel = self.keeps_data() || self.voters() >= 2 && last == 0;
         let stop = format!("stop away{}", self.away.remove(at).0);
         let lines = match self.generator.rng.below(3) {
-            0 if self.keeps_data() => self.interrupted(&stop),
+            0 if self.admin.disturbs_joins => self.interrupted(&stop),
             1 if may_cancel => {
                 format!("parallel {{\n{stop}\nrequest-remove non-voters after 20..400ms\n}}")
             }

@@ -2,7 +2,7 @@
 
 use whitewater_checker::internal::timeline::Promise;
 use whitewater_target::Target;
-use whitewater_target::internal::FIRST_START;
+use whitewater_target::internal::{FIRST_START, JOINING};
 
 use super::results::TestResults;
 use crate::engine::machine::tier::Tier;
@@ -29,7 +29,13 @@ fn lines(target: &dyn Target) -> Vec<String> {
         matches!(it.needs, Requirement::Disks | Requirement::Clocks)
             && unsupported_reason(it.name, target, Tier::Auto).is_none()
     });
-    let survives = families.map(|it| it.name).chain([FIRST_START]).filter(|it| !policy.claims(it));
+    let FaultSupport { features, disturbs_joins, .. } = FaultSupport::for_target(target);
+    let joining = (has_members && !disturbs_joins).then_some(JOINING);
+    let survives = families
+        .map(|it| it.name)
+        .chain([FIRST_START])
+        .chain(joining)
+        .filter(|it| !policy.claims(it));
     let survives = Vec::from_iter(survives.map(|it| format!("{it:?}")));
     let survives = (!survives.is_empty()).then(|| format!("{} in `survives`", survives.join(", ")));
     let promises = Promise::ALL.iter().filter(|(key, promise)| {
@@ -41,7 +47,6 @@ fn lines(target: &dyn Target) -> Vec<String> {
         !is_claimed && (has_members || !needs_members)
     });
     let promises = survives.into_iter().chain(promises.map(|(key, _)| format!("`{key} = true`")));
-    let features = FaultSupport::for_target(target).features;
     let requests = [
         ("`add` and `remove`", !has_members && target.profile().tells.leads),
         ("`promote`", has_members && !features.has_learners),
@@ -84,6 +89,12 @@ mod tests {
         assert!(
             members.contains("`durable_changes = true`")
                 && members.ends_with("`promote`, `readdress`")
+        );
+        let empty = "admin = { add = 'x', remove = 'x', rejoin = 'start-empty-then-add', members = { voters = '/v', committed = true } }";
+        let claimed = format!("{empty}\npromises.survives = ['joining']");
+        assert_eq!(
+            [members, advice(empty), advice(&claimed)].map(|it| it.contains(JOINING)),
+            [false, true, false]
         );
     }
 }
