@@ -5,7 +5,7 @@
 
 use whitewater_checker::recording::fault::Scope;
 
-use super::{Chain, Generator};
+use super::{Chain, Generator, ON_CHANGE};
 use crate::engine::nemesis::effects::{Impact, NamedEffect};
 use crate::engine::nemesis::grid::{Cell, Recovery, SECOND, Victim};
 
@@ -191,6 +191,7 @@ impl Generator<'_> {
             .map(|it| format!("start slow: {} {slowed}", it.word))
             .unwrap_or_default();
         match (events, cell.prolongation) {
+            (None, _) if cell.recovery == Recovery::Membership => (slow, ON_CHANGE.into()),
             (None, _) => (slow, String::new()),
             (Some([_, step]), Some(it)) if it.slows_disk() => {
                 (String::new(), format!("{slow} {}", on(step)))

@@ -28,6 +28,8 @@ pub(super) use mix::{Source, is_lean_walk};
 const NODES_MIN: u32 = 3;
 /// How often a sequence is drawn again that the run cannot have.
 const TRIES: usize = 30;
+/// Waits for the next request of a membership change, and makes its node `previous`. A wipe and a boot may come first.
+const ON_CHANGE: &str = "wait on change within 1500ms anyway\n";
 
 /// A sequence, and the takeover that follows it, if any.
 pub(super) type Chain = Vec<Block>;

@@ -5,7 +5,7 @@
 use whitewater_checker::recording::fault::Scope;
 use whitewater_target::Rejoin;
 
-use super::{Chain, Generator};
+use super::{Chain, Generator, ON_CHANGE};
 use crate::engine::nemesis::effects::Impact;
 use crate::engine::nemesis::{FaultSupport, slugs, voters_min};
 
@@ -37,6 +37,11 @@ impl Generator<'_> {
             walk.with_roles("readdress chosen|chosen|leader\nwait until write plus reads");
         } else {
             (0..walk.generator.rng.between(1, 4)).for_each(|_| walk.step());
+            // The end of the sequence brings the rest back all at once, and without any fault.
+            let is_stepwise = admin.disturbs_joins && !walk.generator.rng.one_in(3);
+            while is_stepwise && !walk.away.is_empty() {
+                walk.rejoin();
+            }
         }
         let text = format!("sequence {{\n{}}}", walk.text);
         let text = self.choose_words(&text);
@@ -50,7 +55,7 @@ impl Walk<'_, '_> {
         self.generator.available.cluster.nodes as usize - self.away.len()
     }
 
-    /// Otherwise a node that has been asked to leave cannot be restarted, and one that joins may give up if a peer is away.
+    /// Otherwise a node that has been asked to leave cannot be restarted.
     fn keeps_data(&self) -> bool {
         self.admin.rejoin == Rejoin::WithData
     }
@@ -84,7 +89,7 @@ impl Walk<'_, '_> {
             _ => self.rejoin(),
         }
         // A transfer takes a tenth of the time of the other faults, so it does not compete with them for a turn.
-        if self.voters() > 1 && self.generator.rng.one_in(2) {
+        if self.generator.rng.one_in(2) {
             self.with_roles(TRANSFERS);
         }
         for _ in 0..self.generator.rng.choose(&[0, 1, 2, 3]) {
@@ -136,9 +141,11 @@ impl Walk<'_, '_> {
         let is_leader = features.removes_leader && self.generator.rng.one_in(4);
         let plain = format!("{start} {}", if is_leader { "current-leader" } else { "" });
         let must_join = demotes && !features.demotes && !self.keeps_data();
-        let lines = match self.generator.rng.below(3) {
+        let may_overlap = may_be_hard && (!must_join || self.admin.disturbs_joins);
+        let lines = match self.generator.rng.below(4) {
             0 if may_be_hard && !must_join => self.unheard(&start),
-            1 if may_be_hard && self.keeps_data() => self.interrupted(&plain),
+            1 if may_overlap => self.interrupted(&plain, 1),
+            2 if may_overlap => self.inherited(&plain),
             _ => plain,
         };
         self.text += &format!("{SERVED}{lines}\n");
@@ -163,10 +170,16 @@ impl Walk<'_, '_> {
         let at = if self.is_full() { last } else { self.generator.rng.index(last + 1) };
         // The removal of a node that is still joining needs a majority without it.
         let may_cancel = self.keeps_data() || self.voters() >= 2 && last == 0;
-        let stop = format!("stop away{}", self.away.remove(at).0);
-        let lines = match self.generator.rng.below(3) {
-            0 if self.admin.disturbs_joins => self.interrupted(&stop),
-            1 if may_cancel => {
+        let (label, is_learner) = self.away.remove(at);
+        let stop = format!("stop away{label}");
+        // A removed node is added, and then promoted.
+        let requests = 1 + usize::from(!is_learner && self.admin.features.has_learners);
+        let lines = match self.generator.rng.below(6) {
+            0 | 1 if self.admin.disturbs_joins => self.interrupted(&stop, requests),
+            2 | 3 if self.admin.disturbs_joins && self.voters() >= 3 => {
+                self.needed(&stop, requests)
+            }
+            4 | 5 if may_cancel => {
                 format!("parallel {{\n{stop}\nrequest-remove non-voters after 20..400ms\n}}")
             }
             _ => stop,
@@ -174,11 +187,44 @@ impl Walk<'_, '_> {
         self.text += &format!("{SERVED}{lines}\n");
     }
 
-    /// Runs a line with a fault just after its start.
-    fn interrupted(&mut self, line: &str) -> String {
-        let (effect, after_ms) = (self.absence(), 1 + self.generator.short_delay_ms());
+    /// Runs a line with a fault just after one of its requests.
+    fn interrupted(&mut self, line: &str, requests: usize) -> String {
+        let waits = ON_CHANGE.repeat(1 + self.generator.rng.index(requests));
+        let effect =
+            if self.generator.rng.one_in(2) { "crash|kill or wait" } else { self.absence() };
+        let (after_ms, slow) = match self.generator.rng.one_in(2) {
+            true => (self.generator.short_delay_ms(), ""),
+            // Each exchange with the node then takes a tenth of a second, and a join has several.
+            false => (self.generator.rng.below(600), "start delay or wait previous\n"),
+        };
+        let fault = format!(
+            "{effect} current-leader|previous after {}ms for moment|failover",
+            1 + after_ms
+        );
+        beside(line, &format!("{waits}{slow}{fault}"))
+    }
+
+    /// The leader is lost as soon as a change is committed, so that its successor has not applied it yet.
+    fn inherited(&mut self, line: &str) -> String {
+        // Two voters cannot replace their leader.
+        let length = if self.voters() > 3 { "until write" } else { "for failover" };
         format!(
-            "parallel {{\n{line}\n{effect} current-leader|previous after {after_ms}ms for moment|failover\n}}"
+            "start slow: delay or wait current-leader\n{line}\n{} current-leader {length} replacing slow",
+            self.absence()
+        )
+    }
+
+    /// A node misses the change that makes it a voter. The leader is then lost, and the election needs that node's vote.
+    fn needed(&mut self, line: &str, requests: usize) -> String {
+        // The roles are those of the earlier voters. These are as many as the larger cluster can spare.
+        let lost = if self.voters() % 2 == 1 { "leader+minority" } else { "leader+others" };
+        let (waits, after_ms) = (ON_CHANGE.repeat(requests), self.generator.short_delay_ms() / 8);
+        let cut = format!("start cut: isolate or wait previous after {after_ms}ms for 300..500ms");
+        beside(
+            line,
+            &format!(
+                "{waits}{cut}\nisolate|pause|kill or wait {lost} until write plus reads replacing cut"
+            ),
         )
     }
 
@@ -203,9 +249,7 @@ impl Walk<'_, '_> {
         let nodes =
             if has_others { "leader|leader+non-voters|non-voters" } else { "leader|chosen" };
         match self.generator.rng.below(8) {
-            0 if self.voters() > 1 => {
-                "request-transfer or wait leader|leader|chosen then reads".into()
-            }
+            0 => "request-transfer or wait leader|leader|chosen then reads".into(),
             // The second start is from a snapshot that was written after a start from a snapshot.
             1 | 2 => format!(
                 "load heavy|usual|read-only\nrepeat 1|2 {{\ncrash|kill or wait all+non-voters|all+non-voters|{nodes} \
@@ -225,4 +269,9 @@ impl Walk<'_, '_> {
         });
         effect.map_or("wait", |it| it.word)
     }
+}
+
+/// Runs faults beside a change. They end by themselves, because the change may need that.
+fn beside(change: &str, faults: &str) -> String {
+    format!("parallel {{\nsequence (new-roles) {{\n{faults}\n}}\n{change}\n}}")
 }
