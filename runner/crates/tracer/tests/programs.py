@@ -419,6 +419,27 @@ def file_race():
     print(0 in seen)
 
 
+def wake_race():
+    """Wakes another process before it has stored the value that that one will read."""
+    ready, done = multiprocessing.Semaphore(0), multiprocessing.Semaphore(0)
+    shared = mmap.mmap(-1, 2)
+    if os.fork() == 0:
+        for _ in range(500):
+            ready.acquire()
+            shared[1] |= not shared[0]
+            done.release()
+        os._exit(0)
+    for _ in range(500):
+        # The other process is asleep by then, even after a stall.
+        time.sleep(0.1)
+        shared[0] = 0
+        ready.release()
+        shared[0] = 1
+        done.acquire()
+    os.wait()
+    print(bool(shared[1]))
+
+
 def chance():
     print(os.urandom(8))
     print(os.read(os.open("/dev/urandom", os.O_RDONLY), 8))

@@ -169,6 +169,12 @@ fn other_threads_see_a_file_between_its_truncation_and_its_write() {
 }
 
 #[test]
+fn a_woken_thread_can_overtake_the_one_that_woke_it() {
+    let Some(output) = repeated("wake_race", 1) else { return };
+    assert_eq!(output, "True\ndone\n");
+}
+
+#[test]
 fn a_divergence_has_its_time_and_process() {
     let Some(folder) = folder() else { return };
     traced(folder.path(), "outside_input", 1).unwrap();

@@ -34,7 +34,7 @@ impl Random {
     }
 }
 
-/// What happens to a thread just before a call.
+/// What happens to a thread at a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Preemption {
     /// Another thread may run first.
@@ -47,7 +47,8 @@ pub(super) struct Delays {
     pub(super) random: Random,
     sync_ns: i64,
     wake_ns: i64,
-    calls_per_stall: i64,
+    /// For each of the two kinds of stall: at any call, and at any place.
+    pub(super) calls_per_stall: i64,
     stall_max_ns: i64,
 }
 
@@ -57,7 +58,7 @@ impl Delays {
         Self {
             sync_ns: random.choose(&[500, 1_000, 2_000, 4_000]) * MICROSECOND,
             wake_ns: random.choose(&[200, 500, 1_000]) * MICROSECOND,
-            calls_per_stall: random.choose(&[200, 1_000, 5_000]),
+            calls_per_stall: random.choose(&[400, 1_000, 5_000]),
             stall_max_ns,
             random,
         }
@@ -80,9 +81,17 @@ impl Delays {
         self.random.below(if is_from_own_process { self.wake_ns / 10 } else { self.wake_ns })
     }
 
-    pub(super) fn preemption(&mut self, may_stall: bool) -> Option<Preemption> {
-        if may_stall && self.random.below(self.calls_per_stall) == 0 {
-            let time = self.random.below(self.stall_max_ns);
+    pub(super) fn preemption(
+        &mut self,
+        may_stall: bool,
+        visits_per_stall: i64,
+    ) -> Option<Preemption> {
+        if may_stall
+            && [self.calls_per_stall, visits_per_stall].iter().any(|it| self.random.below(*it) == 0)
+        {
+            // A process has a limited time for stalls, and many races need only a short one.
+            let longest = self.stall_max_ns >> self.random.below(3);
+            let time = self.random.below(longest);
             let is_process = self.random.below(4) == 0;
             return Some(if is_process {
                 Preemption::StallProcess(time)

@@ -19,6 +19,7 @@ use super::digest::Digest;
 use super::file_times::FileTimes;
 use super::network::Network;
 use super::poller::Poller;
+use super::rarity::Visits;
 use super::state::Tracer;
 use super::stops::{ANY_EVENT, TICK_MICROSECONDS};
 use super::thread::{Process, Thread};
@@ -73,6 +74,7 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         coverage: Default::default(),
         vdso,
         delays: Delays::new(settings.seed, settings.stall_max_ns as i64),
+        visits: Visits::new(),
         digest,
     };
     let (result, summary) = (tracer.run(), tracer.digest.finish());

@@ -16,6 +16,7 @@ mod network;
 mod poller;
 mod private_folders;
 mod procfs;
+mod rarity;
 mod sandbox;
 mod scheduler;
 mod spinning;

@@ -274,10 +274,14 @@ impl Tracer<'_> {
         if thread.number() == libc::SYS_exit_group && thread.arguments()[0] != 0 {
             self.note_crash(process);
         }
-        if process.is_root() {
-            return Ok(());
-        }
-        let stall = match self.delays.preemption(self.now >= process.next_stall.get()) {
+        if process.is_root() { Ok(()) } else { self.draw_preemption(thread) }
+    }
+
+    fn draw_preemption(&mut self, thread: &mut Thread) -> Result<(), Error> {
+        thread.place.advance(thread.number(), thread.is_waking());
+        let visits = self.visits.visits_per_stall(thread.place, self.delays.calls_per_stall);
+        let process = &thread.process;
+        let stall = match self.delays.preemption(self.now >= process.next_stall.get(), visits) {
             None => return Ok(()),
             Some(Preemption::Switch) => 0,
             Some(Preemption::StallThread(time)) => time,
@@ -295,7 +299,12 @@ impl Tracer<'_> {
             )?;
         }
         process.next_stall.update(|it| it.max(self.now + stall * STALL_SPACING as i64));
-        thread.due = self.now + stall;
+        // In Linux, a woken thread often takes the CPU from the one that woke it, and so overtakes it.
+        if thread.is_waking() && self.delays.random.below(4) > 0 {
+            thread.call.preempted_until = Some(self.now + stall);
+        } else {
+            thread.due = self.now + stall;
+        }
         Ok(())
     }
 }

@@ -15,6 +15,7 @@ use super::hardware_random::RandomInstructions;
 use super::network::Network;
 use super::poller::{Poller, Source};
 use super::private_folders::PrivateFolders;
+use super::rarity::Visits;
 use super::thread::{Process, Thread};
 use super::timer::{Timer, TimerId};
 use super::vdso::Vdso;
@@ -52,6 +53,7 @@ pub(super) struct Tracer<'a> {
     pub(super) coverage: Coverage,
     pub(super) vdso: Vdso,
     pub(super) delays: Delays,
+    pub(super) visits: Visits,
     pub(super) digest: Digest,
 }
 

@@ -19,6 +19,7 @@ use super::delays::{NEVER, Random, SECOND};
 use super::kernel::{self, WALL_CLOCKS};
 use super::network::SocketId;
 use super::poller::{Watch, poll_now};
+use super::rarity::Place;
 use crate::Moment;
 
 /// The most random bytes that one call returns, as in Linux.
@@ -177,6 +178,8 @@ pub(super) struct Call {
     pub(super) is_supervised: bool,
     /// Whether it is a pause of Go's monitor thread that the tracer has made longer.
     pub(super) is_idle_monitor: bool,
+    /// For a call that wakes other threads: until when its own thread is preempted after that.
+    pub(super) preempted_until: Option<i64>,
     /// For a read of a file: its path.
     pub(super) file: String,
     /// The emulated socket in its first argument.
@@ -235,6 +238,7 @@ pub(super) struct Thread {
     /// How long it was last paused for spinning, or 0 if it has waited since.
     pub(super) spin_pause: i64,
     pub(super) cpu_time: i64,
+    pub(super) place: Place,
     pub(super) random: Random,
     pub(super) registers: Box<user_regs_struct>,
 }
@@ -256,6 +260,7 @@ impl Thread {
             free_calls: 0,
             spin_pause: 0,
             cpu_time: 0,
+            place: Place::default(),
             random: Random(seed),
             registers: Box::new(ptrace::getregs(id)?),
         })
@@ -272,6 +277,13 @@ impl Thread {
     pub(super) fn arguments(&self) -> [u64; 6] {
         let it = &self.registers;
         [it.rdi, it.rsi, it.rdx, it.r10, it.r8, it.r9]
+    }
+
+    /// Whether its call wakes the threads that wait for a futex.
+    pub(super) fn is_waking(&self) -> bool {
+        let operation = self.arguments()[1] as i32 & libc::FUTEX_CMD_MASK;
+        self.number() == libc::SYS_futex
+            && [libc::FUTEX_WAKE, libc::FUTEX_WAKE_BITSET].contains(&operation)
     }
 
     pub(super) fn load_registers(&mut self) -> nix::Result<()> {

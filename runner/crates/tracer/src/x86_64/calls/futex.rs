@@ -82,9 +82,12 @@ impl Tracer<'_> {
             }
         }
         // A spinning thread would take the lock again before the woken one could.
-        if waker.spin_pause > 0 && !waker.call.is_repeated {
+        let paused_until = (waker.spin_pause > 0).then_some(self.now + waker.spin_pause);
+        if let Some(until) =
+            paused_until.max(waker.call.preempted_until).filter(|_| !waker.call.is_repeated)
+        {
             waker.call.done = count as usize;
-            return Step::Delay(self.now + waker.spin_pause);
+            return Step::Delay(until);
         }
         Step::Return(count.into())
     }
