@@ -80,6 +80,13 @@ pub enum ClusterFact {
         /// When it got its stop signal.
         signalled_ns: u64,
     },
+    /// At the end of the run, a member gave no response to a status request in all the time that the target allows for a recovery.
+    StatusUnanswered {
+        /// The node's number.
+        node: u32,
+        /// When the request was sent.
+        sent_ns: u64,
+    },
     /// The cluster did not serve after the faults of its first start, although a second one without faults did.
     NeverFormed {
         /// What the first one did instead.
@@ -147,6 +154,7 @@ impl ClusterFact {
     const NAMES: &[&str] = &[
         "never-formed",
         "stop-hung",
+        "status-unanswered",
         "own-vote",
         "promised",
         "steps-down",

@@ -87,7 +87,8 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
 
 /// Whether the finding's period is one without service. The cluster may serve throughout a problem of one member.
 pub(crate) fn is_outage(finding: &Finding) -> bool {
-    const OF_A_MEMBER: [&str; 7] = [
+    const OF_A_MEMBER: [&str; 8] = [
+        "node-hung",
         "left-behind",
         "member-not-working",
         "no-catch-up",

@@ -263,3 +263,12 @@ fn a_target_that_needs_five_nodes_passes_unless_a_smaller_size_was_asked_for() {
     finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line).expect(0);
     assert!(bench.record().to_string().contains("could not get one of the target's own faults"));
 }
+
+#[test]
+fn a_node_that_never_responds_is_a_violation_and_a_slow_one_is_not() {
+    let Some(bench) = bench() else { return };
+    let target = "restart = '4s'\n[faults.backup]\nstart = { put = '/backup' }";
+    let program = "custom chosen named backup then 1s";
+    assert_finds(run(&bench, "wedged 3600", target, program), 1, "liveness/node-hung");
+    assert_finds(run(&bench, "wedged 3", target, program), 3, "liveness/member-not-working");
+}

@@ -314,5 +314,18 @@ class Revisionist(Node):
         return super().propose(entry or {"voters": self.founders})
 
 
+class Wedged(Node):
+    """After a backup, each response takes as many seconds as its second option says."""
+
+    delay = 0
+
+    async def handle(self, method, path, body):
+        if path == "/backup":
+            self.delay = int(self.options[1])
+            return 200, ""
+        await asyncio.sleep(self.delay)
+        return await super().handle(method, path, body)
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

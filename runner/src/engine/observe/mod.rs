@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use whitewater_checker::internal::ProbeRequest;
+use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_checker::recording::observation::{GroupPoll, ProcessChange, StatusPoll};
 use whitewater_checker::recording::raft_event::{EventRecord, RaftEvent, Source};
 
@@ -123,6 +124,25 @@ impl Observer {
     pub(crate) fn leaders_since(&self, since_ns: u64) -> Vec<LeaderChange> {
         let leaders = self.shared.leaders.lock().unwrap_or_else(PoisonError::into_inner);
         leaders.iter().copied().filter(|led| led.at_ns >= since_ns).collect()
+    }
+
+    /// Gives each member that has fallen silent one request with a long deadline, which distinguishes a hung node from a slow one.
+    pub(crate) async fn await_silent(&self, within: Duration) {
+        let (view, sent_ns, mut requests) = (self.view(), monotonic_ns(), JoinSet::new());
+        let members = view.members(self.shared.cluster.numbers(), sent_ns).into_iter();
+        let is_silent = |node: &u32| {
+            view.answers.contains_key(node) && view.fresh(sent_ns).all(|it| it.0 != *node)
+        };
+        for node in members.filter(is_silent).filter(|_| !self.shared.is_overheard()) {
+            let shared = self.shared.clone();
+            requests.spawn(async move {
+                // An error is a response too, so the request's own deadline must not come first.
+                if tokio::time::timeout(within, shared.status(node, 2 * within)).await.is_err() {
+                    shared.recorder.event(ClusterFact::StatusUnanswered { node, sent_ns }.event());
+                }
+            });
+        }
+        requests.join_all().await;
     }
 
     /// Polls every member once more and records the responses as final. If the target has no state

@@ -316,7 +316,12 @@ impl Run<'_> {
             PhaseCommand::Poll => {
                 self.supervisor.shutdown().await;
                 let keys = self.clients.with_shared(|shared| shared.generator.readable_keys());
-                let within_ms = Timing::for_target(&*context.target).settles_within_ms();
+                let timing = Timing::for_target(&*context.target);
+                context
+                    .observer
+                    .await_silent(Duration::from_millis(timing.recovers_within_ms()))
+                    .await;
+                let within_ms = timing.settles_within_ms();
                 let statuses =
                     context.observer.final_poll(&keys, Duration::from_millis(within_ms)).await;
                 let reports_state =

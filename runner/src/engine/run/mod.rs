@@ -292,9 +292,9 @@ fn limit(config: &RunConfig) -> Duration {
     let plan = &config.plan;
     let timing = Timing::for_target(&*config.target);
     let own = Duration::from_millis(plan.time_ms + plan.overrun_ms(timing) + plan.final_ms());
-    // Four waits: for the first leader, the first operations, nodes still down after the faults,
-    // and recovery.
-    let phases = PHASES + Duration::from_millis(4 * timing.starts_within_ms());
+    // Five waits: for the first leader, the first operations, nodes still down after the faults,
+    // recovery, and silent nodes.
+    let phases = PHASES + Duration::from_millis(5 * timing.starts_within_ms());
     // The warm-up, the fault phase and the recovery may each be extended.
     let extensions = Duration::from_millis(3 * plan.extension_ms());
     own + extensions + 2 * config.options.check_budget + phases + nodes

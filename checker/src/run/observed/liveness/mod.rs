@@ -16,6 +16,7 @@
 
 mod conduct;
 mod elections;
+mod hung;
 mod laggards;
 mod members;
 mod outage;
@@ -89,9 +90,13 @@ pub(crate) fn liveness(observed: &Observed) -> Assessment {
     // `healing` reports a node that a fault still affects.
     let end = observed.timeline().state_at(u64::MAX);
     let faulted = end.impaired() | end.paused() | end.changing();
-    let not_working = members.not_working(observed.final_nodes() - faulted);
-    check.exercise.take_if(|_| !not_working.is_empty());
-    check.with_undecided(not_working)
+    let mut not_working = members.not_working(observed.final_nodes() - faulted);
+    let hung = hung::hung_nodes(observed, history, service_ms * MILLISECOND);
+    not_working.retain(|own| hung.iter().all(|it| it.nodes != own.nodes));
+    check.exercise.take_if(|_| !not_working.is_empty() || !hung.is_empty());
+    check
+        .with(hung.into_iter().map(|it| Problem::new(CheckState::Broken, it)))
+        .with_undecided(not_working)
 }
 
 /// The part of the fault phase in which progress was required. `None` if the run has no such phase.
