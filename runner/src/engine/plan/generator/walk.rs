@@ -35,6 +35,8 @@ impl Generator<'_> {
         if admin.features.readdresses && walk.generator.rng.one_in(4) {
             // It cannot overlap another change. And a new leader would repair a node that this one has not found.
             walk.with_roles("readdress chosen|chosen|leader\nwait until write plus reads");
+        } else if admin.disturbs_joins && walk.generator.rng.one_in(2) {
+            walk.churn();
         } else {
             (0..walk.generator.rng.between(1, 4)).for_each(|_| walk.step());
             // The end of the sequence brings the rest back all at once, and without any fault.
@@ -73,6 +75,14 @@ impl Walk<'_, '_> {
     /// section 4.2.2). Many servers give that up on purpose.
     fn may_disturb_change(&self) -> bool {
         self.voters() >= 3
+    }
+
+    /// Only changes, each with its own fault. The faults between the steps of other walks leave time for few of them.
+    fn churn(&mut self) {
+        for _ in 0..self.generator.rng.between(2, 3) {
+            self.leave(true);
+            self.rejoin();
+        }
     }
 
     fn step(&mut self) {
@@ -175,10 +185,8 @@ impl Walk<'_, '_> {
         // A removed node is added, and then promoted.
         let requests = 1 + usize::from(!is_learner && self.admin.features.has_learners);
         let lines = match self.generator.rng.below(6) {
-            0 | 1 if self.admin.disturbs_joins => self.interrupted(&stop, requests),
-            2 | 3 if self.admin.disturbs_joins && self.voters() >= 3 => {
-                self.needed(&stop, requests)
-            }
+            0..3 if self.admin.disturbs_joins => self.interrupted(&stop, requests),
+            3 if self.admin.disturbs_joins && self.voters() >= 3 => self.needed(&stop, requests),
             4 | 5 if may_cancel => {
                 format!("parallel {{\n{stop}\nrequest-remove non-voters after 20..400ms\n}}")
             }
