@@ -182,7 +182,8 @@ pub(crate) static TRANSFER: Family = Family {
 };
 
 fn transfer(roster: &Roster, nodes: Vec<u32>, to: &str, acts: Vec<Act>) -> ResolvedFault {
-    let leader = roster.leader.map_or_else(String::new, |(leader, _)| roster.describe(leader));
+    let leader =
+        roster.leader.map_or("an unknown leader".into(), |(leader, _)| roster.describe(leader));
     ResolvedFault { detail: format!("{leader} to {to}"), ..roster.resolved(nodes, acts) }
 }
 

@@ -105,7 +105,11 @@ impl SmokeTest<'_> {
             let ms = start.elapsed().as_millis();
             let what = format!("a read through n{node} after kill -9 and restart ({ms} ms)");
             match &result {
-                Err(failure) if is_redirect(failure) => self.facts.good(what, describe(&result)),
+                // It shows that the node is back, but nothing about its data.
+                Err(failure) if is_redirect(failure) => self.facts.good(
+                    format!("a response from n{node} after kill -9 and restart ({ms} ms)"),
+                    format!("it leaves reads to the leader: {}", describe(&result)),
+                ),
                 Err(failure) => {
                     // A write shows whether the node was unreachable or refused the request; a
                     // failed read does not.
