@@ -144,8 +144,8 @@ impl Server {
         self.env(variable, "{trace}").set("events.trace.guarantees", names)
     }
 
-    /// Claims that the server survives `power`, `power-strict`, `clock` or `replacement`, which adds those
-    /// faults to a run. Only for [`Server::new`].
+    /// Claims that the server survives `power`, `power-strict`, `clock`, `io`, `first-start`, `joining` or `replacement`,
+    /// which adds those faults to a run. Only for [`Server::new`].
     pub fn survives<'a>(self, claims: impl IntoIterator<Item = &'a str>) -> Self {
         self.set("promises.survives", Vec::from_iter(claims))
     }

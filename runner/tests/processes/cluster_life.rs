@@ -304,3 +304,14 @@ fn a_committed_removal_must_last_unless_the_server_may_change_its_members() {
     // A response alone promises nothing.
     assert_eq!(run(&bench, "reluctant 200", &admin, "request-remove chosen for 2s then 1s"), PASS);
 }
+
+#[test]
+fn a_new_voter_must_vote_although_it_has_missed_its_addition() {
+    let Some(bench) = bench() else { return };
+    let admin = format!("{MEMBERS}rejoin = 'start-empty-then-add'\nrejoin_arguments = 'join'");
+    let program = "start away: remove chosen\nparallel {\nstart cut: isolate chosen on change for 500ms\nstop away\n}\n\
+                   kill leader until write anyway at-once replacing cut";
+    assert_finds(run(&bench, "shy", &admin, program), 1, "liveness/no-service");
+    assert!(bench.read("faults.jsonl").contains("ms after the request to add n"));
+    assert_eq!(run(&bench, "correct", &admin, program), PASS);
+}

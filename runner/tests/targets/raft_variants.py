@@ -327,5 +327,13 @@ class Wedged(Node):
         return await super().handle(method, path, body)
 
 
+class Shy(Node):
+    """It votes only once it knows that it is a voter."""
+
+    def on_ask(self, peer, last):
+        if self.id in self.voters:
+            super().on_ask(peer, last)
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

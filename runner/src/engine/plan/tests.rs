@@ -10,7 +10,7 @@ use whitewater_target::internal::AdminFeatures;
 use whitewater_target::{CustomFault, CustomFaultNodes};
 
 use super::*;
-use crate::engine::nemesis::{Role, Targeting, default_families, family_names};
+use crate::engine::nemesis::{Role, Targeting, TriggerKind, default_families, family_names};
 use crate::engine::timing::{Samples, Timing};
 
 fn plan(seed: u64, nodes: u32, time_ms: u64) -> Plan {
@@ -501,6 +501,38 @@ fn a_walk_changes_an_address_only_if_the_target_can_and_does_nothing_else() {
     };
     assert_eq!(moves(false), [false; 0]);
     assert_eq!(BTreeSet::from_iter(moves(true)), [true].into());
+}
+
+#[test]
+fn faults_wait_for_the_return_of_an_empty_node_only_if_the_target_claims_to_survive_that() {
+    let disturbed_joins = |disturbs_joins| {
+        let rejoin = whitewater_target::Rejoin::StartEmptyThenAdd;
+        let admin = FaultSupport { rejoin, disturbs_joins, ..Default::default() };
+        let plans = (1..=4).map(|seed| {
+            let features = TargetFeatures { admin, is_lean: true, ..Default::default() };
+            let (extras, usual) =
+                (vec!["membership".into()], settings(5, 60_000, default_families()));
+            Plan::new(PlanSettings { seed, extras, features, ..usual }).unwrap()
+        });
+        let count = |block: crate::engine::nemesis::Block| {
+            let fault = |id| block.faults.iter().find(|it| it.id == id).unwrap();
+            let is_it = |step: &&Step| {
+                matches!(step, Step::Parallel(_))
+                    && step
+                        .children()
+                        .iter()
+                        .filter_map(Step::stopped)
+                        .any(|id| fault(id).fault == slugs::REMOVE)
+                    && step
+                        .ids()
+                        .any(|id| fault(id).trigger.is_some_and(|it| it.on == TriggerKind::Change))
+            };
+            block.step.walk().filter(is_it).count()
+        };
+        plans.flat_map(|it| it.blocks()).map(count).sum::<usize>()
+    };
+    assert_eq!(disturbed_joins(false), 0);
+    assert!(disturbed_joins(true) >= 4);
 }
 
 #[test]
