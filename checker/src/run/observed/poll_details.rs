@@ -13,7 +13,7 @@ use crate::recording::raft_event::{EventRecord, Source};
 pub(super) struct Details {
     /// The last index in the node's log or snapshot, or 0.
     pub(super) last_index: u64,
-    /// The voters that the node lists. Empty if it lists none, or if their entry is not committed.
+    /// The voters that the node lists, in both halves of a joint configuration. Empty if it lists none, or if their entry is not committed.
     pub(super) voters: NodeSet,
 }
 
@@ -27,7 +27,9 @@ impl PollDetails {
             let event = &record.event;
             let last_index =
                 event.last_index.map_or(0, |it| it.max(event.snapshot_index.unwrap_or(0)));
-            let voters = event.voters.iter().flatten().copied().collect();
+            let is_in_both =
+                |node: &NodeId| event.old_voters.as_ref().is_none_or(|it| it.contains(node));
+            let voters = event.voters.iter().flatten().copied().filter(is_in_both).collect();
             self.add(record.node, record.after_ns, Details { last_index, voters });
         }
     }

@@ -17,7 +17,13 @@ pub(crate) enum Place {
 }
 
 impl Place {
-    pub(super) fn of(node: u32, members: &Members) -> Self {
+    /// Some servers stay in joint consensus until a request is repeated. So a node that votes in only one half is always one step
+    /// from where it is `wanted`.
+    pub(super) fn of(node: u32, members: &Members, wanted: Self) -> Self {
+        let Members { voters, outgoing, .. } = members;
+        if !outgoing.is_empty() && voters.contains(&node) != outgoing.contains(&node) {
+            return if wanted == Self::Voter { Self::Learner } else { Self::Voter };
+        }
         match (members.contains(node), members.learners.contains(&node)) {
             (false, _) => Self::Removed,
             (true, true) => Self::Learner,
@@ -72,6 +78,24 @@ impl Membership {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_change_is_complete_during_its_joint_consensus() {
+        use {MemberChange::*, Place::*};
+        for (voters, outgoing) in [(1..=2, 1..=3), (1..=3, 1..=2)] {
+            let members = Members {
+                voters: voters.collect(),
+                outgoing: outgoing.collect(),
+                ..Members::default()
+            };
+            let next = |node| {
+                [Voter, Learner, Removed]
+                    .map(|it| Place::of(node, &members, it).next_change(it, true))
+            };
+            assert_eq!(next(3), [Some(Promote), Some(Demote), Some(Remove)]);
+            assert_eq!(next(2)[0], None);
+        }
+    }
 
     #[test]
     fn every_place_is_reached_from_every_other_by_valid_changes() {

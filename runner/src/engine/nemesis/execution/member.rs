@@ -8,7 +8,7 @@ use whitewater_target::{Members, Rejoin};
 
 use super::context::{Context, Observation, Operation};
 use super::removal::RemovalWatch;
-use super::requests::Requests;
+use super::requests::{Requests, STATUS_DEADLINE_NS};
 use crate::engine::cluster::ProcessState;
 use crate::engine::nemesis::backend::FaultBackend;
 use crate::engine::nemesis::membership::{Place, Rejoining};
@@ -76,7 +76,7 @@ impl Move {
         let (node, now_ns) = (self.node, context.backend.now_ns());
         let desired = context.active.desired_place(node);
         self.note_response(context.backend);
-        let Some(place) = self.committed_place(context.backend) else {
+        let Some(place) = self.committed_place(desired, context.backend) else {
             return self.check_time(desired, now_ns);
         };
         // A removal that could still commit would end the node for good, so it is completed first.
@@ -121,14 +121,16 @@ impl Move {
     }
 
     /// The node's place in the leader's membership, if that is committed and was reported after the latest request.
-    fn committed_place(&mut self, backend: &dyn FaultBackend) -> Option<Place> {
+    fn committed_place(&mut self, desired: Place, backend: &dyn FaultBackend) -> Option<Place> {
         let mut view = backend.view();
         // A deposed leader may still list a node as removed that has since become a voter.
         let leader = view.leader(backend.now_ns()).filter(|it| it.1 >= view.voters.0)?;
         let (at_ns, status) = view.answers.remove(&leader.0)?;
         let sent_ns = self.requests.sent.as_ref().map_or(self.requests.since_ns, |it| it.sent_ns);
         let members = Some(status.members).filter(|it| {
-            at_ns > sent_ns && !it.voters.is_empty() && it.is_settled(status.commit)
+            // Most servers leave joint consensus by themselves, so they get time for that.
+            let pause_ns = if it.outgoing.is_empty() { 0 } else { STATUS_DEADLINE_NS };
+            at_ns > sent_ns + pause_ns && !it.voters.is_empty() && it.index <= status.commit
         })?;
         if (leader, &members) != (self.streak.leader, &self.streak.members) {
             // A former leader may never respond, and a patient request can no longer prove anything.
@@ -138,7 +140,7 @@ impl Move {
             self.streak = Streak { leader, members, ..Streak::default() };
         }
         self.known_ns = Some(backend.now_ns());
-        Some(Place::of(self.node, &self.streak.members))
+        Some(Place::of(self.node, &self.streak.members, desired))
     }
 
     fn send(&mut self, change: MemberChange, context: &mut Context<'_>) {
