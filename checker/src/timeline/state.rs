@@ -138,7 +138,10 @@ impl ClusterState {
         let mut quorums = groups.filter(|(_, group)| self.is_quorum(*group)).peekable();
         let Some(&(_, first)) = quorums.peek() else {
             let excuse = Excuse { nodes: self.nodes - healthy, ..Excuse::new(Reason::NoMajority) };
-            return self.all_possible_voters().ok_or(excuse);
+            return self
+                .all_possible_voters()
+                .or_else(|| self.led_with_leaving_voters(healthy))
+                .ok_or(excuse);
         };
         let majority = quorums.find_map(|(node, nodes)| match self.disturbers(nodes).is_empty() {
             // Nothing can keep these nodes from electing a leader (Raft paper, section 5.2).
@@ -165,6 +168,22 @@ impl ClusterState {
         // A node that has not heard of its own change may campaign.
         (is_whole && self.disturbers(nodes).is_empty() && self.has_writer_for(nodes))
             .then_some(Majority { nodes, is_disturbed: true })
+    }
+
+    /// A voter that is about to lose its vote must still acknowledge entries, for example those that end joint consensus. An election
+    /// is not required, because it may have the longest log and yet not campaign (Raft thesis, section 4.2.2).
+    fn led_with_leaving_voters(&self, healthy: NodeSet) -> Option<Majority> {
+        let leaving =
+            self.changing() - self.non_voters - self.inactive() - self.booting - self.impaired();
+        let mut groups =
+            (self.leaders & healthy).iter().map(|it| self.peers(it, healthy | leaving));
+        // The least favourable configuration has every node but the leaving ones of the group.
+        let is_enough = |nodes: &NodeSet| {
+            (*nodes - leaving).is_majority_of(self.nodes - self.never_voters - (*nodes & leaving))
+                && self.is_quorum(*nodes)
+                && self.has_writer_for(*nodes)
+        };
+        groups.find(is_enough).map(|nodes| Majority { nodes, is_disturbed: true })
     }
 
     /// Whether these nodes are a majority in every configuration that may be in force.

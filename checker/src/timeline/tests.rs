@@ -104,6 +104,22 @@ fn a_majority_of_a_shrunk_cluster_must_serve_once_it_has_applied_the_removals() 
 }
 
 #[test]
+fn a_leader_must_serve_with_a_leaving_voter_if_it_has_a_majority_before_and_after() {
+    let removing = |nodes, leaders| ClusterState {
+        down: set(&[2]),
+        ..state(nodes, Footprint { changing: set(&[1]), ..Footprint::default() }, leaders)
+    };
+    assert_eq!(
+        removing(4, &[3]).duty(),
+        Ok(Majority { nodes: set(&[1, 3, 4]), is_disturbed: true })
+    );
+    let joining = ClusterState { non_voters: set(&[1]), ..removing(4, &[3]) };
+    for excused in [removing(4, &[]), removing(4, &[1]), removing(3, &[3]), joining] {
+        assert_eq!(reason(&excused), Some(Reason::NoMajority), "{excused:?}");
+    }
+}
+
+#[test]
 fn many_changes_at_once_excuse_nothing_while_all_nodes_work_and_keep_their_data() {
     let changes = Footprint { changing: set(&[1, 2, 3]), keeps_data: true, ..Footprint::default() };
     let with = |footprint| state(5, footprint, &[]);

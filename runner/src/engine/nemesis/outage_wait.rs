@@ -142,7 +142,8 @@ impl OutageWait {
     ) {
         let (mut duty, now_ns) = (state.duty(), backend.now_ns());
         // Reading the statuses is too slow for every step as well.
-        if duty.is_err_and(|it| it.reason == Reason::ImpairedLeader) {
+        let is_changing = situation.faults.iter().any(|it| !it.footprint.changing.is_empty());
+        if duty.is_err_and(|it| it.reason == Reason::ImpairedLeader || is_changing) {
             let view = backend.view();
             state.leaders =
                 view.fresh(now_ns).filter(|it| it.1.is_leader()).map(|it| it.0).collect();
