@@ -271,4 +271,6 @@ fn a_node_that_never_responds_is_a_violation_and_a_slow_one_is_not() {
     let program = "custom chosen named backup then 1s";
     assert_finds(run(&bench, "wedged 3600", target, program), 1, "liveness/node-hung");
     assert_finds(run(&bench, "wedged 3", target, program), 3, "liveness/member-not-working");
+    let summary = bench.read("summary.md");
+    assert!(summary.contains("unknown why a follower stood still"), "{summary}");
 }

@@ -276,9 +276,12 @@ fn decides(analysis: &Analysis, check: &CheckResult) -> bool {
 
 /// The sort key. Smaller keys rank first.
 fn key((check, finding): Found<'_>) -> (std::cmp::Reverse<CheckState>, CheckLevel, u64, usize) {
-    let standing = check_level(&check.name);
     let name = check.name.as_str();
+    // A node is missing from a comparison because it is stuck or was not healed, so those findings come first.
+    let is_symptom = finding.anomaly == "not-compared";
+    let standing = if is_symptom { CheckLevel::Run } else { check_level(name) };
     let (moment_ns, position) = match standing {
+        _ if is_symptom => (0, position(&LATE, |(late, _)| *late == "nemesis")),
         CheckLevel::Servers => {
             let class = class((check, finding));
             let own = STEPS.iter().position(|step| *step == class);

@@ -26,7 +26,7 @@ struct Stay {
     /// The node's status, its lag and its leader at the end.
     own: Standing,
     lag: Lag,
-    leader: NodeId,
+    leader: Standing,
 }
 
 pub(super) struct Laggards<'a> {
@@ -161,7 +161,7 @@ impl Stay {
             self.own.node,
             self.lag.words(),
             seconds(self.length_ns),
-            self.leader,
+            self.leader.node,
         );
         self.finding(
             "left-behind",
@@ -178,7 +178,7 @@ impl Stay {
             self.own.node,
             self.lag.words(),
             seconds(bound_ns),
-            self.leader,
+            self.leader.node,
         );
         self.finding(
             "no-catch-up",
@@ -187,7 +187,13 @@ impl Stay {
         )
     }
 
-    fn finding(self, anomaly: &str, headline: &str, explanation: String) -> Finding {
+    fn finding(self, anomaly: &str, headline: &str, mut explanation: String) -> Finding {
+        if (1..self.own.term).contains(&self.leader.term) {
+            explanation += &format!(
+                " Its term, {}, was higher than the leader's, {}.",
+                self.own.term, self.leader.term
+            );
+        }
         Finding {
             at_ns: Some(self.span.0),
             until_ns: Some(self.span.1),

@@ -36,7 +36,7 @@ struct Sighting {
 pub(super) struct Comparison {
     pub(super) time_ns: u64,
     pub(super) own: Standing,
-    pub(super) leader: NodeId,
+    pub(super) leader: Standing,
     pub(super) lag: Option<Lag>,
 }
 
@@ -120,7 +120,7 @@ impl<'a> Members<'a> {
             Some(leader.map(|leader| Comparison {
                 time_ns: now.time_ns,
                 own: if is_own { now.standing } else { Standing { node, ..Standing::default() } },
-                leader: leader.standing.node,
+                leader: leader.standing,
                 lag: if is_own { self.lag(now, leader, goal) } else { Some(Lag::Silent) },
             }))
         })

@@ -44,7 +44,8 @@ struct Records<'a> {
 /// `None` if the run has asked for no change.
 pub(super) fn membership(observed: &Observed) -> Option<Assessment> {
     let records = Records::read(observed)?;
-    let mut summary = format!("{} requests", records.requests.len());
+    let succeeded = records.answers.iter().filter(|it| it.2 == ChangeOutcome::Acknowledged).count();
+    let mut summary = format!("{succeeded} of {} requests succeeded", records.requests.len());
     let mut found = changes::unanswered(&records);
     let mut add = |promise, rule: fn(&Records<'_>) -> (String, Vec<Finding>)| {
         if records.promises.iter().any(|it| it.includes(promise)) {
