@@ -24,7 +24,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::engine::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        317874061,
+        3993331005,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -291,7 +291,7 @@ fn every_sequence_is_usable_with_its_families() {
         Generator::new(1, cluster, &pools, &FaultCoverage::default()).names()
     };
     let all = "kill,pause,partition,clock,disk,io,link,membership,transfer,power";
-    assert_eq!(names(true, 5, all).len(), 72);
+    assert_eq!(names(true, 5, all).len(), 73);
     assert_eq!(
         &names(true, 5, all) - &names(true, 3, all),
         ["candidate-cannot-receive", "election-in-ring", "follower-misses-change"]
