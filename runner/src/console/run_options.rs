@@ -10,7 +10,7 @@ use std::time::Duration;
 use whitewater_checker::internal::StartedBy;
 use whitewater_checker::internal::{FaultCoverage, text_of};
 use whitewater_checker::store::run_folder::Part;
-use whitewater_target::internal::built_program;
+use whitewater_target::internal::{built_program, replaced_word};
 use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
 
 use crate::console::exit::{SetupError, usage};
@@ -37,10 +37,10 @@ pub(crate) fn validate(words: &[String]) -> anyhow::Result<()> {
 
 pub(crate) fn run_config(arguments: &RunArguments) -> anyhow::Result<RunConfig> {
     if let Some(server) = &arguments.server {
-        check_executable("--server", server)?;
+        check_executable("--server", server, &arguments.target)?;
     }
     if let Some(server) = &arguments.other_server {
-        check_executable("--other-server", server)?;
+        check_executable("--other-server", server, &arguments.target)?;
     }
     unchecked_run_config(arguments)
 }
@@ -153,14 +153,24 @@ pub(crate) fn load_target(name: &str, build: &ServerBuild) -> Result<Arc<dyn Tar
     by_name(name, build).map_err(SetupError::Usage)
 }
 
+/// Loads a target only to read its properties. Naming any program prevents its build.
+pub(crate) fn unbuilt_target(name: &str) -> Result<Arc<dyn Target>, SetupError> {
+    let program = Some(whitewater_processes::OWN_PROGRAM.into());
+    load_target(name, &ServerBuild { program, ..ServerBuild::default() })
+}
+
 /// Makes a path absolute without resolving symlinks, because an interpreter finds its packages
 /// through the path it was started with.
 pub(crate) fn absolute_path(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Checks that `server` is an executable file. The error names `flag`.
-pub(crate) fn check_executable(flag: &str, server: &Path) -> Result<(), SetupError> {
+/// Checks that `server` is an executable file, or a script that `target` gives to an interpreter. The error names `flag`.
+pub(crate) fn check_executable(flag: &str, server: &Path, target: &str) -> Result<(), SetupError> {
+    let is_script = || {
+        let command = unbuilt_target(target)?.capabilities().command;
+        Ok::<_, SetupError>(replaced_word(command.iter().map(Path::new), server) > 0)
+    };
     let wrong = |why: &str| Err(SetupError::Usage(format!("{flag} {}: {why}", server.display())));
     match fs::metadata(server) {
         Err(error) => wrong(&format!("{}; pass the path of the server executable", reason(&error))),
@@ -169,6 +179,7 @@ pub(crate) fn check_executable(flag: &str, server: &Path) -> Result<(), SetupErr
         }
         Ok(_) => match nix::unistd::access(server, nix::unistd::AccessFlags::X_OK) {
             Ok(()) => Ok(()),
+            Err(_) if is_script()? => Ok(()),
             Err(_) => wrong("not executable; try `chmod +x`"),
         },
     }

@@ -38,6 +38,10 @@ pub struct Capabilities {
     pub writes_journals: bool,
     /// The ports of its profile that are reserved for shared services. No fault affects them.
     pub service_ports: Vec<String>,
+    /// The words of its target file's `command`, with their placeholders.
+    pub command: Vec<String>,
+    /// Whether its target file has a `[build]` section.
+    pub has_build: bool,
     /// Its watches and leases.
     pub coordination: crate::coordination::Support,
     /// Its file declares them. Otherwise they only follow from its protocol, which the server may implement in part.

@@ -197,7 +197,7 @@ pub(super) fn from_text(
 /// of another revision.
 ///
 /// # Errors
-/// Returns a message if the file has no `[build]` section or the build fails.
+/// Returns a message if the build fails, or if there is no `[build]` section and `here` lacks the server's script.
 pub fn build_in_folder(spawner: &Spawner, name: &str, here: &Path) -> Result<PathBuf, String> {
     build_revision(spawner, name, here).map_err(|error| error.to_string())
 }
@@ -214,12 +214,14 @@ pub fn built_program(name: &str) -> Option<PathBuf> {
 
 fn build_revision(spawner: &Spawner, name: &str, here: &Path) -> Result<PathBuf, LoadError> {
     let file = name.to_owned();
-    match parse_target_file(name, &read_text(name)?, &ServerBuild::default(), false)?.build {
+    let description = parse_target_file(name, &read_text(name)?, &ServerBuild::default(), false)?;
+    match description.build {
         Some(section) if section.program.is_absolute() => {
             Err(LoadError::AbsoluteProgram { file, program: section.program })
         }
         Some(section) => Ok(build::build(spawner, &section, here)?),
-        None => Err(LoadError::NoBuildSection { file }),
+        None => crate::script::server_in(here, &description.command.sources())
+            .ok_or(LoadError::NoBuildSection { file }),
     }
 }
 

@@ -9,4 +9,5 @@ pub use crate::hosts::{CommandResult, HostCommands, HostEntry, HostsSection};
 #[cfg(feature = "grpc")]
 pub use crate::protobuf::draft_target_file;
 pub use crate::response_note::{Failure, Previous, ResponseNote};
+pub use crate::script::{replace_server, replaced_word};
 pub use crate::third_party::run_command;

@@ -29,6 +29,7 @@ mod profile;
 mod protobuf;
 mod readiness;
 mod response_note;
+mod script;
 mod template;
 mod third_party;
 mod tls;

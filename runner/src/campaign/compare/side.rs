@@ -92,7 +92,7 @@ impl BuildCache {
     pub(super) fn find(&self, flag: &str, name: &str) -> Result<BuildSource, SetupError> {
         let file = Path::new(name);
         if file.is_file() {
-            check_executable(flag, file)?;
+            check_executable(flag, file, &self.target)?;
             return Ok(BuildSource::Program(absolute_path(file)));
         }
         let commit = format!("{name}^{{commit}}");

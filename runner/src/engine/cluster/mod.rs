@@ -379,7 +379,10 @@ impl Cluster {
         let other = self.other.as_ref()?;
         let program = match self.is_swapped(self.node(number)) {
             true => other.clone(),
-            false => self.target.launch(&self.node(number).setup()).program,
+            false => whitewater_target::internal::replace_server(
+                &mut self.target.launch(&self.node(number).setup()),
+                other,
+            ),
         };
         Some(program.display().to_string())
     }
@@ -442,7 +445,7 @@ impl Cluster {
         });
         launch.environment.splice(..0, variables);
         if let Some(other) = self.other.as_ref().filter(|_| self.is_swapped(node)) {
-            launch.program.clone_from(other);
+            whitewater_target::internal::replace_server(&mut launch, other);
         }
         let (pid_sender, pid) = std::sync::mpsc::channel();
         self.power.iter().for_each(|power| power.folder(number).started());

@@ -101,6 +101,11 @@ impl Arguments {
             false => words.map(|word| word.expand(scope, Escape::Plain)).collect(),
         }
     }
+
+    /// The words with their placeholders as they were written.
+    pub(crate) fn sources(&self) -> Vec<String> {
+        self.words.iter().map(Template::source).collect()
+    }
 }
 
 /// Splits a command into words. Quotes and backslashes work as in a shell; other shell syntax is
