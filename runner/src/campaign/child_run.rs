@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
+use std::fs;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
@@ -17,15 +18,19 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tokio::process::Command;
+use tokio::sync::mpsc::UnboundedReceiver;
 use whitewater_checker::Verdict;
+use whitewater_checker::run::ranking;
 use whitewater_checker::store::run_folder::{Part, RunRecord};
 use whitewater_processes::{OWN_PROGRAM, helper_command};
 
 use crate::console::exit::Exit;
 use crate::console::flags::{self, Flag, PLAN_FLAGS, SERVER_FLAGS};
 use crate::console::progress::print_error;
-use crate::console::signals::Signals;
 use crate::engine::error as error_message;
+use crate::engine::machine::environment::digest_of;
+use crate::engine::plan::Plan;
+use crate::engine::store::removal::remove_tree;
 
 /// How long a run may take in addition to its fault phase. Every phase and the checker have their
 /// own deadlines, so this only catches a run that hangs despite them.
@@ -33,13 +38,53 @@ const HANG_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long a run gets to heal faults and stop its servers after a signal.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
-#[derive(Clone, Debug)]
+/// The same for an abandoned run in real time. All that a deterministic run has started ends with its namespaces.
+const ABANDON_TIMEOUT: Duration = Duration::from_secs(5);
+/// The folder of the plans that are given to runs, within their runs folder.
+const PLANS: &str = "given-plans";
+pub(crate) const DETERMINISTIC: &str = "--deterministic";
+
+#[derive(Clone, Debug, Default)]
 pub(crate) struct RunRequest {
-    /// The arguments of `run`: the plan or its settings, and the server under test.
+    /// The arguments of `run`: the server under test, and unless there is a `plan`, what to run.
     pub(crate) arguments: Vec<OsString>,
+    pub(crate) plan: Option<Plan>,
     pub(crate) time: Duration,
     pub(crate) part: Option<Part>,
     pub(crate) runs_dir: PathBuf,
+    /// The environment variables to set or to remove, in this order.
+    pub(crate) variables: Vec<(String, Option<OsString>)>,
+    /// Whether the run talks to the user itself.
+    pub(crate) inherits_stderr: bool,
+    /// Whether it must have the machine to itself, because it measures speed or builds the server.
+    pub(crate) is_exclusive: bool,
+}
+
+impl RunRequest {
+    pub(crate) fn is_deterministic(&self) -> bool {
+        self.arguments.iter().any(|it| it == DETERMINISTIC)
+    }
+
+    /// A text that differs between requests for different runs.
+    pub(crate) fn identity(&self) -> String {
+        digest_of(format!("{self:?}").into_bytes())
+    }
+
+    fn write_plan(&self, plan: &Plan) -> anyhow::Result<PathBuf> {
+        let folder = self.runs_dir.join(PLANS);
+        fs::create_dir_all(&folder)?;
+        let file = tempfile::Builder::new().prefix("").suffix(".json").tempfile_in(folder)?;
+        fs::write(&file, serde_json::to_vec_pretty(plan)?)?;
+        Ok(file.keep()?.1)
+    }
+}
+
+/// Why a run must end early.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Stop {
+    /// It still checks what it has recorded.
+    Interrupt,
+    Abandon,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -52,9 +97,8 @@ pub(crate) struct RunResult {
     /// The run's record, if it is readable.
     pub(crate) record: Option<RunRecord>,
     pub(crate) took: Duration,
-    /// Set if a signal interrupted the run; the caller must exit with this status. The run has
-    /// checked the data it had recorded.
-    pub(crate) interrupted: Option<Exit>,
+    /// The file of the request's plan. It is kept, because the run's report names it.
+    pub(crate) plan_file: Option<PathBuf>,
 }
 
 impl RunResult {
@@ -78,6 +122,20 @@ impl RunResult {
         Self { code, failed, folder, record, ..Self::default() }
     }
 
+    /// Why the run says nothing about the server, if so.
+    pub(crate) fn error(&self) -> Option<String> {
+        let Some(record) = &self.record else {
+            return Some(self.failed.clone().unwrap_or("the run wrote no record".into()));
+        };
+        let why = ranking::leading(&record.analysis).map(|it| format!(": {}", it.1.explanation));
+        Some(self.failed.clone()? + &why.unwrap_or_default())
+    }
+
+    /// Deletes the run. What cannot be deleted only wastes space.
+    pub(crate) fn discard(self) {
+        let _ = (self.folder.as_deref().map(remove_tree), self.plan_file.map(fs::remove_file));
+    }
+
     pub(crate) fn id(&self) -> Option<String> {
         Some(self.folder.as_ref()?.file_name()?.to_string_lossy().into_owned())
     }
@@ -92,50 +150,30 @@ impl RunResult {
 }
 
 /// Executes a run, and terminates it if it hangs.
-pub(crate) async fn execute(wanted: &RunRequest) -> anyhow::Result<RunResult> {
-    execute_with(wanted, |_| {}).await
-}
-
-/// Like [`execute`], but lets the caller change the command first.
-pub(crate) async fn execute_with(
+pub(crate) async fn execute(
     wanted: &RunRequest,
-    adjust: impl FnOnce(&mut Command),
+    mut stops: UnboundedReceiver<Stop>,
 ) -> anyhow::Result<RunResult> {
+    let plan_file = wanted.plan.as_ref().map(|it| wanted.write_plan(it)).transpose();
+    let plan_file =
+        plan_file.with_context(|| format!("write a plan to {}", wanted.runs_dir.display()))?;
     let mut command = command(wanted);
-    adjust(&mut command);
-    wait_for(command, wanted.time, std::future::pending()).await
-}
-
-/// Like [`execute`], but gives the run up once `abandoned` completes with the time that it has for stopping.
-pub(crate) async fn execute_until(
-    wanted: &RunRequest,
-    abandoned: impl Future<Output = Duration>,
-) -> anyhow::Result<RunResult> {
-    wait_for(command(wanted), wanted.time, abandoned).await
-}
-
-async fn wait_for(
-    mut command: Command,
-    time: Duration,
-    abandoned: impl Future<Output = Duration>,
-) -> anyhow::Result<RunResult> {
-    let mut signals = Signals::listen()?;
+    plan_file.iter().for_each(|it| _ = command.arg("--plan").arg(it));
     let begun = Instant::now();
     let child = command.spawn().context("start a run")?;
     let id = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
     let output = child.wait_with_output();
-    tokio::pin!(output, abandoned);
-    let (mut interrupted, mut is_stopping) = (None, false);
-    let mut limit = time + HANG_TIMEOUT;
+    tokio::pin!(output);
+    let (mut limit, mut is_stopping) = (wanted.time + HANG_TIMEOUT, false);
     let output = loop {
         let signal;
         (signal, limit) = tokio::select! {
             output = &mut output => break output.context("wait for a run")?,
-            exit = signals.next() => {
-                interrupted = Some(exit);
-                (Signal::SIGINT, SHUTDOWN_TIMEOUT)
-            }
-            grace = &mut abandoned, if !is_stopping => (Signal::SIGTERM, grace),
+            Some(stop) = stops.recv() => match stop {
+                Stop::Interrupt => (Signal::SIGINT, SHUTDOWN_TIMEOUT),
+                Stop::Abandon if wanted.is_deterministic() => (Signal::SIGTERM, Duration::ZERO),
+                Stop::Abandon => (Signal::SIGTERM, ABANDON_TIMEOUT),
+            },
             () = tokio::time::sleep(limit) => {
                 (if is_stopping { Signal::SIGKILL } else { Signal::SIGTERM }, SHUTDOWN_TIMEOUT)
             }
@@ -145,7 +183,7 @@ async fn wait_for(
         is_stopping = true;
     };
     relay_warnings(&String::from_utf8_lossy(&output.stderr));
-    Ok(RunResult { took: begun.elapsed(), interrupted, ..RunResult::from_output(&output) })
+    Ok(RunResult { took: begun.elapsed(), plan_file, ..RunResult::from_output(&output) })
 }
 
 /// Nobody else sees a child's output. Most runs of a series have the same warnings, so each is printed once.
@@ -179,19 +217,25 @@ fn command(wanted: &RunRequest) -> Command {
     for name in flags::RUN.iter().filter(defines_run).filter_map(|flag| flag.variable.as_ref()) {
         command.env_remove(name);
     }
+    for (name, value) in &wanted.variables {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
     command
         // The parent reports to CI once, for all of its runs.
         .env_remove("GITHUB_ACTIONS")
         .env_remove("GITHUB_STEP_SUMMARY")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
+        .stderr(if wanted.inherits_stderr { Stdio::inherit() } else { Stdio::piped() })
         // Ctrl-C from the terminal reaches only this process, which forwards it once.
         .process_group(0);
     command
 }
 
-/// Runs a future on a single-threaded runtime, which is required for starting child runs.
+/// Runs a future on a single-threaded runtime, which is required for starting child processes.
 pub(crate) fn block_on<T>(made: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(made)
 }

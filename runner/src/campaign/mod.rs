@@ -1,9 +1,11 @@
 //! Commands that execute many runs: nightly campaigns, comparisons, replays, shrinking and mutation
-//! tests. Each real run is a child process ([`child_run`]), so that a crash ends only that run.
+//! tests. They share one [`executor`].
+//! Each real run is a child process ([`child_run`]), so that a crash ends only that run.
 
 pub(crate) mod child_run;
 pub(crate) mod compare;
 pub(crate) mod configuration;
+pub(crate) mod executor;
 pub(crate) mod merge;
 pub(crate) mod mutation_test;
 pub(crate) mod nightly;

@@ -116,9 +116,9 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
 pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<dyn Target>, Plan)> {
     // An explicit executable overrides the target's build step.
     let program = arguments.server.as_deref().map(absolute_path);
-    // A search must keep to the build that has failed, and has no time for others.
-    let is_shrinking = matches!(arguments.part, Some(Part::Shrink { .. }));
-    let program = program.or_else(|| is_shrinking.then(|| built_program(&arguments.target))?);
+    // A search must keep to the build that has failed. A campaign has built the server, and other runs are using it.
+    let is_built = matches!(arguments.part, Some(Part::Shrink { .. } | Part::Night { .. }));
+    let program = program.or_else(|| is_built.then(|| built_program(&arguments.target))?);
     let build = ServerBuild { program, ..ServerBuild::default() };
     let target = load_target(&arguments.target, &build)?;
     let mut options = arguments.plan_options();
@@ -157,6 +157,10 @@ pub(crate) fn load_target(name: &str, build: &ServerBuild) -> Result<Arc<dyn Tar
 pub(crate) fn unbuilt_target(name: &str) -> Result<Arc<dyn Target>, SetupError> {
     let program = Some(whitewater_processes::OWN_PROGRAM.into());
     load_target(name, &ServerBuild { program, ..ServerBuild::default() })
+}
+
+pub(crate) fn has_build(target: &str) -> bool {
+    unbuilt_target(target).is_ok_and(|it| it.capabilities().has_build)
 }
 
 /// Makes a path absolute without resolving symlinks, because an interpreter finds its packages

@@ -116,7 +116,7 @@ impl TaskProgress {
     }
 
     /// Hides the bar while `print` runs.
-    pub(crate) fn suspend(&self, print: impl FnOnce()) {
+    pub(crate) fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
         match &self.shared.bar {
             Some(bar) => bar.suspend(print),
             None => print(),

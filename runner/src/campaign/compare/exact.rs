@@ -13,7 +13,8 @@ use whitewater_checker::store::run_folder::{PLAN, STORED_FAULTS};
 use super::change::KnownFiles;
 use super::focus::Focus;
 use super::{Comparison, Plans, change, compared_run, diff, write_plan};
-use crate::campaign::child_run::{self, RunResult};
+use crate::campaign::child_run::RunResult;
+use crate::campaign::executor::{Each, Executor};
 use crate::campaign::nightly::stored_plan;
 use crate::console::exit::{Exit, usage};
 use crate::console::plan_file::read_plan;
@@ -155,8 +156,11 @@ fn from_revisions(
 impl Comparison {
     /// Runs B with the plans of earlier failures. One with a violation that only B has becomes the first pair. The others do not
     /// count, because a known failure of both would hide a new one. Returns an exit status if a signal arrived.
-    pub(super) async fn retry_stored_failures(&mut self) -> anyhow::Result<Option<Exit>> {
-        if self.change.is_none() || matches!(self.plans, Plans::One(_)) {
+    pub(super) fn retry_stored_failures(
+        &mut self,
+        executor: &mut Executor,
+    ) -> anyhow::Result<Option<Exit>> {
+        if self.change.is_none() || matches!(self.plans, Plans::One(..)) {
             return Ok(None);
         }
         let target = self.plans.for_pair(1, self.swaps, None)?.target.map(|it| it.name);
@@ -166,21 +170,22 @@ impl Comparison {
             else {
                 continue;
             };
-            let b = child_run::execute(&self.run_request(&file, Side::B, true)).await?;
-            let a = match b.verdict() == Some(Verdict::Violation) && b.interrupted.is_none() {
-                true => child_run::execute(&self.run_request(&file, Side::A, true)).await?,
-                false => RunResult::default(),
-            };
-            if let Some(exit) = b.interrupted.or(a.interrupted) {
-                self.record.ended_early = Some("it was interrupted".into());
+            let requests = [Side::B, Side::A].map(|side| self.run_request(&file, side, true));
+            let mut results = <[RunResult; 2]>::default();
+            let end = executor.execute(&mut Each::new(requests.into_iter(), |at, ended| {
+                results[at] = ended;
+                Ok(results[at].verdict() == Some(Verdict::Violation))
+            }))?;
+            if let Some(exit) = end.signal() {
                 return Ok(Some(exit));
             }
+            let [b, a] = results;
             // A fix may turn a crash into a loss of data.
             let new = Vec::from_iter(&signatures(&b) - &signatures(&a)).join(", ");
             let is_new = a.verdict().is_some() && !new.is_empty();
             let other_way = format!("fails on B in another way than on A: {new}");
             let result = match (b.verdict(), a.verdict()) {
-                (Some(Verdict::Pass), _) => "passes on B",
+                (Some(Verdict::Pass), _) => "passes on B with one seed, which does not show a fix",
                 (_, Some(Verdict::Violation)) if is_new => &other_way,
                 (Some(Verdict::Violation), Some(Verdict::Violation)) => {
                     "fails on both builds, which does not count against B"

@@ -32,7 +32,8 @@ use whitewater_processes::Spawner;
 use whitewater_reports::internal::{comparison_text_with, unreached_ranges};
 use whitewater_reports::{TerminalStyle, comparison_headline, comparison_line, write_comparison};
 
-use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
+use crate::campaign::child_run::{FollowUp, RunRequest, RunResult};
+use crate::campaign::executor::{Executor, FAILED_MAX, Job, Jobs, Origin, Strategy};
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::{
@@ -103,6 +104,11 @@ pub(crate) struct CompareArguments {
     /// Execute this plan in every run instead of generating plans
     #[arg(long, value_name = "FILE", conflicts_with_all = PLAN_FLAGS, help_heading = "Faults")]
     plan: Option<PathBuf>,
+    /// Count the finished runs of the same command, which was interrupted or ran out of time
+    #[arg(long, help_heading = "Comparison")]
+    resume: bool,
+    #[command(flatten, next_help_heading = "Comparison")]
+    jobs: Jobs,
     #[command(flatten, next_help_heading = "Output")]
     store: StoreArguments,
     /// Print only the result
@@ -114,7 +120,9 @@ pub(crate) struct CompareArguments {
 }
 
 /// The flags that a run needs in addition to its plan.
-const SETUP: [&str; 8] = [
+const SETUP: [&str; 10] = [
+    "fail_fast",
+    "known",
     "target",
     "etcd_reads",
     "server_arg",
@@ -147,6 +155,7 @@ const SHRINK_MIN: Duration = Duration::from_secs(10);
 /// The fault-free period at the start of a generated plan. The gaps between faults are too short
 /// for measurements.
 const CALM_MS: u64 = 5_000;
+const OUT_OF_TIME: &str = "the time budget ran out";
 
 const COMPARE_HELP: &str = "\
 Exit codes:
@@ -194,23 +203,25 @@ struct Comparison {
     longest: Duration,
     /// Set for a deterministic comparison.
     change: Option<Change>,
+    /// Set if a build cannot be run.
+    has_given_up: bool,
 }
 
 enum Plans {
-    One(Box<Plan>),
+    /// With the distance between the seeds of its pairs. One seed would give deterministic pairs the same runs.
+    One(Box<Plan>, u64),
     /// One plan per pair, with consecutive seeds starting at `seed`.
-    Generated {
-        from: ExplicitFlags,
-        seed: u64,
-        server: PathBuf,
-    },
+    Generated { from: ExplicitFlags, seed: u64, server: PathBuf },
 }
 
 impl Plans {
     fn for_pair(&self, pair: u32, swaps: u32, focus: Option<Focus>) -> anyhow::Result<Plan> {
         let rolled = |plan: Plan| if swaps > 0 { plan.rolling(swaps) } else { plan };
         match self {
-            Plans::One(plan) => Ok(rolled((**plan).clone())),
+            Plans::One(plan, step) => {
+                let seed = plan.seed.wrapping_add(step * u64::from(pair - 1));
+                Ok(rolled(Plan { seed, ..(**plan).clone() }))
+            }
             Plans::Generated { from, seed, server } => {
                 let mut from = from.clone();
                 from.set("seed", seed.wrapping_add(u64::from(pair) - 1));
@@ -252,6 +263,21 @@ fn plan_of(mut given: ExplicitFlags, server: &Path) -> anyhow::Result<Plan> {
 }
 
 impl CompareArguments {
+    /// An executor with the journal of this command. A resumed command may have another budget.
+    fn executor(&self) -> anyhow::Result<(Executor, Origin)> {
+        let is_defining =
+            |key: &str| !["resume", "time_budget", "jobs", "quiet", "json"].contains(&key);
+        let words = self.given.to_args(&Flag::all::<Self>(), is_defining);
+        let mut executor = Executor::new(self.jobs, self.quiet)?;
+        let origin = executor.keep_journal(
+            &self.store.runs_dir,
+            &words,
+            Origin::new(self.seed),
+            self.resume,
+        )?;
+        Ok((executor, origin))
+    }
+
     /// The flags for generating plans. They include both sides' server arguments, so that no plan
     /// relies on a default that either side overrides.
     fn drawn_from(&self) -> ExplicitFlags {
@@ -263,7 +289,7 @@ impl CompareArguments {
 }
 
 pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
-    let mut comparison = begin(arguments)?;
+    let (mut comparison, mut executor) = begin(arguments)?;
     comparison.report_line(&format!(
         "running up to {} pairs of runs; report: {}",
         comparison.record.pairs_wanted,
@@ -275,16 +301,21 @@ pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
                  the upgrade",
         );
     }
-    let ended = child_run::block_on(async {
-        match comparison.retry_stored_failures().await? {
-            None => comparison.execute_all().await,
-            interrupted => Ok(interrupted),
-        }
-    })?;
+    let interrupted = match comparison.retry_stored_failures(&mut executor)? {
+        None => executor.execute(&mut comparison)?.signal(),
+        interrupted => interrupted,
+    };
+    if interrupted.is_some() {
+        comparison.record.ended_early = Some("it was interrupted".into());
+    }
     comparison.end()?;
+    let ended = interrupted.or(comparison.has_given_up.then_some(Exit::Environment));
     if ended.is_none() {
+        if comparison.record.ended_early.as_deref() != Some(OUT_OF_TIME) {
+            executor.finish();
+        }
         // The outcome of shrinking does not affect the result.
-        child_run::block_on(comparison.shrink())?;
+        comparison.shrink(&mut executor)?;
     }
     if comparison.arguments.json {
         let mut result = serde_json::to_value(&comparison.record)?;
@@ -301,7 +332,7 @@ pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
     Ok(ended.unwrap_or_else(|| exit_of(&comparison.record)))
 }
 
-fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
+fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> {
     let CompareArguments { given, runs, margin, .. } = &arguments;
     let runs_dir = std::path::absolute(&arguments.store.runs_dir).context("resolve --runs-dir")?;
     let spawner = Spawner::new().context("start a thread")?;
@@ -318,10 +349,12 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     };
     let (a, described_a) = build(a, &arguments.a, &arguments.a_server_arg)?;
     let (b, described_b) = build(b, &arguments.b, &arguments.b_server_arg)?;
-    let seed = arguments.seed.unwrap_or_else(crate::engine::plan::for_target::random_seed);
+    let (executor, Origin { name, seed }) = arguments.executor()?;
     let server = a.program.clone();
     let plans = match &arguments.plan {
-        Some(_) => Plans::One(Box::new(plan_of(given.clone(), &server)?)),
+        Some(_) => {
+            Plans::One(Box::new(plan_of(given.clone(), &server)?), arguments.deterministic.into())
+        }
         None => Plans::Generated { from: arguments.drawn_from(), seed, server },
     };
     let swaps = if arguments.rolling { cache.swaps(&a.program, &b.program)? } else { 0 };
@@ -339,11 +372,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
     let started = jiff::Timestamp::now();
     let record = ComparisonRecord {
         schema_version: SCHEMA_VERSION,
-        name: format!(
-            "{}-{:04x}",
-            started.strftime("%Y-%m-%dT%H-%M-%SZ"),
-            std::process::id() & 0xffff
-        ),
+        name,
         started_at: started.to_string(),
         command: command_line(&arguments, seed, [&a, &b]),
         a,
@@ -356,7 +385,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
         ..ComparisonRecord::default()
     };
     let time = Duration::from_millis(first.time_ms);
-    Ok(Comparison {
+    let comparison = Comparison {
         record,
         runs_dir,
         plans,
@@ -367,7 +396,9 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<Comparison> {
         start: Instant::now(),
         longest: if change.is_some() { Duration::ZERO } else { time },
         change,
-    })
+        has_given_up: false,
+    };
+    Ok((comparison, executor))
 }
 
 /// The requested metrics, or all of them. Rejects throughput under a rate limit, where it is
@@ -399,45 +430,55 @@ fn command_line(arguments: &CompareArguments, seed: u64, builds: [&ComparedBuild
         given.fill_defaults(&flags, &["time"]);
         given.set("seed", seed);
     }
-    let line = given.to_shell_line(&flags, |key| !["runs_dir", "quiet", "json"].contains(&key));
+    let line =
+        given.to_shell_line(&flags, |key| !["runs_dir", "quiet", "json", "resume"].contains(&key));
     format!("{} compare {line}", program())
 }
 
-impl Comparison {
-    /// Executes runs until there is a result. Returns an exit status if a signal arrived or runs
-    /// cannot be executed.
-    async fn execute_all(&mut self) -> anyhow::Result<Option<Exit>> {
-        loop {
-            let (pair, side, again) = match next(&self.record, |runs| self.has_time(runs)) {
-                Next::Run { pair, side, again } => (pair, side, again),
-                Next::End(why) => {
-                    self.record.ended_early = why;
-                    return Ok(None);
-                }
-                Next::GiveUp(why) => {
-                    print_error(&format!("error: {why}"));
-                    self.record.ended_early = Some(why);
-                    return Ok(Some(Exit::Environment));
-                }
-            };
-            let plan = self.plan_file(pair, again)?;
-            let ended = child_run::execute(&self.run_request(&plan, side, again)).await?;
-            if ended.interrupted.is_some() {
-                self.record.ended_early = Some("it was interrupted".into());
-                return Ok(ended.interrupted);
+impl Strategy for Comparison {
+    /// A run without its result.
+    type Key = ComparedRun;
+    /// [`give_up_reason`] counts them for each build.
+    const STOPS_AT_ERRORS: bool = false;
+
+    fn next(&mut self, pending: &[&ComparedRun]) -> anyhow::Result<Option<(ComparedRun, Job)>> {
+        let mut record = self.record.clone();
+        record.runs.extend(pending.iter().copied().cloned());
+        let step = next(&record, |runs| self.has_time(runs));
+        // Only the runs of one plan share the machine, because the next plan depends on their results.
+        let is_like = |it: &&ComparedRun| matches!(step, Next::Run { pair, again, .. } if (pair, again) == (it.pair, it.again));
+        match step.clone() {
+            _ if !pending.iter().all(is_like) => {}
+            Next::Run { pair, side, again } => {
+                let repeats = record.runs.iter().filter(|it| it.again).count() as u64;
+                let plan = self.plan_file(pair, again.then_some(repeats / 2 + 1))?;
+                let run = ComparedRun { pair, again, ..compared_run(RunResult::default(), side) };
+                return Ok(Some((run, self.run_request(&plan, side, again).into())));
             }
-            if ended.code == Some(Exit::Usage.code()) {
-                let why = ended.failed.unwrap_or_default();
-                return Err(usage(format!("could not run {side}: {why}")));
+            Next::End(why) => self.record.ended_early = why,
+            Next::GiveUp(why) => {
+                print_error(&format!("error: {why}"));
+                (self.record.ended_early, self.has_given_up) = (Some(why), true);
             }
-            self.longest = self.longest.max(ended.took);
-            self.change.iter_mut().for_each(|it| it.add_run(&ended));
-            self.take(ComparedRun { pair, side, again, ..compared_run(ended, side) })?;
         }
+        Ok(None)
     }
 
+    fn record(&mut self, run: ComparedRun, ended: RunResult) -> anyhow::Result<()> {
+        let ComparedRun { pair, side, again, .. } = run;
+        if ended.code == Some(Exit::Usage.code()) {
+            let why = ended.failed.unwrap_or_default();
+            return Err(usage(format!("could not run {side}: {why}")));
+        }
+        self.longest = self.longest.max(ended.took);
+        self.change.iter_mut().for_each(|it| it.add_run(&ended));
+        self.take(ComparedRun { pair, again, ..compared_run(ended, side) })
+    }
+}
+
+impl Comparison {
     /// The file with the plan of the next run.
-    fn plan_file(&mut self, pair: u32, again: bool) -> anyhow::Result<PathBuf> {
+    fn plan_file(&mut self, pair: u32, repeat: Option<u64>) -> anyhow::Result<PathBuf> {
         let file = comparison::plan(&self.runs_dir, &self.record.name, pair);
         if !file.exists() {
             let focus = self.change.as_mut().and_then(|it| it.focus_for(pair));
@@ -448,13 +489,14 @@ impl Comparison {
             });
             write_plan(&file, &self.plans.for_pair(pair, self.swaps, focus)?)?;
         }
-        if !again || self.change.is_none() {
-            return Ok(file);
-        }
+        let Some(round) = repeat.filter(|_| self.change.is_some()) else { return Ok(file) };
         // The same seed would only repeat the run. Others show whether A has the bug too.
-        let round = self.record.runs.iter().filter(|it| it.again).count() as u64 / 2 + 1;
         let (plan, other) = (read_plan(&file)?, file.with_extension(format!("{round}.json")));
-        write_plan(&other, &Plan { seed: plan.seed.wrapping_add(round), ..plan }).map(|()| other)
+        write_plan(
+            &other,
+            &Plan { seed: plan.seed.wrapping_add(round * REPEAT_SEEDS_APART), ..plan },
+        )
+        .map(|()| other)
     }
 
     fn changed(&self) -> Option<&ChangedLines> {
@@ -486,11 +528,18 @@ impl Comparison {
         arguments.extend(setup.into_iter().map(OsString::from));
         arguments.extend(build.arguments.iter().map(|it| format!("--server-arg={it}").into()));
         // A repeated run only checks for violations and contributes no metrics.
-        arguments.extend(again.then(|| "--fail-fast".into()));
+        arguments.extend((again && given.get("fail_fast").is_none()).then(|| "--fail-fast".into()));
         let part =
             Part::Compare { comparison: name.clone(), side: side.to_string().to_lowercase() };
         let runs_dir = self.runs_dir.clone();
-        RunRequest { arguments, time: self.time, part: Some(part), runs_dir }
+        RunRequest {
+            arguments,
+            time: self.time,
+            part: Some(part),
+            runs_dir,
+            is_exclusive: self.change.is_none(),
+            ..RunRequest::default()
+        }
     }
 
     fn take(&mut self, mut run: ComparedRun) -> anyhow::Result<()> {
@@ -522,7 +571,7 @@ impl Comparison {
     }
 
     /// Uses the remaining time to search for a smaller plan that breaks B.
-    async fn shrink(&mut self) -> anyhow::Result<()> {
+    fn shrink(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
         let left = self.arguments.time_budget.saturating_sub(self.start.elapsed()).min(SHRINK_MAX);
         let is_proven = self.record.judgement.outcome == ComparisonOutcome::BBroken;
         let has_time = left >= SHRINK_MIN;
@@ -534,7 +583,7 @@ impl Comparison {
             "B has a violation; searching for a smaller plan for up to {budget}"
         ));
         // The result is still reported if shrinking is interrupted.
-        let looked = shrink::after_run(&folder, left, Verbosity::SILENT).await;
+        let looked = shrink::after_run(executor, &folder, left, Verbosity::SILENT);
         FollowUp::from_result(looked, "shrink")
             .missing
             .iter()
@@ -648,8 +697,8 @@ fn exit_of(record: &ComparisonRecord) -> Exit {
 /// How many times both builds repeat the plan that first broke B. If B always fails and A never
 /// does, the difference is significant at the 5% level.
 const REPEATS: usize = 4;
-/// Give up on a build after this many consecutive runs that could not be executed.
-const FAILED_MAX: usize = 3;
+/// More than the number of pairs, so that no repeat has the seed of one.
+const REPEAT_SEEDS_APART: u64 = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Next {
@@ -675,7 +724,7 @@ fn next(record: &ComparisonRecord, has_time: impl Fn(u32) -> bool) -> Next {
             _ => Next::GiveUp(why),
         };
     }
-    let out_of_time = || Next::End(Some("the time budget ran out".into()));
+    let out_of_time = || Next::End(Some(OUT_OF_TIME.into()));
     let pairs: Vec<_> = record.runs.iter().filter(|run| !run.again).collect();
     if let (Some(last), 1) = (pairs.last(), pairs.len() % 2) {
         return match has_time(1) {

@@ -341,6 +341,10 @@ impl Scenario {
         self.text("expect")
     }
 
+    pub(crate) fn is_deterministic(&self) -> bool {
+        self.text("deterministic") == Some("true")
+    }
+
     /// The value of a single-valued flag.
     pub(crate) fn text(&self, key: &str) -> Option<&str> {
         self.settings.get(key).and_then(|setting| setting.texts.first()).map(String::as_str)

@@ -13,11 +13,12 @@ use whitewater_server::Mutant;
 use whitewater_server::mutants::RunSettings;
 
 use super::detection::{Detection, real};
-use crate::campaign::child_run::{self, RunRequest};
+use crate::campaign::child_run::RunRequest;
+use crate::campaign::executor::{Each, Executor, Jobs};
 use crate::console::exit::{Exit, usage};
 use crate::console::invocation::current_command;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
-use crate::console::run_options::format_duration;
+use crate::console::run_options::{format_duration, has_build};
 use crate::console::task_progress::TaskProgress;
 use crate::engine::machine::environment::digest;
 use crate::engine::plan::Plan;
@@ -55,6 +56,7 @@ pub(super) struct Measurement {
     pub(super) runs_dir: PathBuf,
     /// The number of simulator threads, or 0 for one per core.
     pub(super) threads: usize,
+    pub(super) jobs: Jobs,
 }
 
 impl Measurement {
@@ -72,25 +74,22 @@ impl Measurement {
             work.suspend(|| print(&format!("{}\n\n{HEAD}", self.in_words())));
         }
         let mut all = Vec::new();
+        // Without real runs, a signal must still end the process at once.
+        let mut executor =
+            self.real.as_ref().map(|_| Executor::new(self.jobs, true)).transpose()?;
         for subject in subjects {
             let simulated = self.simulate(subject, &work)?;
-            let mut real = self.real.as_ref().map(|_| Detection::default());
-            for seed in self.real.iter().flat_map(|(seeds, _)| seeds.clone()) {
-                match self.real_run(subject, seed)? {
-                    Ok(run) => real.get_or_insert_default().0.push(run),
-                    Err(exit) => {
-                        drop(work);
-                        if self.is_resumable {
-                            print_error(&format!(
-                                "interrupted; resume with `{}`",
-                                current_command()
-                            ));
-                        }
-                        return Ok(exit);
+            let real = executor.as_mut().map(|it| self.real_runs(it, subject, &work));
+            let real = match real.transpose()?.transpose() {
+                Ok(real) => real,
+                Err(exit) => {
+                    drop(work);
+                    if self.is_resumable {
+                        print_error(&format!("interrupted; resume with `{}`", current_command()));
                     }
+                    return Ok(exit);
                 }
-                work.step(&subject.name);
-            }
+            };
             let measured = Measured { subject, simulated, real };
             work.suspend(|| match output {
                 OutputFormat { json: true, .. } => print_json(&measured.row_json()),
@@ -160,38 +159,56 @@ impl Measurement {
         Ok(Some(Detection::from(&summary)))
     }
 
-    /// Executes a run, unless its result is already saved. The inner `Err` is the exit status after
-    /// a signal.
-    pub(super) fn real_run(
+    /// Executes the runs whose results are not saved yet. The inner `Err` is the exit status after a signal.
+    fn real_runs(
         &self,
+        executor: &mut Executor,
         subject: &Subject,
-        seed: u64,
-    ) -> anyhow::Result<Result<PowerRun, Exit>> {
-        let (programs, arguments) = (self.programs(subject), self.arguments(subject, seed));
-        if let Some(run) = self.saved_run(&programs, &arguments) {
-            return Ok(Ok(run));
+        work: &TaskProgress,
+    ) -> anyhow::Result<Result<Detection, Exit>> {
+        let (programs, mut runs, mut open) = (self.programs(subject), Vec::new(), Vec::new());
+        for seed in self.real.iter().flat_map(|(seeds, _)| seeds.clone()) {
+            match self.saved_run(&programs, &self.arguments(subject, seed)) {
+                Some(run) => runs.push(run),
+                None => open.push((seed, self.request(subject, seed)?)),
+            }
         }
+        runs.iter().for_each(|_| work.step(&subject.name));
+        let end =
+            executor.execute(&mut Each::new(open.iter().map(|it| it.1.clone()), |at, ended| {
+                let (seed, programs) = (open[at].0, programs.clone());
+                let run = PowerRun {
+                    programs,
+                    arguments: self.arguments(subject, seed),
+                    ..real(seed, ended)
+                };
+                // A run that could not be executed is not saved, so it is retried next time.
+                if self.is_resumable && run.failed.is_none() {
+                    self.note(&run)?;
+                }
+                runs.push(run);
+                work.step(&subject.name);
+                Ok(true)
+            }))?;
+        runs.sort_by_key(|it| it.seed);
+        Ok(end.signal().map_or(Ok(Detection(runs)), Err))
+    }
+
+    fn request(&self, subject: &Subject, seed: u64) -> anyhow::Result<RunRequest> {
         if let Some((path, text)) = self.plan(subject, seed) {
             let plan = Plan { seed, ..Plan::from_json(text.as_bytes())? };
             let written =
                 fs::create_dir_all(&self.runs_dir).and_then(|()| write_json(&path, &plan));
             written.with_context(|| format!("write {}", path.display()))?;
         }
-        let ended = child_run::block_on(child_run::execute(&RunRequest {
-            arguments: arguments.iter().map(Into::into).collect(),
+        Ok(RunRequest {
+            arguments: self.arguments(subject, seed).iter().map(Into::into).collect(),
             time: self.real.as_ref().map(|(_, time)| *time).unwrap_or_default(),
-            part: None,
             runs_dir: self.runs_dir.clone(),
-        }))?;
-        if let Some(exit) = ended.interrupted {
-            return Ok(Err(exit));
-        }
-        let run = PowerRun { programs, arguments, ..real(seed, ended) };
-        // A run that could not be executed is not saved, so it is retried next time.
-        if self.is_resumable && run.failed.is_none() {
-            self.note(&run)?;
-        }
-        Ok(Ok(run))
+            is_exclusive: subject.program.is_none()
+                && self.words.iter().filter_map(|it| it.strip_prefix("--target=")).any(has_build),
+            ..RunRequest::default()
+        })
     }
 
     pub(super) fn note(&self, run: &PowerRun) -> anyhow::Result<()> {

@@ -20,6 +20,7 @@ use whitewater_server::AnyMutant;
 use whitewater_server::mutants::UnknownMutant;
 use whitewater_target::{BLACK_BOX, BUNDLED};
 
+use crate::campaign::executor::Jobs;
 use crate::console::exit::{Exit, usage};
 use crate::console::flags::seeds;
 use crate::console::flags::{CANARY, StoreArguments, duration};
@@ -57,6 +58,8 @@ pub(crate) struct MutationTestArguments {
     /// Named builds of the target's server to test. The build named `good` must have no violations
     #[arg(long, value_delimiter = ',', value_parser = build, value_name = "good=PATH,bad=PATH", help_heading = "Subjects")]
     builds: Vec<(String, PathBuf)>,
+    #[command(flatten, next_help_heading = "Runs")]
+    jobs: Jobs,
     #[command(flatten, next_help_heading = "Output")]
     store: StoreArguments,
     #[command(flatten)]
@@ -149,6 +152,7 @@ pub(crate) fn run(arguments: &MutationTestArguments) -> anyhow::Result<Exit> {
         is_resumable: true,
         runs_dir: arguments.store.runs_dir.clone(),
         threads: 0,
+        jobs: arguments.jobs,
     };
     measurement.measure(&arguments.subjects(), arguments.output)
 }
@@ -204,6 +208,7 @@ pub(crate) fn mutants(arguments: &MutantsArguments) -> anyhow::Result<Exit> {
         is_resumable: false,
         runs_dir: arguments.store.runs_dir.clone(),
         threads: arguments.threads,
+        jobs: Jobs::default(),
     };
     let mutants = AnyMutant::all().filter(|mutant| only.is_empty() || only.contains(mutant));
     measurement.measure(&mutants.map(Subject::from_mutant).collect::<Vec<_>>(), arguments.output)

@@ -33,6 +33,7 @@ fn measurement(runs_dir: &Path) -> Measurement {
         words: vec!["--fail-fast".into()],
         is_resumable: true,
         runs_dir: runs_dir.to_owned(),
+        jobs: Default::default(),
         threads: 1,
     }
 }
@@ -84,7 +85,7 @@ fn a_measurement_resumes_only_with_the_same_programs_and_arguments() {
     let Detection(made) = runs(&[Verdict::Violation]).unwrap();
     let made = PowerRun { programs, arguments, ..made[0].clone() };
     POWER.write(folder.path(), [&made]).unwrap();
-    assert_eq!(measurement.real_run(subject, 1).unwrap(), Ok(made.clone()));
+    assert_eq!(measurement.saved_run(&made.programs, &made.arguments), Some(made.clone()));
     let is_made = |it: &Measurement, programs: &[String], seed| {
         it.saved_run(programs, &it.arguments(subject, seed)).is_some()
     };

@@ -86,12 +86,10 @@ fn format_scenario(scenario: &Scenario, has_defaults: bool) -> String {
     let mut rows: Vec<(&str, String, String)> = explicit
         .map(|(key, setting)| (key.as_str(), setting.texts.join(","), setting.origin.to_string()))
         .collect();
-    let is_deterministic =
-        scenario.settings.get("deterministic").is_some_and(|it| it.texts == ["true"]);
     let is_unset = |flag: &&flags::Flag| !scenario.settings.contains_key(&flag.key);
     let defaults = flags::configurable().filter(|flag| has_defaults && !flag.default.is_empty());
     rows.extend(defaults.filter(is_unset).map(|flag| {
-        let default = if is_deterministic && flag.key == "rate" {
+        let default = if scenario.is_deterministic() && flag.key == "rate" {
             flags::DETERMINISTIC_RATE
         } else {
             &flag.default

@@ -9,36 +9,40 @@ use whitewater_checker::store::run_folder::{REPORT, Shrunk, replays};
 
 use super::plan::Examination;
 use crate::campaign::child_run::FollowUp;
+use crate::campaign::executor::Executor;
 use crate::campaign::{replay, shrink};
 use crate::console::exit::Exit;
 
 /// Returns an exit status if a signal arrived.
-pub(super) async fn examine(
+pub(super) fn examine(
+    executor: &mut Executor,
     folder: &Path,
     signature: &str,
     budget: Examination,
 ) -> Result<Investigation, Exit> {
     let began = Instant::now();
-    let shrink = async |time, deterministic| {
-        let result = shrink::in_campaign(folder, signature, time, deterministic).await;
+    let mut shrink = |time, deterministic| {
+        let result = shrink::in_campaign(executor, folder, signature, time, deterministic);
         let result = FollowUp::from_result(result, "shrink");
         result.interrupted().map_or(Ok(result), Err)
     };
     let mut all = Vec::new();
     if folder.join(EXECUTION).exists() {
         // An exact run has no rate to measure.
-        all.push(shrink(budget.shrink, false).await?);
+        all.push(shrink(budget.shrink, false)?);
     } else {
         // Deterministic runs are faster and give an exact replay, but some servers and some bugs need real time.
-        let mut exact = shrink(budget.shrink / 2, true).await?;
+        let mut exact = shrink(budget.shrink / 2, true)?;
         let is_exact = exact.exit == Exit::Pass;
         exact.missing = exact
             .missing
             .map(|why| format!("no exact replay, because deterministic runs gave this: {why}"));
-        all.extend([exact, shrink(budget.shrink.saturating_sub(began.elapsed()), is_exact).await?]);
+        all.extend([exact, shrink(budget.shrink.saturating_sub(began.elapsed()), is_exact)?]);
         if !is_exact && budget.replays > 0 {
-            let replayed =
-                FollowUp::from_result(replay::after_run(folder, budget.replays).await, "replay");
+            let replayed = FollowUp::from_result(
+                replay::after_run(executor, folder, budget.replays),
+                "replay",
+            );
             all.push(replayed.interrupted().map_or(Ok(replayed), Err)?);
         }
     }

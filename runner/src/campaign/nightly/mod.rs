@@ -13,13 +13,11 @@ pub(crate) mod shard;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Args, FromArgMatches};
-use tokio::task::JoinSet;
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::{is_covered, violation_signatures};
 use whitewater_checker::store::run_folder::night::{
@@ -33,8 +31,9 @@ use whitewater_checker::store::run_folder::{
 use whitewater_reports::Night;
 use whitewater_reports::internal::{line_coverage_summary, share_failures, unexamined_failures};
 
-use crate::campaign::child_run::{self, RunRequest, RunResult};
+use crate::campaign::child_run::{RunRequest, RunResult};
 use crate::campaign::configuration::{Configuration, Profile, Scenario};
+use crate::campaign::executor::{Executor, Job, Jobs, Strategy};
 use crate::campaign::nightly::config::ProfileArguments;
 use crate::campaign::nightly::coverage::CoverageByTarget;
 use crate::campaign::nightly::earlier::Checkout;
@@ -46,19 +45,14 @@ use crate::console::ci::Github;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::{StoreArguments, duration};
 use crate::console::invocation::current_command;
-use crate::console::progress::{Verbosity, print, print_error, print_raw};
+use crate::console::progress::{print, print_error, print_raw};
 use crate::console::run_options as run;
-use crate::console::signals::Signals;
-use crate::console::task_progress::TaskProgress;
 use crate::engine::error as error_message;
 use crate::engine::machine::environment::{self, cores};
 use crate::engine::run::relative_to_cwd;
 use crate::engine::store::Store;
 
 const TIME_BUDGET: Duration = Duration::from_secs(3600);
-/// The cores needed for each parallel run. A cluster and its clients keep two busy, and the checker
-/// of another run uses all it can get.
-const CORES_PER_RUN: u32 = 4;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -86,10 +80,8 @@ pub(crate) struct NightlyArguments {
     /// Resume an interrupted campaign, or start a new one if there is none
     #[arg(long, help_heading = "Campaign")]
     resume: bool,
-    /// Number of parallel runs. Each needs four cores, because CPU starvation looks like a fault
-    /// [default: 1]
-    #[arg(long, env = "WHITEWATER_JOBS", value_parser = clap::value_parser!(u32).range(1..), value_name = "N", help_heading = "Campaign")]
-    jobs: Option<u32>,
+    #[command(flatten, next_help_heading = "Campaign")]
+    jobs: Jobs,
     /// Count known failures (`[[known]]` in whitewater.toml) as undecided, not as violations, until
     /// they expire
     #[arg(long, help_heading = "Campaign")]
@@ -132,8 +124,11 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     };
     let arguments = begun_by.as_ref().unwrap_or(typed_now);
     let (configuration, profile) = arguments.of.read()?;
-    let jobs = jobs(arguments.jobs.or(profile.jobs).unwrap_or(1), cores())?;
     let scenarios = scenarios(&configuration, &profile, arguments)?;
+    let jobs = Jobs { jobs: arguments.jobs.jobs.or(profile.jobs) };
+    if !scenarios.iter().any(Scenario::is_deterministic) {
+        jobs.check_for_real_time(cores())?;
+    }
     let _held = lock(store.root(), &name, this)?;
     // Read the record again, because the previous holder of the lock may have updated it.
     let stored = match stored {
@@ -201,18 +196,6 @@ fn resumed_arguments(begun: &[String], now: Vec<String>) -> Result<NightlyArgume
 
 fn now() -> String {
     jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
-}
-
-fn jobs(requested: u32, cores: u32) -> Result<usize, SetupError> {
-    let room = (cores / CORES_PER_RUN).max(1);
-    if requested <= room {
-        return Ok(requested as usize);
-    }
-    Err(SetupError::Usage(format!(
-        "--jobs {requested} needs {} cores, but this machine has {cores}, and a cluster that is \
-         starved of CPU looks broken; use --jobs {room}, or --shard on several machines",
-        requested * CORES_PER_RUN
-    )))
 }
 
 /// The campaign's scenarios, controls first. All are validated now, so that an error does not
@@ -361,12 +344,14 @@ fn drive(
     record: &mut ShardRecord,
     store: &Store,
     allowed: &KnownFailurePolicy,
-    jobs: usize,
+    jobs: Jobs,
 ) -> anyhow::Result<Option<Exit>> {
-    let ended = || record.runs.iter().filter_map(|run| run.ended.as_ref());
-    let made_ms: u64 = ended().map(|ended| ended.took_ms).sum();
-    let examined_ms: u64 = ended().filter_map(|it| Some(it.examined.as_ref()?.took_ms)).sum();
-    let spent = Duration::from_millis(made_ms / jobs as u64 + examined_ms);
+    let mut executor = Executor::new(jobs, false)?;
+    let widths = executor.widths();
+    let examined =
+        record.runs.iter().filter_map(|it| Some(it.ended.as_ref()?.examined.as_ref()?.took_ms));
+    let spent = agenda.times(&record.runs, widths).iter().sum::<Duration>()
+        + Duration::from_millis(examined.sum());
     let part =
         if agenda.shard.of > 1 { format!(", shard {}", agenda.shard) } else { String::new() };
     print(&format!(
@@ -375,9 +360,6 @@ fn drive(
         agenda.scenarios.len(),
         run::format_duration(agenda.time_budget)
     ));
-    // Without a terminal, the line printed after each run shows enough progress.
-    let quiet = !std::io::stderr().is_terminal();
-    let work = TaskProgress::start("run in progress", Verbosity { json: false, quiet });
     let runs_dir = store.root();
     let earlier = earlier::campaigns(runs_dir, &agenda.name);
     let mut driver = Driver {
@@ -385,16 +367,26 @@ fn drive(
         record,
         runs_dir,
         allowed,
-        jobs,
+        widths,
+        began: Instant::now(),
         spent,
         earlier: &earlier,
         coverage: CoverageByTarget::read(runs_dir),
         examined: BTreeSet::new(),
         lean: lean::LeanShare::new(&agenda.scenarios),
         are_lean: BTreeSet::new(),
-        work: &work,
+        due: None,
     };
-    child_run::block_on(driver.drive())
+    loop {
+        let mut interrupted = executor.execute(&mut driver)?.signal();
+        match driver.due.take().filter(|_| interrupted.is_none()) {
+            Some(failure) => interrupted = driver.examine(&mut executor, failure)?,
+            None => return Ok(interrupted),
+        }
+        if interrupted.is_some() {
+            return Ok(interrupted);
+        }
+    }
 }
 
 struct Driver<'a> {
@@ -402,7 +394,9 @@ struct Driver<'a> {
     record: &'a mut ShardRecord,
     runs_dir: &'a Path,
     allowed: &'a KnownFailurePolicy,
-    jobs: usize,
+    /// See [`Executor::widths`].
+    widths: [u32; 2],
+    began: Instant,
     /// The time used before the campaign was interrupted.
     spent: Duration,
     earlier: &'a [ShardRecord],
@@ -412,75 +406,53 @@ struct Driver<'a> {
     lean: lean::LeanShare,
     /// The places of the runs that this process has made lean.
     are_lean: BTreeSet<usize>,
-    work: &'a TaskProgress,
+    /// The failure for which the runs have paused.
+    due: Option<(usize, String, Examination)>,
 }
 
-impl Driver<'_> {
-    /// Executes runs until the campaign is over. Returns an exit status if a signal ended it.
-    async fn drive(&mut self) -> anyhow::Result<Option<Exit>> {
-        let mut signals = Signals::listen()?;
-        let began = Instant::now();
-        let mut under_way: JoinSet<(usize, anyhow::Result<RunResult>)> = JoinSet::new();
-        let mut busy = BTreeSet::new();
-        // The reason for stopping early. Runs in progress are still awaited.
-        let mut stop: Option<anyhow::Result<Exit>> = None;
+impl Strategy for Driver<'_> {
+    /// The run's place in the record.
+    type Key = usize;
+    /// The plan abandons only the scenario.
+    const STOPS_AT_ERRORS: bool = false;
+
+    fn next(&mut self, pending: &[&usize]) -> anyhow::Result<Option<(usize, Job)>> {
+        let (busy, spent) =
+            (pending.iter().map(|it| **it).collect(), self.spent + self.began.elapsed());
         loop {
-            if stop.is_none() {
-                // A signal can also arrive between two runs.
-                stop = tokio::select! {
-                    biased;
-                    exit = signals.next() => Some(Ok(exit)),
-                    () = std::future::ready(()) => None,
-                };
-            }
-            let spent = self.spent + began.elapsed();
-            let mut step = match &stop {
-                Some(_) if busy.is_empty() => break,
-                Some(_) => CampaignStep::Wait,
-                None if busy.len() == self.jobs => CampaignStep::Wait,
-                None => self.agenda.next(&self.record.runs, &busy, spent),
-            };
+            let step = self.agenda.next(&self.record.runs, &busy, spent, self.widths);
             let is_due = match &step {
                 CampaignStep::Execute(at) => is_further(&self.record.runs, *at),
                 CampaignStep::Add(_) | CampaignStep::Done | CampaignStep::OutOfTime => true,
                 CampaignStep::Wait => false,
             };
             let is_last = matches!(step, CampaignStep::Done | CampaignStep::OutOfTime);
-            if let Some(examination) = is_due.then(|| self.examination(spent, is_last)).flatten() {
-                if busy.is_empty() {
-                    stop = self.examine(examination).await.transpose();
-                    continue;
-                }
-                // Wait for the other runs, because their load would distort the reproduction rate.
-                step = CampaignStep::Wait;
-            }
+            self.due = is_due.then(|| self.examination(spent, is_last)).flatten();
             match step {
-                CampaignStep::Execute(at) => {
-                    let wanted = self.wanted(at);
-                    under_way.spawn(async move { (at, child_run::execute(&wanted).await) });
-                    busy.insert(at);
-                }
+                // An examination needs all cores.
+                _ if self.due.is_some() => return Ok(None),
+                CampaignStep::Execute(at) => return Ok(Some((at, self.wanted(at).into()))),
                 CampaignStep::Add(run) => self.record.runs.push(*run),
-                CampaignStep::Wait => {
-                    let ended = under_way.join_next().await.context("no run is in progress")?;
-                    let (at, ended) = ended.context("wait for a run")?;
-                    busy.remove(&at);
-                    let noted = ended.and_then(|ended| {
-                        // An interrupted run is repeated on resume, unless it has already found a
-                        // violation.
-                        if ended.interrupted.is_none() || self.has_found(at, &ended) {
-                            self.note(at, &ended)?;
-                        }
-                        Ok(ended.interrupted)
-                    });
-                    stop = stop.or(noted.transpose());
-                }
-                CampaignStep::Done | CampaignStep::OutOfTime => break,
+                _ => return Ok(None),
             }
         }
-        stop.transpose()
     }
 
+    fn record(&mut self, at: usize, ended: RunResult) -> anyhow::Result<()> {
+        self.note(at, &ended)
+    }
+
+    /// It is repeated on resume, unless it has already found a violation.
+    fn record_interrupted(&mut self, at: usize, ended: RunResult) -> anyhow::Result<()> {
+        if self.has_found(at, &ended) { self.note(at, &ended) } else { Ok(()) }
+    }
+
+    fn is_ordered(&self) -> bool {
+        false
+    }
+}
+
+impl Driver<'_> {
     fn has_found(&self, at: usize, ended: &RunResult) -> bool {
         ended.verdict() == Some(Verdict::Violation) && self.record.runs[at].expect.is_none()
     }
@@ -505,8 +477,9 @@ impl Driver<'_> {
     }
 
     /// Shrinks a failure, measures its rate, and records the results.
-    async fn examine(
+    fn examine(
         &mut self,
+        executor: &mut Executor,
         (at, signature, mut budget): (usize, String, Examination),
     ) -> anyhow::Result<Option<Exit>> {
         let ended = self.record.runs[at].ended.as_mut().context("a run that failed has ended")?;
@@ -515,7 +488,7 @@ impl Driver<'_> {
         // A replay looks for the violation that the run leads with.
         let is_leading = ended.signature.as_ref().is_some_and(|it| is_covered(it, &signature));
         budget.replays *= u32::from(is_leading);
-        let mut examined = match examination::examine(&folder, &signature, budget).await {
+        let mut examined = match examination::examine(executor, &folder, &signature, budget) {
             Ok(examined) => examined,
             Err(exit) => return Ok(Some(exit)),
         };
@@ -531,7 +504,7 @@ impl Driver<'_> {
         self.write()?;
         let report = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] };
         let lines = report.examined_failure(&signature);
-        self.work.suspend(|| print(&lines));
+        print(&lines);
         Ok(None)
     }
 
@@ -589,6 +562,7 @@ impl Driver<'_> {
             time: plan.as_deref().and_then(time_of).unwrap_or(scenario.time()),
             part: Some(part),
             runs_dir: self.runs_dir.to_owned(),
+            ..RunRequest::default()
         }
     }
 
@@ -641,7 +615,7 @@ impl Driver<'_> {
         ended.folder.iter().try_for_each(|run| share_failures(run, &self.folder()))?;
         self.write()?;
         let line = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] }.line(at);
-        self.work.suspend(|| print(&format!("{line}\n")));
+        print(&format!("{line}\n"));
         Ok(())
     }
 
@@ -753,27 +727,6 @@ mod tests {
         assert_eq!(of("--resume"), ("quick".into(), Some(2), time, true));
         assert_eq!(of("--resume --seeds 3"), ("quick".into(), Some(3), time, true));
         assert!(resumed_arguments(&words("--gone"), Vec::new()).is_err());
-    }
-
-    #[test]
-    fn parallel_runs_need_enough_cores() {
-        for (requested, cores, allowed) in [
-            (1, 1, true),
-            (1, 2, true),
-            (2, 2, false),
-            (2, 7, false),
-            (2, 8, true),
-            (3, 8, false),
-            (4, 16, true),
-        ] {
-            assert_eq!(jobs(requested, cores).is_ok(), allowed, "{requested} on {cores}");
-        }
-        let message = jobs(3, 8).unwrap_err().to_string();
-        assert!(
-            message.contains("needs 12 cores, but this machine has 8")
-                && message.contains("--jobs 2"),
-            "{message}"
-        );
     }
 
     /// A CI cache keeps campaign records but not run folders.

@@ -16,6 +16,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::store::run_folder::night::{CampaignRun, KnownFailure, Shard, ShardRecord};
 
 use crate::campaign::configuration::{CONTROLS, Scenario};
+use crate::campaign::executor::FAILED_MAX;
 use crate::console::exit::{Exit, SetupError};
 use crate::console::flags::CANARY;
 use crate::console::run_options;
@@ -29,8 +30,6 @@ const REPLAYS_MAX: u32 = 10;
 /// The time for shrinking one failure. Less would not be enough for a run or two, and more finds little.
 const SHRINK_MIN: Duration = Duration::from_secs(10);
 const SHRINK_MAX: Duration = Duration::from_secs(300);
-/// A scenario is abandoned if this many of its runs could not be executed and none could.
-const ABANDON_AFTER: usize = 3;
 /// Enough operations for a control to pass.
 const CONTROL_OPERATIONS: u64 = 500;
 /// Seeds stay below this, so that they are easy to type.
@@ -219,12 +218,12 @@ impl CampaignPlan {
     }
 
     /// The candidates for the next new run, from scenarios that have not been abandoned.
-    fn further(&self, runs: &[CampaignRun]) -> Vec<CampaignRun> {
+    fn further(&self, runs: &[CampaignRun], is_wanted: impl Fn(&str) -> bool) -> Vec<CampaignRun> {
         if self.seeds.is_some() {
             return Vec::new();
         }
         let hopeful: BTreeSet<&str> =
-            self.ordinary().filter(|name| !is_abandoned(runs, name)).collect();
+            self.ordinary().filter(|name| is_wanted(name) && !is_abandoned(runs, name)).collect();
         if hopeful.is_empty() {
             return Vec::new();
         }
@@ -240,22 +239,65 @@ impl CampaignPlan {
         self.scenario(&run.scenario).map(Scenario::time).unwrap_or_default() + RUN_OVERHEAD
     }
 
+    fn is_deterministic(&self, scenario: &str) -> bool {
+        self.scenario(scenario).is_some_and(Scenario::is_deterministic)
+    }
+
+    /// How long the runs in real time, and the deterministic ones, have had the machine, if `widths` of them share it.
+    pub(crate) fn times<'a>(
+        &self,
+        runs: impl IntoIterator<Item = &'a CampaignRun>,
+        widths: [u32; 2],
+    ) -> [Duration; 2] {
+        let mut times = [Duration::ZERO; 2];
+        for run in runs {
+            let kind = usize::from(self.is_deterministic(&run.scenario));
+            times[kind] +=
+                Duration::from_millis(run.ended.as_ref().map_or(0, |it| it.took_ms)) / widths[kind];
+        }
+        times
+    }
+
     /// Decides the next step, given the time spent so far. `busy` lists the runs in progress.
+    ///
+    /// If the two kinds of run took turns, a deterministic one would never have another beside it. So the kind whose
+    /// scenarios have had less time goes on.
     pub(crate) fn next(
         &self,
         runs: &[CampaignRun],
         busy: &BTreeSet<usize>,
         spent: Duration,
+        widths: [u32; 2],
+    ) -> CampaignStep {
+        let count =
+            |kind| self.ordinary().filter(|it| self.is_deterministic(it) == kind).count() as u32;
+        let [real, exact] = self.times(runs.iter().filter(|it| is_new(it)), widths);
+        let kind = exact * count(false) < real * count(true);
+        match self.next_among(runs, busy, spent, |it| self.is_deterministic(it) == kind) {
+            step @ (CampaignStep::Execute(_) | CampaignStep::Add(_)) => step,
+            _ => self.next_among(runs, busy, spent, |_| true),
+        }
+    }
+
+    /// The next step, with new seeds only for the wanted scenarios.
+    fn next_among(
+        &self,
+        runs: &[CampaignRun],
+        busy: &BTreeSet<usize>,
+        spent: Duration,
+        is_wanted: impl Fn(&str) -> bool,
     ) -> CampaignStep {
         let has_room = |run: &CampaignRun| spent + self.estimated_time(run) <= self.time_budget;
         let is_open = |(at, run): &(usize, &CampaignRun)| run.ended.is_none() && !busy.contains(at);
         let mut open = runs.iter().enumerate().filter(is_open).peekable();
         let is_left = open.peek().is_some();
         // A run that no longer fits does not block a shorter one.
-        if let Some((at, _)) = open.find(|(_, run)| has_room(run)) {
+        if let Some((at, _)) =
+            open.find(|(_, run)| has_room(run) && (!is_new(run) || is_wanted(&run.scenario)))
+        {
             return CampaignStep::Execute(at);
         }
-        let mut more = self.further(runs).into_iter().peekable();
+        let mut more = self.further(runs, is_wanted).into_iter().peekable();
         match more.peek().cloned().filter(|_| more.any(|run| has_room(&run))) {
             Some(run) => CampaignStep::Add(Box::new(run)),
             None if !busy.is_empty() => CampaignStep::Wait,
@@ -270,7 +312,7 @@ impl CampaignPlan {
 fn is_abandoned(runs: &[CampaignRun], scenario: &str) -> bool {
     let own = runs.iter().filter(|run| run.scenario == scenario && is_new(run));
     let mut ended = own.filter_map(|run| run.ended.as_ref());
-    ended.clone().count() >= ABANDON_AFTER && ended.all(|ended| ended.failed.is_some())
+    ended.clone().count() >= FAILED_MAX && ended.all(|ended| ended.failed.is_some())
 }
 
 /// Whether a run is neither a control nor a retry.
@@ -420,12 +462,15 @@ mod tests {
         let mut runs = agenda.initial_runs(&[]);
         let mut spent = Duration::ZERO;
         loop {
-            match agenda.next(&runs, &BTreeSet::new(), spent) {
+            match agenda.next(&runs, &BTreeSet::new(), spent, [1, 4]) {
                 CampaignStep::Execute(at) => {
                     let is_broken = broken.contains(&runs[at].scenario.as_str());
                     let failed = is_broken.then(|| "exit code 4".to_owned());
-                    runs[at].ended =
-                        Some(CampaignRunResult { failed, ..CampaignRunResult::default() });
+                    runs[at].ended = Some(CampaignRunResult {
+                        failed,
+                        took_ms: each.as_millis() as u64,
+                        ..CampaignRunResult::default()
+                    });
                     spent += each;
                 }
                 CampaignStep::Add(run) => runs.push(*run),
@@ -495,9 +540,17 @@ mod tests {
             (count("kills"), count("cuts"), end)
         };
         let (kills, cuts, _) = made(&["kills"]);
-        assert_eq!(kills, ABANDON_AFTER);
+        assert_eq!(kills, FAILED_MAX);
         assert!(cuts > 500, "{cuts}");
-        assert_eq!(made(&["kills", "cuts"]), (ABANDON_AFTER, ABANDON_AFTER, CampaignStep::Done));
+        assert_eq!(made(&["kills", "cuts"]), (FAILED_MAX, FAILED_MAX, CampaignStep::Done));
+    }
+
+    #[test]
+    fn deterministic_runs_follow_each_other_so_that_they_can_fill_the_cores() {
+        let mut agenda = agenda((1, 1), None);
+        agenda.scenarios[4] = agenda.scenarios[4].clone().with("deterministic", "true");
+        let runs = done(&agenda, Duration::from_secs(25)).0;
+        assert_eq!(names(&runs)[3..10], ["kills", "cuts", "cuts", "cuts", "cuts", "kills", "cuts"]);
     }
 
     #[test]
@@ -551,7 +604,7 @@ mod tests {
         let agenda = agenda((1, 1), Some(1));
         let mut runs = agenda.initial_runs(&[]);
         let next = |runs: &[CampaignRun], busy: &[usize], spent| {
-            agenda.next(runs, &busy.iter().copied().collect(), Duration::from_secs(spent))
+            agenda.next(runs, &busy.iter().copied().collect(), Duration::from_secs(spent), [1, 4])
         };
         assert_eq!(next(&runs, &[0], 0), CampaignStep::Execute(1));
         assert_eq!(next(&runs, &[0], 595), CampaignStep::Wait);

@@ -27,7 +27,8 @@ use whitewater_checker::store::run_folder::{
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_server::AnyMutant;
 
-use crate::campaign::child_run::{self, FollowUp, RunRequest, RunResult};
+use crate::campaign::child_run::{FollowUp, RunRequest, RunResult};
+use crate::campaign::executor::{Each, Executor, Jobs, Origin};
 use crate::campaign::shrink::edits::from_witness;
 use crate::console::archive::OpenedRun;
 use crate::console::exit::{Exit, SetupError, usage};
@@ -35,6 +36,7 @@ use crate::console::flags::StoreArguments;
 use crate::console::invocation;
 use crate::console::plan_file::read_plan;
 use crate::console::progress::Verbosity;
+use crate::console::run_options::has_build;
 use crate::console::stored_runs::record_or_reconstruction;
 use crate::engine::machine::environment;
 use crate::engine::plan::Plan;
@@ -74,6 +76,11 @@ pub(crate) struct ReplayArguments {
     /// Finish every run, even after its violation is certain
     #[arg(long)]
     keep_going: bool,
+    /// Count the finished runs of an interrupted replay in real time
+    #[arg(long, conflicts_with_all = ["deterministic", "stop_at", "core"])]
+    resume: bool,
+    #[command(flatten)]
+    jobs: Jobs,
     #[command(flatten)]
     store: StoreArguments,
     /// Print one JSON object per run on stdout, then a summary object
@@ -105,11 +112,16 @@ Examples:
   whitewater replay --stop-at violation";
 
 pub(crate) fn run(arguments: &ReplayArguments) -> anyhow::Result<Exit> {
-    Ok(child_run::block_on(replay(arguments, Verbosity::new(arguments.json)))?.exit)
+    let executor = &mut Executor::new(arguments.jobs, arguments.stops())?;
+    Ok(replay(executor, arguments, Verbosity::new(arguments.json))?.exit)
 }
 
 /// Replays a run that has just failed in real time, to measure its reproduction rate.
-pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<FollowUp> {
+pub(crate) fn after_run(
+    executor: &mut Executor,
+    folder: &Path,
+    times: u32,
+) -> anyhow::Result<FollowUp> {
     let arguments = ReplayArguments {
         run: folder.display().to_string(),
         times: Some(times),
@@ -120,16 +132,22 @@ pub(crate) async fn after_run(folder: &Path, times: u32) -> anyhow::Result<Follo
         server: None,
         witness: false,
         keep_going: false,
+        resume: false,
+        jobs: Jobs::default(),
         store: StoreArguments::containing(folder),
         json: false,
     };
-    replay(&arguments, Verbosity::SILENT).await
+    replay(executor, &arguments, Verbosity::SILENT)
 }
 
-async fn replay(arguments: &ReplayArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
+fn replay(
+    executor: &mut Executor,
+    arguments: &ReplayArguments,
+    verbosity: Verbosity,
+) -> anyhow::Result<FollowUp> {
     let run = OpenedRun::open(&arguments.store.open(), &arguments.run)?;
     if let Some(execution) = Execution::read(&run.folder.path)? {
-        return exact::replay(arguments, &run, &execution, verbosity).await;
+        return exact::replay(executor, arguments, &run, &execution, verbosity);
     } else if arguments.stops()
         || arguments.target.is_some()
         || arguments.server.is_some()
@@ -152,21 +170,21 @@ async fn replay(arguments: &ReplayArguments, verbosity: Verbosity) -> anyhow::Re
         return in_simulator(arguments, &original, verbosity);
     }
     if arguments.deterministic {
-        return exact::search(&original, arguments.times.unwrap_or(TIMES), verbosity).await;
+        return exact::search(executor, &original, arguments.times.unwrap_or(TIMES), verbosity);
     }
     // Save the rate only if both the plan and the server are unchanged. Otherwise it does not
     // describe the original run.
     let saves_rate = !original.warn_of_another_build(verbosity) && !arguments.witness;
-    on_processes(arguments, &original, saves_rate, verbosity).await
+    on_processes(executor, arguments, &original, saves_rate, verbosity)
 }
 
 fn plan_of(
     arguments: &ReplayArguments,
     original: &OriginalRun,
     verbosity: Verbosity,
-) -> anyhow::Result<PathBuf> {
+) -> anyhow::Result<Plan> {
     if !arguments.witness {
-        return Ok(original.folder.join(PLAN));
+        return Ok(original.plan.clone());
     }
     let findings = original.record.analysis.checks.iter().flat_map(|check| &check.findings);
     let Some(witness) = findings.filter_map(|finding| finding.witness.as_ref()).next() else {
@@ -179,10 +197,11 @@ fn plan_of(
     verbosity.info(&format!("--witness reduced the plan to {}", plan.size()));
     fs::create_dir_all(original.folder.join(REPLAY_RUNS)).context("create the replay folder")?;
     original.folder.write_json(WITNESS_PLAN, &plan)?;
-    Ok(original.folder.join(WITNESS_PLAN))
+    Ok(plan)
 }
 
-async fn on_processes(
+fn on_processes(
+    executor: &mut Executor,
     arguments: &ReplayArguments,
     original: &OriginalRun,
     mut saves_rate: bool,
@@ -195,16 +214,12 @@ async fn on_processes(
     let wanted = original.run_request(plan, runs_dir, part, stops_at);
     let mut rate = Rate::default();
     let mut failed = 0;
-    let mut interrupted = None;
     let mut missing = None;
     let mut others = BTreeMap::new();
     let times = arguments.times.unwrap_or(TIMES);
-    for number in 1..=times {
-        let ended = child_run::execute(&wanted).await?;
-        interrupted = ended.interrupted;
-        if interrupted.is_some() {
-            break;
-        }
+    executor.keep_journal(&wanted.runs_dir, &[], Origin::new(None), arguments.resume)?;
+    let requests = std::iter::repeat_n(wanted, times as usize);
+    let end = executor.execute(&mut Each::new(requests, |at, ended| {
         let shown = Reproduction::from_run(&ended, &original.signature);
         if saves_rate && ended.record.as_ref().is_some_and(|it| original.has_other_server(it)) {
             verbosity.warn(
@@ -213,12 +228,12 @@ async fn on_processes(
             );
             saves_rate = false;
         }
-        report_run((number, times), &shown, &ended, verbosity);
+        report_run((at as u32 + 1, times), &shown, &ended, verbosity);
         match (shown, ended.folder) {
             (Reproduction::Failed(why), _) => {
                 failed += 1;
                 missing = Some(format!("`replay` could not be executed: {why}"));
-                continue;
+                return Ok(true);
             }
             (Reproduction::Other(signature), Some(folder)) => {
                 others.entry(signature).or_insert(folder);
@@ -229,6 +244,10 @@ async fn on_processes(
         if saves_rate {
             original.folder.write_json(REPLAYS, &rate)?;
         }
+        Ok(true)
+    }))?;
+    if end.signal().is_none() {
+        executor.finish();
     }
     if rate.runs > 0 && saves_rate {
         whitewater_reports::write_all(&original.folder.path).context("write the report")?;
@@ -245,7 +264,7 @@ async fn on_processes(
     };
     verbosity.info(&format!("reproduced in {rate}{failed_too}"));
     verbosity.event(&summary(&original.folder, Some(&original.signature), rate, failed));
-    let exit = interrupted.unwrap_or(match (rate.hits, rate.runs) {
+    let exit = end.signal().unwrap_or(match (rate.hits, rate.runs) {
         (0, 0) => Exit::Environment,
         (0, _) => Exit::Undecided,
         _ => Exit::Violation,
@@ -300,7 +319,7 @@ fn in_simulator(
     let then = sim::hash_of(&recorded);
     let outcome =
         sim::outcome(&original.plan, original.plan.seed, original.mutant()?).map_err(usage)?;
-    let shown = Reproduction::from_seed(&outcome, &original.signature);
+    let shown = Reproduction::from_run(&simulated(&outcome), &original.signature);
     let is_identical = outcome.hash == then;
     verbosity.info(&match is_identical {
         true => format!("{shown}: the same run, bit for bit (history {then:016x})"),
@@ -317,6 +336,13 @@ fn in_simulator(
     let rate = Rate { hits: u64::from(shown == Reproduction::Same), runs: 1 };
     verbosity.event(&summary(&original.folder, Some(&original.signature), rate, 0));
     Ok(FollowUp::new(if rate.hits > 0 { Exit::Violation } else { Exit::Undecided }, None))
+}
+
+/// The result of a simulated run, which has no folder.
+pub(crate) fn simulated(outcome: &SeedOutcome) -> RunResult {
+    let signature = outcome.finding.as_ref().map(|it| format!("{}/{}", it.check, it.anomaly));
+    let record = RunRecord { verdict: outcome.verdict, signature, ..RunRecord::default() };
+    RunResult { record: Some(record), ..RunResult::default() }
 }
 
 pub(crate) struct OriginalRun {
@@ -372,17 +398,27 @@ impl OriginalRun {
 
     pub(crate) fn run_request(
         &self,
-        plan: PathBuf,
+        plan: Plan,
         runs_dir: PathBuf,
         part: Part,
         stops_at: Option<&str>,
     ) -> RunRequest {
-        let mut arguments: Vec<OsString> = vec!["--plan".into(), plan.into()];
-        arguments.extend(["--keep-data".into(), "never".into()]);
+        let mut arguments: Vec<OsString> = vec!["--keep-data=never".into()];
         arguments.extend(stops_at.map(|signature| format!("--fail-fast={signature}").into()));
         arguments.extend(self.setup().into_iter().map(Into::into));
         let time = Duration::from_millis(self.plan.time_ms);
-        RunRequest { arguments, time, part: Some(part), runs_dir }
+        // Each run of a replay builds the server.
+        let is_exclusive = matches!(part, Part::Replay { .. })
+            && self.setup().windows(2).any(|it| it[0] == "--target" && has_build(&it[1]));
+        RunRequest {
+            arguments,
+            plan: Some(plan),
+            time,
+            part: Some(part),
+            runs_dir,
+            is_exclusive,
+            ..RunRequest::default()
+        }
     }
 
     /// The original server's files and their digests. Older records have only the executable's
@@ -457,13 +493,8 @@ impl Reproduction {
     pub(crate) fn from_run(ended: &RunResult, wanted: &str) -> Self {
         // The signature of a crash without a message begins those of other crashes.
         let is_whole = wanted.split('/').count() > 2;
-        match (&ended.failed, &ended.record) {
-            (Some(reason), record) => {
-                let found = record.as_ref().and_then(|it| ranking::leading(&it.analysis));
-                let why = found.map(|(_, finding)| format!(": {}", finding.explanation));
-                Reproduction::Failed(reason.clone() + &why.unwrap_or_default())
-            }
-            (None, None) => Reproduction::Failed("the run wrote no record".into()),
+        match (ended.error(), &ended.record) {
+            (error @ Some(_), _) | (error, None) => Reproduction::Failed(error.unwrap_or_default()),
             // A server can have several bugs, so the wanted violation may not be the first in the
             // report.
             (None, Some(record))
@@ -490,12 +521,6 @@ impl Reproduction {
                 Reproduction::new(record.verdict, record.signature.clone(), wanted)
             }
         }
-    }
-
-    pub(crate) fn from_seed(outcome: &SeedOutcome, wanted: &str) -> Self {
-        let found = outcome.finding.as_ref();
-        let signature = found.map(|found| format!("{}/{}", found.check, found.anomaly));
-        Reproduction::new(outcome.verdict, signature, wanted)
     }
 
     fn other(&self) -> Option<&str> {

@@ -1,46 +1,32 @@
-//! Executes the runs that a [`Search`] asks for, several at a time, until it is exhausted or the time is up.
+//! The [`Strategy`] that gives a [`Search`] its runs, until it is exhausted or the time is up.
 //!
 //! The state is saved after each run, so that an interrupted search can be resumed.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::pin::Pin;
-use std::task::Poll;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::sync::oneshot;
 use whitewater_checker::internal::violation_signatures;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{Part, SHRINK_RUNS, SHRINK_STEPS};
 
 use super::guesses::Guess;
 use super::search::{Attempt, Decided, Rules, Search};
-use crate::campaign::child_run;
-use crate::campaign::replay::{OriginalRun, Reproduction};
-use crate::console::exit::{Exit, usage};
+use crate::campaign::child_run::{DETERMINISTIC, RunResult};
+use crate::campaign::executor::{Job, Strategy};
+use crate::campaign::replay::{OriginalRun, Reproduction, simulated};
+use crate::console::exit::usage;
 use crate::console::progress::Verbosity;
-use crate::engine::machine::environment::cores;
 use crate::engine::plan::Plan;
 use crate::engine::store::RunFolder;
-use crate::engine::store::removal::remove_tree;
 use crate::sim;
 
 /// A person can read a plan with this many faults at a glance.
 const SMALL_FAULTS: usize = 3;
 /// The time for the likeliest edits of such a plan, if other work is waiting.
 const AFTER_SMALL: Duration = Duration::from_secs(20);
-/// The search stops after this many consecutive runs that could not be executed, which indicates a
-/// problem with the machine.
-const FAILED_MAX: u32 = 3;
-/// The time in which an abandoned run must heal its faults and stop its servers. A deterministic run needs none,
-/// because everything that it has started ends with its namespaces.
-const STOP_WITHIN: Duration = Duration::from_secs(5);
-/// A cluster in real time and its clients keep this many cores busy.
-const CORES_IN_REAL_TIME: u32 = 2;
 /// Printed if the saved progress was for a different server build.
 pub(super) const REBUILT: &str =
     "the server has been rebuilt since the last search; starting again";
@@ -94,33 +80,6 @@ impl State {
     }
 }
 
-/// What ended a search.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum End {
-    /// Nothing is left to try.
-    Exhausted,
-    Budget,
-    /// Runs could not be executed, for this reason.
-    Errors(String),
-    Signal(Exit),
-}
-
-#[derive(Default)]
-struct Outcome {
-    /// `None` if the run was abandoned or interrupted.
-    shown: Option<Reproduction>,
-    folder: Option<PathBuf>,
-    server: Option<String>,
-    interrupted: Option<Exit>,
-}
-
-struct Running<'a> {
-    attempt: Attempt,
-    /// Dropping it abandons the run.
-    wanted: Option<oneshot::Sender<()>>,
-    outcome: Pin<Box<dyn Future<Output = anyhow::Result<Outcome>> + 'a>>,
-}
-
 pub(super) struct Driver<'a> {
     pub(super) original: &'a OriginalRun,
     /// The folder that holds `shrunk/`.
@@ -131,122 +90,97 @@ pub(super) struct Driver<'a> {
     pub(super) verbosity: Verbosity,
     /// The runs that this command has completed.
     pub(super) runs: u32,
-    /// The number of consecutive runs that could not be executed.
-    pub(super) failed: u32,
+    pub(super) budget: Duration,
+    /// Whether a small plan reduces the budget.
+    pub(super) ends_when_small: bool,
+    /// How often the smallest plan has changed.
+    pub(super) changes: u32,
     /// Whether the search has already restarted because the server changed.
     pub(super) has_restarted: bool,
 }
 
-impl<'a> Driver<'a> {
-    /// With `ends_when_small`, a small plan reduces the budget.
-    pub(super) async fn drive(
-        &mut self,
-        budget: &mut Duration,
-        ends_when_small: bool,
-    ) -> anyhow::Result<End> {
-        let mode = self.state.mode;
-        let jobs = if mode == Mode::RealTime { cores() / CORES_IN_REAL_TIME } else { cores() };
-        let (mut running, mut end) = (Vec::<Running<'a>>::new(), None);
-        loop {
-            let search = &self.state.search;
-            if ends_when_small
-                && search.rate.is_some()
-                && search.smallest.size().faults <= SMALL_FAULTS
-            {
-                *budget = (*budget).min(self.begun.elapsed() + AFTER_SMALL);
-            }
-            if end.is_none() && self.begun.elapsed() >= *budget {
-                end = Some(End::Budget);
-            }
-            while end.is_none() && running.len() < jobs.max(1) as usize {
-                let wanted = running.iter().filter(|it| it.wanted.is_some()).map(|it| &it.attempt);
-                let Some(next) = self.state.search.next(&self.guesses, &Vec::from_iter(wanted))
-                else {
-                    break;
-                };
-                running.push(self.start(next)?);
-            }
-            if running.is_empty() {
-                return Ok(end.unwrap_or(End::Exhausted));
-            }
-            running.iter_mut().filter(|_| end.is_some()).for_each(|it| it.wanted = None);
-            let left = budget.saturating_sub(self.begun.elapsed());
-            // Simulated runs are taken in order, so that the result does not depend on the machine.
-            let count = if mode == Mode::Simulated { 1 } else { running.len() };
-            let (at, outcome) = tokio::select! {
-                finished = first_finished(&mut running[..count]) => finished,
-                () = tokio::time::sleep(left), if end.is_none() => continue,
-            };
-            let (Running { attempt, wanted, .. }, mut outcome) = (running.remove(at), outcome?);
-            outcome.shown.take_if(|_| wanted.is_none());
-            end = outcome.interrupted.map(End::Signal).or(end);
-            if self.record(&attempt, outcome, &mut end)? {
-                let is_useful =
-                    |it: &Attempt| mode != Mode::Simulated && self.state.search.is_useful(it);
-                running
-                    .iter_mut()
-                    .filter(|it| !is_useful(&it.attempt))
-                    .for_each(|it| it.wanted = None);
-            }
+impl Strategy for Driver<'_> {
+    /// With the number of changes before it.
+    type Key = (Attempt, u32);
+
+    fn next(&mut self, pending: &[&Self::Key]) -> anyhow::Result<Option<(Self::Key, Job)>> {
+        let search = &self.state.search;
+        if self.ends_when_small
+            && search.rate.is_some()
+            && search.smallest.size().faults <= SMALL_FAULTS
+        {
+            self.budget = self.budget.min(self.begun.elapsed() + AFTER_SMALL);
         }
+        let pending = Vec::from_iter(pending.iter().map(|it| &it.0));
+        let Some(attempt) = search.next(&self.guesses, &pending) else { return Ok(None) };
+        let job = self.job(numbered(&attempt.plan))?;
+        Ok(Some(((attempt, self.changes), job)))
     }
 
-    fn start(&self, attempt: Attempt) -> anyhow::Result<Running<'a>> {
-        let (wanted, abandoned) = oneshot::channel();
-        let (plan, signature) = (numbered(&attempt.plan), self.state.signature.clone());
-        let outcome: Pin<Box<dyn Future<Output = _>>> = match self.state.mode {
-            Mode::Simulated => Box::pin(simulate(self.original, plan, signature, abandoned)?),
-            mode => Box::pin(execute(
-                self.original,
-                self.folder.join(SHRINK_RUNS),
-                plan,
-                signature,
-                mode,
-                abandoned,
-            )),
-        };
-        Ok(Running { attempt, wanted: Some(wanted), outcome })
-    }
-
-    /// Returns whether the smallest plan has changed.
-    fn record(
-        &mut self,
-        attempt: &Attempt,
-        outcome: Outcome,
-        end: &mut Option<End>,
-    ) -> anyhow::Result<bool> {
-        let Outcome { shown, mut folder, server, .. } = outcome;
-        let mut has_changed = false;
-        match shown {
-            None => {}
-            Some(Reproduction::Failed(reason)) => {
-                self.verbosity.info(&Reproduction::Failed(reason.clone()).to_string());
-                self.state.search.reject(attempt);
-                self.failed += 1;
-                if self.failed >= FAILED_MAX {
-                    end.get_or_insert(End::Errors(format!(
-                        "{FAILED_MAX} runs in a row could not be executed: {reason}"
-                    )));
-                }
+    fn record(&mut self, (attempt, _): Self::Key, mut ended: RunResult) -> anyhow::Result<()> {
+        let is_simulated = self.state.mode == Mode::Simulated;
+        let signature = &self.state.signature;
+        let signature = if is_simulated { &short(signature) } else { signature };
+        let record = ended.record.as_ref().filter(|_| !is_simulated);
+        let server = record.map(|it| it.environment.server_digest.clone());
+        match Reproduction::from_run(&ended, signature) {
+            failed @ Reproduction::Failed(_) => {
+                self.verbosity.info(&failed.to_string());
+                self.state.search.reject(&attempt);
             }
-            Some(_) if self.restarts_for(server) => has_changed = true,
-            Some(shown) => {
-                (self.failed, self.runs) = (0, self.runs + 1);
+            _ if self.restarts_for(server) => self.changes += 1,
+            shown => {
+                self.runs += 1;
                 if let Reproduction::Other(signature) = &shown {
-                    self.note_other(signature, &mut folder);
+                    self.note_other(signature, &mut ended);
                 }
-                let decided = self.state.search.record(attempt, shown == Reproduction::Same);
-                has_changed = matches!(decided, Decided::Fails(_));
-                if has_changed {
-                    folder = std::mem::replace(&mut self.state.newest, folder);
+                let decided = self.state.search.record(&attempt, shown == Reproduction::Same);
+                if matches!(decided, Decided::Fails(_)) {
+                    std::mem::swap(&mut self.state.newest, &mut ended.folder);
+                    (self.changes, ended.plan_file) = (self.changes + 1, None);
                 }
                 self.report(&attempt.plan, decided);
                 self.folder.write_json(SHRINK_STEPS, &self.state)?;
             }
         }
-        // A folder that cannot be removed only wastes space.
-        let _ = folder.as_deref().map(remove_tree);
-        Ok(has_changed)
+        ended.discard();
+        Ok(())
+    }
+
+    fn is_wanted(&self, (attempt, changes): &Self::Key) -> bool {
+        *changes == self.changes || !self.is_ordered() && self.state.search.is_useful(attempt)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.begun + self.budget)
+    }
+
+    /// The result of a simulated search must not depend on the machine.
+    fn is_ordered(&self) -> bool {
+        self.state.mode == Mode::Simulated
+    }
+}
+
+impl Driver<'_> {
+    fn job(&self, plan: Plan) -> anyhow::Result<Job> {
+        let (original, signature) = (self.original, &self.state.signature);
+        if self.state.mode == Mode::Simulated {
+            let mutant = original.mutant()?;
+            let simulate =
+                move || Ok(simulated(&sim::outcome(&plan, plan.seed, mutant).map_err(usage)?));
+            return Ok(Job::Simulation(Box::new(simulate)));
+        }
+        // After another crash, a run would mostly wait for a recovery. But if the original had that crash first too, this
+        // one must go on.
+        let is_leading = violation_signatures(&original.record.analysis).first() == Some(signature);
+        let stops_at = if is_leading { &short(signature) } else { signature };
+        let part = Part::Shrink { run: original.folder.id.clone() };
+        let mut request =
+            original.run_request(plan, self.folder.join(SHRINK_RUNS), part, Some(stops_at));
+        if self.state.mode == Mode::Deterministic && !original.is_deterministic() {
+            request.arguments.push(DETERMINISTIC.into());
+        }
+        Ok(request.into())
     }
 
     /// Starts again if a run used another server than the earlier ones. It does so only once, because a server may
@@ -265,11 +199,12 @@ impl<'a> Driver<'a> {
     }
 
     /// Keeps the first run of every other violation, because it may never recur.
-    fn note_other(&mut self, signature: &str, folder: &mut Option<PathBuf>) {
+    fn note_other(&mut self, signature: &str, ended: &mut RunResult) {
         let first = || {
+            let folder = std::mem::take(ended).folder;
             let event = |run| json!({ "event": "other", "other": signature, "run": run });
             folder.iter().for_each(|run| self.verbosity.event(&event(run)));
-            OtherViolation { count: 0, run: folder.take() }
+            OtherViolation { count: 0, run: folder }
         };
         self.state.others.entry(signature.to_owned()).or_insert_with(first).count += 1;
     }
@@ -289,78 +224,11 @@ impl<'a> Driver<'a> {
     }
 }
 
-async fn first_finished(running: &mut [Running<'_>]) -> (usize, anyhow::Result<Outcome>) {
-    std::future::poll_fn(|context| {
-        let mut polls = running.iter_mut().map(|it| it.outcome.as_mut().poll(context)).enumerate();
-        polls.find(|it| it.1.is_ready()).map_or(Poll::Pending, |(at, poll)| poll.map(|it| (at, it)))
-    })
-    .await
-}
-
 /// The plan as it is executed and stored, with its faults numbered from 1.
 pub(super) fn numbered(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
     plan.number_faults();
     plan
-}
-
-async fn execute(
-    original: &OriginalRun,
-    runs_dir: PathBuf,
-    plan: Plan,
-    signature: String,
-    mode: Mode,
-    abandoned: oneshot::Receiver<()>,
-) -> anyhow::Result<Outcome> {
-    let file = candidate_file(&runs_dir, &plan)
-        .with_context(|| format!("write a plan to {}", runs_dir.display()))?;
-    let part = Part::Shrink { run: original.folder.id.clone() };
-    // After another crash, a run would mostly wait for a recovery. But if the original had that crash first too, this
-    // one must go on.
-    let is_leading = violation_signatures(&original.record.analysis).first() == Some(&signature);
-    let stops_at = if is_leading { short(&signature) } else { signature.clone() };
-    let mut request = original.run_request(file.path().into(), runs_dir, part, Some(&stops_at));
-    if mode == Mode::Deterministic && !original.is_deterministic() {
-        request.arguments.push("--deterministic".into());
-    }
-    let grace = async {
-        _ = abandoned.await;
-        if mode == Mode::RealTime { STOP_WITHIN } else { Duration::ZERO }
-    };
-    let ended = child_run::execute_until(&request, grace).await?;
-    Ok(Outcome {
-        shown: ended.interrupted.is_none().then(|| Reproduction::from_run(&ended, &signature)),
-        server: ended.record.map(|it| it.environment.server_digest),
-        folder: ended.folder,
-        interrupted: ended.interrupted,
-    })
-}
-
-fn candidate_file(folder: &Path, plan: &Plan) -> anyhow::Result<tempfile::NamedTempFile> {
-    let file = tempfile::Builder::new().prefix("candidate-").suffix(".json").tempfile_in(folder)?;
-    fs::write(&file, serde_json::to_vec_pretty(plan)?)?;
-    Ok(file)
-}
-
-/// Starts a simulation at once. An abandoned one runs to its end, but nothing waits for it.
-fn simulate(
-    original: &OriginalRun,
-    plan: Plan,
-    signature: String,
-    abandoned: oneshot::Receiver<()>,
-) -> anyhow::Result<impl Future<Output = anyhow::Result<Outcome>> + use<>> {
-    let (mutant, (finished, result)) = (original.mutant()?, oneshot::channel());
-    std::thread::spawn(move || finished.send(sim::outcome(&plan, plan.seed, mutant)).is_ok());
-    Ok(async move {
-        let outcome = tokio::select! {
-            outcome = result => outcome.context("the simulator failed")?.map_err(usage)?,
-            _ = abandoned => return Ok(Outcome::default()),
-        };
-        Ok(Outcome {
-            shown: Some(Reproduction::from_seed(&outcome, &short(&signature))),
-            ..Outcome::default()
-        })
-    })
 }
 
 /// The check and the anomaly of a signature. The simulator reports no more.

@@ -25,7 +25,8 @@ use whitewater_checker::store::run_folder::{
     LAST_FAILED, REPORT, SHRINK_RUNS, SHRINK_STEPS, SHRUNK, SHRUNK_PLAN, STORED_FAULTS, Shrunk,
 };
 
-use crate::campaign::child_run::{self, FollowUp};
+use crate::campaign::child_run::FollowUp;
+use crate::campaign::executor::{End, Executor, Jobs};
 use crate::campaign::replay::OriginalRun;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::{SHRINK_BUDGET, StoreArguments, duration};
@@ -37,7 +38,7 @@ use crate::engine::program;
 use crate::engine::run::relative_to_cwd;
 use crate::engine::store::{RunFolder, Store};
 use crate::sim::{self, Origin};
-use driver::{Driver, End, Mode, OtherViolation, REBUILT, State, numbered, short};
+use driver::{Driver, Mode, OtherViolation, REBUILT, State, numbered, short};
 use guesses::{Clues, guesses};
 use search::{MinHits, Rules, Search};
 
@@ -64,6 +65,8 @@ pub(crate) struct ShrinkArguments {
     #[arg(long)]
     anew: bool,
     #[command(flatten)]
+    jobs: Jobs,
+    #[command(flatten)]
     store: StoreArguments,
     /// Print one JSON object per tested plan on stdout, then a summary object
     #[arg(long)]
@@ -84,7 +87,8 @@ Examples:
   whitewater shrink 7f3a --budget 30m";
 
 pub(crate) fn run(arguments: &ShrinkArguments) -> anyhow::Result<Exit> {
-    Ok(child_run::block_on(shrink(arguments, Verbosity::new(arguments.json)))?.exit)
+    let executor = &mut Executor::new(arguments.jobs, false)?;
+    Ok(shrink(executor, arguments, Verbosity::new(arguments.json))?.exit)
 }
 
 impl ShrinkArguments {
@@ -96,6 +100,7 @@ impl ShrinkArguments {
             deterministic: false,
             min_hits: None,
             anew: false,
+            jobs: Jobs::default(),
             store: StoreArguments::containing(folder),
             json: false,
             ends_when_small: false,
@@ -104,16 +109,18 @@ impl ShrinkArguments {
 }
 
 /// Shrinks the plan of a run that has just failed.
-pub(crate) async fn after_run(
+pub(crate) fn after_run(
+    executor: &mut Executor,
     folder: &Path,
     budget: Duration,
     verbosity: Verbosity,
 ) -> anyhow::Result<FollowUp> {
-    shrink(&ShrinkArguments::new(folder, budget), verbosity).await
+    shrink(executor, &ShrinkArguments::new(folder, budget), verbosity)
 }
 
 /// Shrinks one of a campaign's failures. The others need time too, so a small plan ends the search soon.
-pub(crate) async fn in_campaign(
+pub(crate) fn in_campaign(
+    executor: &mut Executor,
     folder: &Path,
     signature: &str,
     budget: Duration,
@@ -121,13 +128,17 @@ pub(crate) async fn in_campaign(
 ) -> anyhow::Result<FollowUp> {
     let (signature, usual) = (Some(signature.into()), ShrinkArguments::new(folder, budget));
     shrink(
+        executor,
         &ShrinkArguments { signature, deterministic, ends_when_small: true, ..usual },
         Verbosity::SILENT,
     )
-    .await
 }
 
-async fn shrink(arguments: &ShrinkArguments, verbosity: Verbosity) -> anyhow::Result<FollowUp> {
+fn shrink(
+    executor: &mut Executor,
+    arguments: &ShrinkArguments,
+    verbosity: Verbosity,
+) -> anyhow::Result<FollowUp> {
     let begun = Instant::now();
     let original = &OriginalRun::find(&arguments.store.open(), &arguments.run)?;
     let signature = full_signature(original, arguments.signature.as_deref())?;
@@ -147,12 +158,13 @@ async fn shrink(arguments: &ShrinkArguments, verbosity: Verbosity) -> anyhow::Re
         begun,
         verbosity,
         runs: 0,
-        failed: 0,
+        budget: arguments.budget,
+        ends_when_small: arguments.ends_when_small,
+        changes: 0,
         has_restarted: false,
     };
-    let mut budget = arguments.budget;
-    let end = driver.drive(&mut budget, arguments.ends_when_small).await?;
-    let Driver { state, runs, .. } = driver;
+    let end = executor.execute(&mut driver)?;
+    let Driver { state, runs, budget, .. } = driver;
     Conclusion { original, folder, state, end, runs, budget, verbosity }.report()
 }
 
@@ -260,7 +272,7 @@ impl Conclusion<'_> {
     fn report(mut self) -> anyhow::Result<FollowUp> {
         let search = &self.state.search;
         // An exact run whose every edit passes is its own smallest plan.
-        let is_own = search.has_result() && self.end == End::Exhausted;
+        let is_own = search.has_result() && self.end == End::Done;
         let rate = search.rate.or(is_own.then_some(Rate { hits: 1, runs: 1 }));
         let after = rate.map(|rate| self.store(rate)).transpose()?;
         let (before, why) = (self.original.plan.size(), self.end_in_words());
@@ -277,10 +289,10 @@ impl Conclusion<'_> {
         self.print_details(rate);
         let (result, ended_by, exit) = match (&self.end, after) {
             (End::Signal(exit), _) => return Ok(FollowUp::new(*exit, None)),
-            (End::Exhausted, Some(_)) => ("shrunk", "exhausted", Exit::Pass),
+            (End::Done, Some(_)) => ("shrunk", "exhausted", Exit::Pass),
             (End::Budget, Some(_)) => ("shrunk", "budget", Exit::Pass),
             (End::Errors(_), _) => ("shrunk", "errors", Exit::Pass),
-            (End::Exhausted, None) => ("seldom", "exhausted", Exit::Undecided),
+            (End::Done, None) => ("seldom", "exhausted", Exit::Undecided),
             (End::Budget, None) => ("out-of-time", "budget", Exit::Undecided),
         };
         let (folder, Rate { hits, runs }) = (&self.original.folder, rate.unwrap_or_default());
@@ -308,18 +320,18 @@ impl Conclusion<'_> {
         let again = command(["shrink", &folder].into_iter().chain(flag));
         let runs = format!("{} run{}", self.runs, if self.runs == 1 { "" } else { "s" });
         match &self.end {
-            End::Exhausted if self.runs == 0 => {
+            End::Done if self.runs == 0 => {
                 "nothing is left to try; use `--anew` to start again".into()
             }
-            End::Exhausted if self.state.search.has_result() => {
+            End::Done if self.state.search.has_result() => {
                 format!("complete after {runs}: no edit of this plan fails in the same way")
             }
-            End::Exhausted if self.state.rules().wanted.hits > 1 => {
+            End::Done if self.state.rules().wanted.hits > 1 => {
                 format!(
                     "no plan failed often enough in {runs}, not even the original one; try `{again} --min-hits 1/5`"
                 )
             }
-            End::Exhausted => format!("no plan failed in the same way in {runs}"),
+            End::Done => format!("no plan failed in the same way in {runs}"),
             End::Budget => {
                 let budget =
                     format_duration(Duration::from_secs(self.budget.as_secs_f64().round() as u64));

@@ -15,7 +15,8 @@ use whitewater_checker::{Options, Verdict};
 use whitewater_reports::Control;
 use whitewater_target::choices::NODES;
 
-use crate::campaign::{child_run, shrink};
+use crate::campaign::executor::{Executor, Jobs};
+use crate::campaign::shrink;
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, expected};
 use crate::console::flags::{self, RunArguments};
@@ -64,8 +65,9 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
     }
     let Some(budget) = arguments.shrink.filter(|_| has_failed) else { return Ok(exit) };
     // Shrinking does not change the run's exit status.
-    let shrinking = shrink::after_run(&folder.path, budget, Verbosity::new(arguments.json));
-    Ok(child_run::block_on(shrinking)?.interrupted().unwrap_or(exit))
+    let executor = &mut Executor::new(Jobs::default(), arguments.quiet)?;
+    let shrunk = shrink::after_run(executor, &folder.path, budget, Verbosity::new(arguments.json))?;
+    Ok(shrunk.interrupted().unwrap_or(exit))
 }
 
 /// If this is the inner process of a deterministic run, executes that run and exits.
