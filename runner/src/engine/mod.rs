@@ -19,6 +19,7 @@ pub(crate) mod plan;
 pub(crate) mod program;
 pub(crate) mod proxy;
 pub(crate) mod record;
+pub(crate) mod reproducer;
 pub(crate) mod rng;
 pub(crate) mod run;
 pub(crate) mod store;

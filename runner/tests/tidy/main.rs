@@ -124,7 +124,7 @@ fn dependencies_point_down() {
 
 #[test]
 fn the_engines_modules_are_layered() {
-    const FROM_BELOW: &str = "error rng timing node record store proxy workload cluster machine observe nemesis program plan phases run mod";
+    const FROM_BELOW: &str = "error rng timing node record store proxy workload cluster machine observe nemesis program plan reproducer phases run mod";
     let mut offenders = Vec::new();
     for (path, text) in sources().into_iter().filter(|it| !it.0.ends_with("tests.rs")) {
         let Some(inside) = path.to_str().unwrap().strip_prefix("runner/src/engine/") else {

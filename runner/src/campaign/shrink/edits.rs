@@ -21,9 +21,6 @@ pub(super) const TAIL_MS: u64 = 500;
 const GAP_MS: u64 = 1_200;
 /// The shortest fault that halving leaves: one or two heartbeats.
 const DURATION_MIN_MS: u64 = 100;
-/// The successes of each kind of operation before and after the faults. The usual number would take most of a
-/// short run's time.
-const EDGE_OPERATIONS: u64 = 3;
 /// A snapshot interval that no short run reaches.
 const NO_SNAPSHOTS: u64 = 100_000;
 /// The largest value that still counts as small.
@@ -285,7 +282,7 @@ pub(super) fn pack(faults: &mut [Statement], program: &[Step], lead_ms: u64) {
     faults.iter_mut().for_each(|it| it.at_ms = it.at_ms.saturating_add_signed(shifts[&it.id]));
 }
 
-/// Recomputes a plan's fault families and requirements, so that it passes once the bug is fixed, but only if its
+/// Recomputes a plan's fault families and requirements, so that a correct server passes it, but only if its
 /// faults have had an effect.
 pub(super) fn fitted(mut plan: Plan) -> Plan {
     let families = plan.faults.iter().filter_map(|fault| Some(find(&fault.fault)?.0.name));
@@ -299,12 +296,9 @@ pub(super) fn fitted(mut plan: Plan) -> Plan {
         }
     }
     plan.prune_program();
-    plan = Plan { families, extras: Vec::new(), objectives: Vec::new(), ..plan }
-        .with_attainable_requirements();
-    for minimum in plan.requirements.operations_ok_min.values_mut() {
-        (minimum.before, minimum.after) = (EDGE_OPERATIONS, EDGE_OPERATIONS);
-    }
-    plan
+    Plan { families, extras: Vec::new(), objectives: Vec::new(), ..plan }
+        .with_attainable_requirements()
+        .with_short_edges()
 }
 
 /// Reduces a plan to the clients and keys that appear in a witness. A client's behavior depends on

@@ -50,7 +50,7 @@ pub(crate) use crate::engine::workload::WorkloadPlan;
 pub(crate) use error::{PlanError, PlanFormatError};
 pub(crate) use from_program::ProgramFile;
 use generator::Generator;
-use latency::Latency;
+pub(crate) use latency::Latency;
 use pools::ClusterTraits;
 use requirements::PassCriteria;
 use schedule::Schedule;
@@ -503,6 +503,15 @@ impl Plan {
         self.faults.iter_mut().for_each(|fault| fault.line = 0);
         let requirements = requirements::attainable(&self);
         Self { requirements, ..self }
+    }
+
+    /// Requires only a few successes before and after the faults. The usual number would take most of a short run's time.
+    pub(crate) fn with_short_edges(mut self) -> Self {
+        self.requirements
+            .operations_ok_min
+            .values_mut()
+            .for_each(|it| (it.before, it.after) = (3, 3));
+        self
     }
 
     /// Removes the extra families that the target does not support, and their faults.
