@@ -1,7 +1,7 @@
 //! The builder with which a test describes and starts a run.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -92,6 +92,7 @@ impl ChaosTest {
             checks: Vec::new(),
             progress: None,
             scenario: None,
+            reproducer: None,
         })
     }
 
@@ -411,6 +412,28 @@ impl ChaosTest {
     /// code panics. A violation is not an error; see [`Outcome::assert_passed`].
     pub fn run(self) -> Result<Outcome, Error> {
         self.0.run(&Harness::current()?)
+    }
+
+    /// Runs a reproducer, which `whitewater shrink` writes, with as many new seeds as its measured rate requires.
+    ///
+    /// `test` is called for each seed, and supplies the server and any client. The faults, the cluster's size and the
+    /// load come from the file. The outcome is that of the last run, and is a pass only if enough runs have passed.
+    ///
+    /// ```no_run
+    /// use whitewater::{ChaosTest, Server};
+    ///
+    /// let test = || ChaosTest::new(Server::from_file("kv.toml"));
+    /// ChaosTest::run_reproducer("reproducers/stale-read.toml", test)?.assert_passed();
+    /// # Ok::<(), whitewater::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if the file is not a valid reproducer, and otherwise as [`run`](Self::run) does.
+    pub fn run_reproducer(
+        file: impl AsRef<Path>,
+        mut test: impl FnMut() -> Self,
+    ) -> Result<Outcome, Error> {
+        super::regression::run(file.as_ref(), &mut || test().0)
     }
 
     /// Like [`run`](Self::run), but does not block. It works with any executor. Dropping the future,

@@ -26,6 +26,7 @@ use crate::engine::plan::for_target::{
     NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed, script_plan,
 };
 use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan};
+use crate::engine::reproducer::Reproducer;
 use crate::engine::run::deterministic::{self, Job};
 use crate::engine::run::{
     self, ExtraCheck, KeepData, RunConfig, RunEvent, RunOptions, relative_to_cwd,
@@ -52,6 +53,8 @@ pub(super) struct Settings {
     pub(super) checks: Vec<HistoryCheck>,
     pub(super) progress: Option<LineSink>,
     pub(super) scenario: Option<Scenario>,
+    /// It replaces the settings of the plan.
+    pub(super) reproducer: Option<Reproducer>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -97,6 +100,7 @@ impl Settings {
         let failure = self.shared.failure.clone();
         let progress = self.progress.take();
         let is_deterministic = self.is_deterministic || harness.is_deterministic;
+        let is_single = self.reproducer.is_none();
         let mut config = self.into_config(harness, seed, &test)?;
         if is_deterministic {
             config.deterministic = Some(harness.runs.recipe(harness.name.as_deref())?);
@@ -124,7 +128,7 @@ impl Settings {
         let finished = run::execute(config, Arc::new(sink), failure.cancellation.clone());
         failure.get().map_or(Ok(()), Err)?;
         let outcome = Outcome::new(&finished.map_err(|error| Error::from_engine(&error))?);
-        if let Some(gaps) = outcome.gaps_of_pass() {
+        if let Some(gaps) = outcome.gaps_of_pass().filter(|_| is_single) {
             // The harness hides what a passing test prints, so this bypasses its capture.
             let _ = std::io::stderr().write_all(
                 format!("\nwhitewater: {}: {gaps}\n", harness.name.as_deref().unwrap_or("the run"))
@@ -219,9 +223,10 @@ impl Settings {
         let options =
             PlanOptions { workload, time: time.unwrap_or(self.plan.time), ..self.plan.clone() };
         self.validate(&options, target).map_err(|error| Error::Config(error.to_string()))?;
-        let plan = match self.scenario {
-            Some(_) => script_plan(&options, target, seed),
-            None => generate_plan(&options, target, seed)
+        let plan = match (&self.reproducer, &self.scenario) {
+            (Some(reproducer), _) => reproducer.plan(&options, target, seed),
+            (None, Some(_)) => script_plan(&options, target, seed),
+            (None, None) => generate_plan(&options, target, seed)
                 .and_then(|plan| complete_plan(plan, &options, target)),
         };
         let plan = plan.map_err(Error::from_setup)?;

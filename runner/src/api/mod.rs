@@ -11,6 +11,7 @@ mod harness;
 mod launch;
 mod node;
 mod outcome;
+mod regression;
 mod scenario;
 mod server;
 mod test_runs;

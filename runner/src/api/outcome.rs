@@ -13,6 +13,7 @@ use whitewater_history::custom::CHECK_PREFIX;
 use whitewater_reports::TerminalStyle;
 use whitewater_reports::internal::families_untested;
 
+use crate::engine::reproducer::rule::Observation;
 use crate::engine::run::{FinishedRun, relative_to_cwd};
 
 /// The style of the summary. A test harness shows it as plain text.
@@ -43,6 +44,8 @@ pub struct Outcome {
     families_untested: Vec<(String, String)>,
     #[serde(default)]
     warnings: Vec<String>,
+    #[serde(default)]
+    pub(super) observation: Observation,
     seed: u64,
     folder: PathBuf,
     summary: String,
@@ -162,10 +165,16 @@ impl Outcome {
                 .collect(),
             families_untested: families_untested(record, &run.statistics),
             warnings: run.warnings.iter().cloned().chain(evidence).chain(busy).collect(),
+            observation: Observation::new(record, &run.statistics),
             seed: record.seed,
             folder: run.folder.path.clone(),
             summary: summary + &unwritten.unwrap_or_default(),
         }
+    }
+
+    /// Makes this run stand for the series that it has ended.
+    pub(super) fn concluding(self, verdict: Verdict, sentence: &str) -> Self {
+        Self { verdict, summary: format!("{sentence}. Its last run:\n{}", self.summary), ..self }
     }
 
     /// The verdict. It is `Error` if the cluster never worked.

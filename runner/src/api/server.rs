@@ -29,6 +29,8 @@ pub struct Server {
     program: Option<PathBuf>,
     ports: Vec<String>,
     arguments: Vec<String>,
+    /// The values of `--server-arg` in a reproducer.
+    pub(super) added_arguments: Vec<String>,
     environment: Vec<(String, String)>,
     settings: Vec<String>,
 }
@@ -62,6 +64,7 @@ impl Server {
     /// A relative path starts at the current folder, which is the package's under `cargo test`.
     pub fn from_file(path: impl AsRef<Path>) -> Self {
         Self {
+            added_arguments: Vec::new(),
             file: Some(path.as_ref().display().to_string()),
             program: None,
             ports: Vec::new(),
@@ -174,7 +177,8 @@ impl Server {
         let environment = self.environment.iter().map(|(name, value)| (name.into(), value.into()));
         let program = self.program.clone();
         let environment = environment.collect();
-        ServerBuild { program, environment, ..ServerBuild::default() }
+        let arguments = self.added_arguments.iter().map(Into::into).collect();
+        ServerBuild { program, environment, arguments, ..ServerBuild::default() }
     }
 
     /// Loads the target, which need not have a client.
@@ -211,6 +215,7 @@ impl Server {
         let target = ["--target".into(), path.map_or(file.clone(), |it| it.display().to_string())];
         let server =
             self.program.iter().flat_map(|it| ["--server".into(), it.display().to_string()]);
-        Some(target.into_iter().chain(server).collect())
+        let added = self.added_arguments.iter().map(|it| format!("--server-arg={it}"));
+        Some(target.into_iter().chain(server).chain(added).collect())
     }
 }
