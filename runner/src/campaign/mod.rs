@@ -10,4 +10,5 @@ pub(crate) mod merge;
 pub(crate) mod mutation_test;
 pub(crate) mod nightly;
 pub(crate) mod replay;
+pub(crate) mod reproducer;
 pub(crate) mod shrink;

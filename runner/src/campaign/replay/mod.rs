@@ -27,7 +27,7 @@ use whitewater_checker::store::run_folder::{
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_server::AnyMutant;
 
-use crate::campaign::child_run::{FollowUp, RunRequest, RunResult};
+use crate::campaign::child_run::{DETERMINISTIC, FollowUp, RunRequest, RunResult};
 use crate::campaign::executor::{Each, Executor, Jobs, Origin};
 use crate::campaign::shrink::edits::from_witness;
 use crate::console::archive::OpenedRun;
@@ -351,6 +351,8 @@ pub(crate) struct OriginalRun {
     pub(crate) plan: Plan,
     /// The signature that a run must have to count as a reproduction.
     pub(crate) signature: String,
+    /// Whether its flags have been replaced with those of another build.
+    pub(crate) is_other_build: bool,
     /// A lock that protects the run folder from being pruned.
     _shield: Option<File>,
 }
@@ -378,7 +380,24 @@ impl OriginalRun {
             )));
         };
         let plan = read_plan(&folder.join(PLAN))?;
-        Ok(Self { _shield: folder.lock_in_use(), folder, record, plan, signature })
+        Ok(Self {
+            _shield: folder.lock_in_use(),
+            folder,
+            record,
+            plan,
+            signature,
+            is_other_build: false,
+        })
+    }
+
+    /// Makes further runs use the server that these flags select.
+    pub(crate) fn use_build(&mut self, flags: &[String]) {
+        let is_kept = |it: &&String| *it != DETERMINISTIC || self.is_deterministic();
+        let flags = Vec::from_iter(flags.iter().filter(is_kept).cloned());
+        self.is_other_build = flags != self.setup();
+        if self.is_other_build {
+            (self.record.settings.setup, self.record.environment) = (flags, Environment::default());
+        }
     }
 
     pub(crate) fn is_deterministic(&self) -> bool {
@@ -595,7 +614,14 @@ mod tests {
     fn original(record: RunRecord) -> OriginalRun {
         let folder = RunFolder { id: "x".into(), path: "x".into() };
         let plan = Plan::from_json(PLAN_TEXT.as_bytes()).unwrap();
-        OriginalRun { folder, record, plan, signature: "a/b".into(), _shield: None }
+        OriginalRun {
+            folder,
+            record,
+            plan,
+            signature: "a/b".into(),
+            _shield: None,
+            is_other_build: false,
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ use crate::campaign::replay::{OriginalRun, Reproduction, simulated};
 use crate::console::exit::usage;
 use crate::console::progress::Verbosity;
 use crate::engine::plan::Plan;
+use crate::engine::reproducer::rule::is_same_failure;
 use crate::engine::store::RunFolder;
 use crate::sim;
 
@@ -53,6 +54,9 @@ pub(super) struct State {
     /// The folder of a failed run of the smallest plan.
     pub(super) newest: Option<PathBuf>,
     pub(super) search: Search,
+    /// The first plan of the search that failed.
+    #[serde(default)]
+    pub(super) first: Option<Plan>,
 }
 
 /// A violation other than the one being shrunk.
@@ -71,6 +75,7 @@ impl State {
             server: String::new(),
             others: BTreeMap::new(),
             newest: None,
+            first: None,
             search,
         }
     }
@@ -93,6 +98,7 @@ pub(super) struct Driver<'a> {
     pub(super) budget: Duration,
     /// Whether a small plan reduces the budget.
     pub(super) ends_when_small: bool,
+    pub(super) small_since: Option<Instant>,
     /// How often the smallest plan has changed.
     pub(super) changes: u32,
     /// Whether the search has already restarted because the server changed.
@@ -109,7 +115,7 @@ impl Strategy for Driver<'_> {
             && search.rate.is_some()
             && search.smallest.size().faults <= SMALL_FAULTS
         {
-            self.budget = self.budget.min(self.begun.elapsed() + AFTER_SMALL);
+            self.small_since.get_or_insert_with(Instant::now);
         }
         let pending = Vec::from_iter(pending.iter().map(|it| &it.0));
         let Some(attempt) = search.next(&self.guesses, &pending) else { return Ok(None) };
@@ -123,7 +129,12 @@ impl Strategy for Driver<'_> {
         let signature = if is_simulated { &short(signature) } else { signature };
         let record = ended.record.as_ref().filter(|_| !is_simulated);
         let server = record.map(|it| it.environment.server_digest.clone());
-        match Reproduction::from_run(&ended, signature) {
+        // In another build, the same crash may be in another line.
+        let found =
+            Vec::from_iter(record.into_iter().flat_map(|it| violation_signatures(&it.analysis)));
+        let moved =
+            found.iter().find(|it| self.original.is_other_build && is_same_failure(signature, it));
+        match Reproduction::from_run(&ended, moved.unwrap_or(signature)) {
             failed @ Reproduction::Failed(_) => {
                 self.verbosity.info(&failed.to_string());
                 self.state.search.reject(&attempt);
@@ -136,6 +147,7 @@ impl Strategy for Driver<'_> {
                 }
                 let decided = self.state.search.record(&attempt, shown == Reproduction::Same);
                 if matches!(decided, Decided::Fails(_)) {
+                    self.state.first.get_or_insert_with(|| numbered(&attempt.plan));
                     std::mem::swap(&mut self.state.newest, &mut ended.folder);
                     (self.changes, ended.plan_file) = (self.changes + 1, None);
                 }
@@ -152,7 +164,10 @@ impl Strategy for Driver<'_> {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        Some(self.begun + self.budget)
+        // Once there is a plan for it, the reproducer gets a third of the time.
+        let is_shared = self.state.mode != Mode::Simulated && self.state.search.rate.is_some();
+        let end = self.begun + if is_shared { self.budget * 2 / 3 } else { self.budget };
+        Some(self.small_since.map_or(end, |it| end.min(it + AFTER_SMALL)))
     }
 
     /// The result of a simulated search must not depend on the machine.

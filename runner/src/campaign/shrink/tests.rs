@@ -8,6 +8,7 @@ use super::guesses::{Guess, Injected};
 use super::search::{Attempt, Decided};
 use super::*;
 use crate::engine::nemesis::{Statement, TriggerKind, default_families};
+use crate::engine::plan::Plan;
 use crate::engine::plan::{PlanSettings, ServerSettings, WorkloadPlan};
 use crate::engine::rng::SeededRng;
 use crate::engine::timing::Timing;

@@ -16,6 +16,7 @@ use whitewater_reports::Control;
 use whitewater_target::choices::NODES;
 
 use crate::campaign::executor::{Executor, Jobs};
+use crate::campaign::reproducer::regression;
 use crate::campaign::shrink;
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, expected};
@@ -32,6 +33,9 @@ use display::Display;
 use interrupt::Interrupt;
 
 pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Exit> {
+    if let Some(file) = &arguments.reproducer {
+        return regression::run(file, arguments);
+    }
     let finished = match execute(arguments) {
         Ok(finished) => finished,
         Err(error) => {

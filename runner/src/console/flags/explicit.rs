@@ -123,6 +123,16 @@ impl ExplicitFlags {
         self.0.insert(key.to_owned(), vec![text.to_string()]);
     }
 
+    pub(crate) fn remove(&mut self, key: &str) {
+        self.0.remove(key);
+    }
+
+    /// Takes the values of the wanted flags from `other`, as far as it has them.
+    pub(crate) fn overridden(mut self, other: &Self, is_wanted: impl Fn(&str) -> bool) -> Self {
+        self.0.extend(other.0.clone().into_iter().filter(|it| is_wanted(&it.0)));
+        self
+    }
+
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key)?.first().map(String::as_str)
     }

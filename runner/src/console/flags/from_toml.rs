@@ -12,8 +12,19 @@ use super::run::{RUN, matches};
 
 /// The flags that whitewater.toml cannot set: output options, and options that differ from run to
 /// run.
-const NOT_IN_FILE: [&str; 9] =
-    ["seed", "search", "covered", "plan", "runs_dir", "part", "json", "quiet", "shrink"];
+const NOT_IN_FILE: [&str; 11] = [
+    "reproducer",
+    "jobs",
+    "seed",
+    "search",
+    "covered",
+    "plan",
+    "runs_dir",
+    "part",
+    "json",
+    "quiet",
+    "shrink",
+];
 
 /// The flags that whitewater.toml can set.
 pub(crate) fn configurable() -> impl Iterator<Item = &'static Flag> {

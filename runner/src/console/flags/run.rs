@@ -132,6 +132,12 @@ pub(crate) struct RunArguments {
     /// Execute a stored plan (a run's plan.json) instead of generating one
     #[arg(long, value_name = "FILE", conflicts_with_all = PLAN_FLAGS, help_heading = "Faults")]
     pub(crate) plan: Option<PathBuf>,
+    /// Run this reproducer, which `shrink` writes, with as many seeds as its rate requires. --seed is the first one
+    #[arg(long, value_name = "FILE", conflicts_with_all = &PLAN_FLAGS[1..], conflicts_with_all = NOT_WITH_REPRODUCER, help_heading = "Faults")]
+    pub(crate) reproducer: Option<PathBuf>,
+    /// Number of parallel runs of a reproducer [default: one deterministic run on each core, or a single run in real time]
+    #[arg(long, requires = "reproducer", value_parser = clap::value_parser!(u32).range(1..), value_name = "N", help_heading = "Faults")]
+    pub(crate) jobs: Option<u32>,
     #[command(flatten, next_help_heading = "Output")]
     pub(crate) store: StoreArguments,
     /// When to keep the nodes' data folders
@@ -351,6 +357,18 @@ pub(crate) const PLAN_FLAGS: [&str; 13] = [
     "rate",
     "snapshot_entries",
     "operation_deadline",
+];
+/// A reproducer decides these too, and all of [`PLAN_FLAGS`] but the first.
+const NOT_WITH_REPRODUCER: [&str; 9] = [
+    "plan",
+    "search",
+    "covered",
+    "consistency",
+    "slo",
+    "shrink",
+    "expect",
+    "line_coverage",
+    "line_coverage_path",
 ];
 /// The flags that select and configure the server.
 pub(crate) const SERVER_FLAGS: [&str; 9] = [

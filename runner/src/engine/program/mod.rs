@@ -18,4 +18,4 @@ pub(crate) use error::ProgramError;
 pub(crate) use estimate::{Timeline, estimate};
 pub(crate) use lines::BYTES_MAX;
 pub(crate) use parse::{Environment, parse};
-pub(crate) use print::print;
+pub(crate) use print::{Times, block, body, print};

@@ -8,12 +8,12 @@ use crate::engine::nemesis::{Block, Statement, Step, effects};
 /// The program with these faults. Only the estimated times within a sequence are left out.
 pub(crate) fn print(faults: &[Statement], program: &[Step]) -> String {
     let timed = faults.iter().filter(|it| !it.in_program);
-    let mut lines =
-        Vec::from_iter(timed.map(|it| format!("at {} in-turn {}", time(it.at_ms), statement(it))));
+    let mut lines = Vec::from_iter(
+        timed.map(|it| format!("at {} in-turn {}", time(it.at_ms), statement(it, Times::Exact))),
+    );
     for block in Block::all(faults, program) {
         let (start_ms, Block { mut step, faults }) = (block.start_ms(), block);
-        let printer =
-            Printer { faults: &faults, labelled: step.walk().filter_map(Step::stopped).collect() };
+        let printer = Printer::new(&faults, &step, Times::Exact);
         if let Step::Sequence { at_ms, .. } = &mut step {
             *at_ms = Some(start_ms);
             lines.extend(printer.step(&step));
@@ -24,13 +24,31 @@ pub(crate) fn print(faults: &[Statement], program: &[Step]) -> String {
     lines.into_iter().map(|line| line + "\n").collect()
 }
 
+/// How a statement's times and random choices are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Times {
+    Exact,
+    /// As ranges around the times, and without the choices, so that each seed draws its own.
+    Ranges,
+}
+
+/// The lines inside a block.
+pub(crate) fn body(Block { faults, step }: &Block, times: Times) -> Vec<String> {
+    Printer::new(faults, step, times).steps(step.children())
+}
+
 struct Printer<'a> {
+    times: Times,
     faults: &'a [Statement],
     /// The faults that are stopped. Those that end with their sequence need no label.
     labelled: Vec<u32>,
 }
 
-impl Printer<'_> {
+impl<'a> Printer<'a> {
+    fn new(faults: &'a [Statement], step: &Step, times: Times) -> Self {
+        Self { times, faults, labelled: step.walk().filter_map(Step::stopped).collect() }
+    }
+
     fn label(&self, id: u32) -> Option<String> {
         self.labelled.iter().position(|it| *it == id).map(|at| format!("f{}", at + 1))
     }
@@ -77,17 +95,25 @@ impl Printer<'_> {
         let start = if fault.is_started { "start " } else { "" };
         let label = self.label(id).map(|it| it + ": ").unwrap_or_default();
         let load = fault.load.map(|it| format!("load {}", word_for(&it)));
-        load.into_iter().chain([format!("{start}{label}{}{ending}", statement(fault))]).collect()
+        load.into_iter()
+            .chain([format!("{start}{label}{}{ending}", statement(fault, self.times))])
+            .collect()
     }
 }
 
-fn block(head: &str, lines: Vec<String>) -> Vec<String> {
+pub(crate) fn block(head: &str, lines: Vec<String>) -> Vec<String> {
     let indented = lines.into_iter().map(|line| format!("  {line}"));
     [format!("{head} {{")].into_iter().chain(indented).chain(["}".into()]).collect()
 }
 
-fn statement(fault: &Statement) -> String {
-    let clause = |keyword: &str, ms: u64| (ms > 0).then(|| format!("{keyword} {}", time(ms)));
+fn statement(fault: &Statement, times: Times) -> String {
+    let clause = |keyword: &str, ms: u64| match times {
+        _ if ms == 0 => None,
+        Times::Ranges if keyword != "within" => {
+            Some(format!("{keyword} {}..{}ms", ms - ms / 3, ms + ms.div_ceil(2)))
+        }
+        _ => Some(format!("{keyword} {}", time(ms))),
+    };
     let effect = effects::of_slug(&fault.fault).map_or(fault.fault.as_str(), |it| it.word);
     let nodes = Vec::from_iter(
         fault.roles.iter().map(word_for).chain(fault.nodes.iter().map(|node| format!("n{node}"))),
@@ -123,7 +149,7 @@ fn statement(fault: &Statement) -> String {
         (fault.optional, "optional"),
     ];
     words.extend(flags.into_iter().filter(|it| it.0).map(|it| it.1.into()));
-    words.push(format!("pick {}", fault.pick));
+    words.extend((times == Times::Exact).then(|| format!("pick {}", fault.pick)));
     words.join(" ")
 }
 
