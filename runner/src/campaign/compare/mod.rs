@@ -3,9 +3,11 @@
 //! The statistics are in `whitewater_checker::store::comparison`; this module schedules the runs. The
 //! record is rewritten after every run, so an interrupted comparison still has a result.
 
+mod arguments;
 mod change;
 mod diff;
 mod exact;
+mod failure;
 mod focus;
 mod side;
 #[cfg(test)]
@@ -17,8 +19,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use clap::builder::PossibleValuesParser;
-use clap::{Arg, Args, Command};
 use whitewater_checker::internal::ChangedLines;
 use whitewater_checker::recording::target::BUNDLED;
 use whitewater_checker::store::comparison::{broken, evaluate, may_end_at};
@@ -33,12 +33,10 @@ use whitewater_reports::internal::{comparison_text_with, unreached_ranges};
 use whitewater_reports::{TerminalStyle, comparison_headline, comparison_line, write_comparison};
 
 use crate::campaign::child_run::{FollowUp, RunRequest, RunResult};
-use crate::campaign::executor::{Executor, FAILED_MAX, Job, Jobs, Origin, Strategy};
+use crate::campaign::executor::{Executor, FAILED_MAX, Job, Origin, Strategy};
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, SetupError, usage};
-use crate::console::flags::{
-    self, ExplicitFlags, Flag, PLAN_FLAGS, RunArguments, StoreArguments, duration,
-};
+use crate::console::flags::{self, ExplicitFlags, Flag, PLAN_FLAGS};
 use crate::console::invocation::{command, program};
 use crate::console::plan_file::read_plan;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
@@ -48,106 +46,10 @@ use crate::engine::run::relative_to_cwd;
 
 use crate::campaign::shrink;
 use crate::console::run_options::{format_duration, target_and_plan};
+pub(crate) use arguments::CompareArguments;
+use arguments::SETUP;
 use exact::Change;
 use focus::Focus;
-
-#[derive(Debug, Args)]
-#[command(after_help = COMPARE_HELP, args = flags_of_run())]
-pub(crate) struct CompareArguments {
-    #[command(flatten)]
-    given: ExplicitFlags,
-    /// The baseline: a server executable, or a git revision, which is built once and cached
-    #[arg(long, value_name = "PATH|REVISION", help_heading = "Builds")]
-    a: String,
-    /// The candidate: a server executable or a git revision
-    #[arg(long, value_name = "PATH|REVISION", help_heading = "Builds")]
-    b: String,
-    /// Length of each run's fault phase. Runs start with an extra 5 s without faults
-    #[arg(long, default_value = "20s", value_parser = duration, value_name = "DURATION", help_heading = "Faults")]
-    time: Duration,
-    /// Number of pairs of runs. Both builds execute each plan
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N", help_heading = "Comparison")]
-    runs: u32,
-    /// Do not start a run that would end after this time. Build time does not count
-    #[arg(long, default_value = "30m", value_parser = duration, value_name = "DURATION", help_heading = "Comparison")]
-    time_budget: Duration,
-    /// Tolerated change in throughput, median latency and availability. For p99 latency and
-    /// failover time, the margin is three times as large
-    #[arg(long, default_value = "10%", value_parser = percent, value_name = "PERCENT", help_heading = "Comparison")]
-    margin: f64,
-    /// Test a rolling upgrade from A to B and back. Each run starts on A and restarts the nodes one
-    /// by one with the other build, under load and faults. etcd is not downgraded to an older minor
-    /// version
-    #[arg(long, conflicts_with_all = ["a_server_arg", "b_server_arg"], help_heading = "Builds")]
-    rolling: bool,
-    /// Use deterministic runs. They measure no speed, but show which changed lines were reached, aim at those, and try
-    /// the stored failures in --runs-dir first
-    #[arg(long, conflicts_with_all = ["measures", "margin", "rolling"], help_heading = "Comparison")]
-    deterministic: bool,
-    /// The change from A to B as a unified diff, if they are not git revisions
-    #[arg(long, value_name = "FILE", requires = "deterministic", help_heading = "Comparison")]
-    diff: Option<PathBuf>,
-    /// Metrics to compare in addition to violations, separated by commas [default: all]
-    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(Measure::ALL.map(Measure::name)), value_name = "MEASURES", help_heading = "Comparison")]
-    measures: Vec<String>,
-    /// Pass an argument only to A's servers. Can be repeated
-    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Builds")]
-    a_server_arg: Vec<String>,
-    /// Pass an argument only to B's servers, as in --b-server-arg=--read-mode=lease. Can be
-    /// repeated
-    #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true, help_heading = "Builds")]
-    b_server_arg: Vec<String>,
-    /// Seed of the first plan; later plans use the following seeds [default: a random seed, which
-    /// is printed]
-    #[arg(long, value_name = "N", help_heading = "Faults")]
-    seed: Option<u64>,
-    /// Execute this plan in every run instead of generating plans
-    #[arg(long, value_name = "FILE", conflicts_with_all = PLAN_FLAGS, help_heading = "Faults")]
-    plan: Option<PathBuf>,
-    /// Count the finished runs of the same command, which was interrupted or ran out of time
-    #[arg(long, help_heading = "Comparison")]
-    resume: bool,
-    #[command(flatten, next_help_heading = "Comparison")]
-    jobs: Jobs,
-    #[command(flatten, next_help_heading = "Output")]
-    store: StoreArguments,
-    /// Print only the result
-    #[arg(long, short, help_heading = "Output")]
-    quiet: bool,
-    /// Print the result as one line of JSON, with the content of compare.json
-    #[arg(long, help_heading = "Output")]
-    json: bool,
-}
-
-/// The flags that a run needs in addition to its plan.
-const SETUP: [&str; 10] = [
-    "fail_fast",
-    "known",
-    "target",
-    "etcd_reads",
-    "server_arg",
-    "tier",
-    "address_block",
-    "port",
-    "check_budget",
-    "line_coverage_path",
-];
-
-/// The flags of `run` that this command also accepts and forwards.
-fn flags_of_run() -> Vec<Arg> {
-    let is_taken = |key: &str| {
-        SETUP.contains(&key) || PLAN_FLAGS.contains(&key) && !["seed", "time"].contains(&key)
-    };
-    let run = RunArguments::augment_args(Command::new("run"));
-    let taken = run.get_arguments().filter(|flag| is_taken(flag.get_id().as_str())).cloned();
-    taken
-        .map(
-            |it| {
-                if it.get_id() == "line_coverage_path" { it.requires("deterministic") } else { it }
-            },
-        )
-        .collect()
-}
 
 /// Shrinking uses the remaining budget, up to this limit. It is not begun with less than the minimum.
 const SHRINK_MAX: Duration = Duration::from_secs(600);
@@ -156,38 +58,6 @@ const SHRINK_MIN: Duration = Duration::from_secs(10);
 /// for measurements.
 const CALM_MS: u64 = 5_000;
 const OUT_OF_TIME: &str = "the time budget ran out";
-
-const COMPARE_HELP: &str = "\
-Exit codes:
-  0  B is the same as A, or better
-  1  B has a violation and A does not
-  3  Undecided, or A has a violation
-  5  B is worse than A by more than the margin in some metric
-
-Examples:
-  # Two revisions of the bundled server
-  whitewater compare --a main --b HEAD
-  # Two executables, including their maximum throughput
-  whitewater compare --a old/server --b new/server --rate 0
-  # A pull request: which changed lines does no run reach?
-  whitewater compare --target store.toml --a main --b HEAD --deterministic
-  # Two releases of etcd
-  whitewater compare --target etcd --a PATH/etcd --b etcd
-  # A rolling upgrade and downgrade under load
-  whitewater compare --a main --b HEAD --rolling";
-
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("expected a percentage above 0% and below 100%, such as 10%")]
-struct InvalidPercentage;
-
-/// Parses a percentage such as `10%` or `2.5%` into a fraction.
-fn percent(text: &str) -> Result<f64, InvalidPercentage> {
-    let number = text.strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
-    number
-        .filter(|number| *number > 0.0 && *number < 100.0)
-        .map(|number| number / 100.0)
-        .ok_or(InvalidPercentage)
-}
 
 struct Comparison {
     record: ComparisonRecord,
@@ -262,33 +132,10 @@ fn plan_of(mut given: ExplicitFlags, server: &Path) -> anyhow::Result<Plan> {
     Ok(plan)
 }
 
-impl CompareArguments {
-    /// An executor with the journal of this command. A resumed command may have another budget.
-    fn executor(&self) -> anyhow::Result<(Executor, Origin)> {
-        let is_defining =
-            |key: &str| !["resume", "time_budget", "jobs", "quiet", "json"].contains(&key);
-        let words = self.given.to_args(&Flag::all::<Self>(), is_defining);
-        let mut executor = Executor::new(self.jobs, self.quiet)?;
-        let origin = executor.keep_journal(
-            &self.store.runs_dir,
-            &words,
-            Origin::new(self.seed),
-            self.resume,
-        )?;
-        Ok((executor, origin))
-    }
-
-    /// The flags for generating plans. They include both sides' server arguments, so that no plan
-    /// relies on a default that either side overrides.
-    fn drawn_from(&self) -> ExplicitFlags {
-        let mut given = self.given.clone();
-        given.set("time", format!("{}ms", self.time.as_millis()));
-        given.add("server_arg", self.a_server_arg.iter().chain(&self.b_server_arg));
-        given
-    }
-}
-
 pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
+    if let Some(name) = &arguments.failure {
+        return failure::run(&arguments, name);
+    }
     let (mut comparison, mut executor) = begin(arguments)?;
     comparison.report_line(&format!(
         "running up to {} pairs of runs; report: {}",
@@ -340,15 +187,16 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> 
         side::BuildCache::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
     cache.needs_line_tables = arguments.deterministic;
     // Resolve both names first, so that a typo in the second is reported before the first is built.
-    let (a, b) = (cache.find("--a", &arguments.a)?, cache.find("--b", &arguments.b)?);
+    let [name_a, name_b] = [&arguments.a, &arguments.b].map(|it| it.clone().unwrap_or_default());
+    let (a, b) = (cache.find("--a", &name_a)?, cache.find("--b", &name_b)?);
     let build = |found, name: &String, own: &Vec<String>| -> anyhow::Result<_> {
         let side::ResolvedSide { program, revision, target_file: description } =
             cache.side(found, arguments.quiet)?;
         let arguments = own.clone();
         Ok((ComparedBuild { name: name.clone(), program, revision, arguments }, description))
     };
-    let (a, described_a) = build(a, &arguments.a, &arguments.a_server_arg)?;
-    let (b, described_b) = build(b, &arguments.b, &arguments.b_server_arg)?;
+    let (a, described_a) = build(a, &name_a, &arguments.a_server_arg)?;
+    let (b, described_b) = build(b, &name_b, &arguments.b_server_arg)?;
     let (executor, Origin { name, seed }) = arguments.executor()?;
     let server = a.program.clone();
     let plans = match &arguments.plan {

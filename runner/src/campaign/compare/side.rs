@@ -32,7 +32,7 @@ const BUILT: &str = "built";
 
 /// Resolves names to executables, and caches builds.
 pub(super) struct BuildCache {
-    target: String,
+    pub(super) target: String,
     /// The folder in which revisions are resolved: that of the target file, or the current one.
     pub(super) here: PathBuf,
     /// Whether the bundled server is built for line coverage. A target file's build is up to its author.
@@ -86,6 +86,25 @@ impl BuildCache {
             false => std::env::current_dir().unwrap_or_default(),
         };
         Self { target: target.to_owned(), here, needs_line_tables: false, builds, spawner }
+    }
+
+    pub(super) fn holds(&self, file: &Path) -> bool {
+        file.starts_with(&self.builds)
+    }
+
+    /// Replaces the target file of a cached revision, which the run of a comparison names, with the user's own.
+    pub(super) fn in_checkout(self) -> Self {
+        let own = || {
+            let inside = Path::new(&self.target).strip_prefix(&self.builds).ok()?;
+            let shared =
+                git(&self.here, &["rev-parse", "--path-format=absolute", "--git-common-dir"])
+                    .ok()?;
+            Some(Path::new(&shared).parent()?.join(PathBuf::from_iter(inside.iter().skip(2))))
+        };
+        match own().filter(|it| it.is_file()) {
+            Some(file) => Self::with_builds(&file.to_string_lossy(), self.builds, self.spawner),
+            None => self,
+        }
     }
 
     /// Resolves a name as a file, a git revision or a program on PATH, in that order.

@@ -141,7 +141,7 @@ pub(crate) fn for_comparison(
     signature: &str,
     setup: Vec<String>,
     budget: Duration,
-    quiet: bool,
+    verbosity: Verbosity,
 ) -> anyhow::Result<FollowUp> {
     let (signature, usual) = (Some(signature.into()), ShrinkArguments::new(folder, budget));
     let deterministic = setup.iter().any(|it| it == DETERMINISTIC);
@@ -152,7 +152,7 @@ pub(crate) fn for_comparison(
         ends_when_small: true,
         ..usual
     };
-    shrink(executor, &arguments, Verbosity { json: false, quiet })
+    shrink(executor, &arguments, verbosity)
 }
 
 fn shrink(
