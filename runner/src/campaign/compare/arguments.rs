@@ -40,6 +40,9 @@ pub(crate) struct CompareArguments {
     /// The violation to test, if the run has several [default: the one that its report leads with]
     #[arg(long, requires = "failure", help_heading = "One failure")]
     pub(super) signature: Option<String>,
+    /// Find the first commit with this failure, between the good revision A and the bad revision B [default B: HEAD]
+    #[arg(long, requires_all = ["failure", "a"], conflicts_with_all = ["a_server_arg", "b_server_arg"], help_heading = "One failure")]
+    pub(super) bisect: bool,
     /// Length of each run's fault phase. Runs start with an extra 5 s without faults
     #[arg(long, default_value = "20s", value_parser = duration, value_name = "DURATION", help_heading = "Faults")]
     pub(super) time: Duration,
@@ -139,13 +142,15 @@ Exit codes:
   5  B is worse than A by more than the margin in some metric
 
 With --failure:
-  0  Fixed
+  0  Fixed, or with --bisect, the first bad commit was found
   1  Not fixed: B fails in the same way, or in another way
   3  Cannot tell; the message says what would decide it
 
 Examples:
   # Does the working tree fix the latest failure?
   whitewater compare --failure last-failed
+  # Which commit since v1.2 introduced it?
+  whitewater compare --failure last-failed --bisect --a v1.2
   # Two revisions of the bundled server
   whitewater compare --a main --b HEAD
   # Two executables, including their maximum throughput

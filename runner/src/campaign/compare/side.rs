@@ -221,13 +221,23 @@ impl BuildCache {
         let _ = remove_tree(folder);
         git(&self.here, &["worktree", "prune"])?;
         git(&self.here, &["worktree", "add", "--quiet", "--detach", "--force", &shown, revision])?;
+        let built = self.build_checkout(folder, work_dir);
+        // A target's executable may need other files of its worktree.
+        if self.target == BUNDLED {
+            git(&self.here, &["worktree", "remove", "--force", &shown])?;
+        }
+        built
+    }
+
+    /// Builds the revision that is checked out in `folder`.
+    fn build_checkout(&self, folder: &Path, work_dir: &Path) -> Result<PathBuf, BuildError> {
+        let source = folder.join(SOURCE);
         if self.target != BUNDLED {
             // The target file, and even its folder, may not exist in this revision.
             let name = Path::new(&self.target).file_name().unwrap_or_default();
             let described = fs::create_dir_all(work_dir)
                 .and_then(|()| fs::copy(&self.target, work_dir.join(name)))
                 .map_err(BuildError::CopyTargetFile);
-            // Keep the worktree, because the executable may need other files in it.
             return described.and_then(|_| {
                 build_in_folder(&self.spawner, &self.target, work_dir).map_err(BuildError::Command)
             });
@@ -250,32 +260,91 @@ impl BuildCache {
             .chain([shared.display().to_string()])
             .chain(self.line_tables());
         let made = shared.join(if profile() == "dev" { "debug" } else { profile() }).join(PROGRAM);
-        let built =
-            run_build(&self.spawner, &words.collect::<Vec<_>>(), &made, BUILD_WITHIN, &source)
-                .map_err(BuildError::Command)
-                .and_then(|made| {
-                    let program = folder.join(PROGRAM);
-                    fs::copy(made, &program).map_err(BuildError::Cache)?;
-                    Ok(program)
-                });
-        git(&self.here, &["worktree", "remove", "--force", &shown])?;
-        built
+        run_build(&self.spawner, &words.collect::<Vec<_>>(), &made, BUILD_WITHIN, &source)
+            .map_err(BuildError::Command)
+            .and_then(|made| {
+                let program = folder.join(PROGRAM);
+                fs::copy(made, &program).map_err(BuildError::Cache)?;
+                Ok(program)
+            })
+    }
+
+    /// Adds a worktree with this name, in which one revision after another can be built.
+    pub(super) fn worktree(&self, name: &str, revision: &str) -> anyhow::Result<Worktree> {
+        let folder = self.builds.join(name);
+        // Remove the remains of a command that was killed.
+        drop(Worktree { repository: self.here.clone(), folder: folder.clone(), links: Vec::new() });
+        let tree = Worktree { repository: self.here.clone(), folder, links: Vec::new() };
+        let source = tree.source().display().to_string();
+        git(&self.here, &["worktree", "add", "--quiet", "--detach", "--force", &source, revision])
+            .map_err(|it| SetupError::Environment(it.to_string()))?;
+        Ok(tree)
+    }
+
+    /// Builds a revision in that worktree. What earlier builds have left there makes it faster.
+    pub(super) fn build_in(
+        &self,
+        tree: &mut Worktree,
+        revision: &str,
+    ) -> anyhow::Result<ResolvedSide> {
+        // A build must not write into the user's working copy through them.
+        tree.links.drain(..).try_for_each(fs::remove_file)?;
+        git(&tree.source(), &["checkout", "--quiet", "--force", "--detach", revision])?;
+        let work_dir = tree.source().join(git(&self.here, &["rev-parse", "--show-prefix"])?);
+        let lock = File::create(self.builds.join("lock"))?;
+        lock.lock()?;
+        let program = self.build_checkout(&tree.folder, &work_dir)?;
+        let name = Path::new(&self.target).file_name().filter(|_| self.target != BUNDLED);
+        if name.is_some() {
+            tree.links = link_missing_files(&self.here, &work_dir)?;
+        }
+        Ok(ResolvedSide {
+            program,
+            revision: Some(revision.into()),
+            target_file: name.map(|it| work_dir.join(it)),
+        })
+    }
+}
+
+/// A git worktree that is removed when this is dropped.
+pub(super) struct Worktree {
+    repository: PathBuf,
+    folder: PathBuf,
+    links: Vec<PathBuf>,
+}
+
+impl Worktree {
+    pub(super) fn source(&self) -> PathBuf {
+        self.folder.join(SOURCE)
+    }
+}
+
+impl Drop for Worktree {
+    fn drop(&mut self) {
+        // What cannot be removed only wastes space.
+        let _ = remove_tree(&self.folder);
+        let _ = git(
+            &self.repository,
+            &["worktree", "remove", "--force", &self.source().to_string_lossy()],
+        );
     }
 }
 
 /// Symlinks into the worktree the files next to the target file that the revision lacks, such as a
-/// virtual environment or a newer shim.
-fn link_missing_files(here: &Path, work_dir: &Path) -> io::Result<()> {
+/// virtual environment or a newer shim. Returns the links.
+fn link_missing_files(here: &Path, work_dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut links = Vec::new();
     for entry in here.read_dir()? {
         let entry = entry?;
         let own = work_dir.join(entry.file_name());
         // Sharing these would make one side use the other's repository state or compiled modules.
         let is_own = [".git", "__pycache__"].iter().any(|name| entry.file_name() == *name);
         if !is_own && own.symlink_metadata().is_err() {
-            symlink(entry.path(), own)?;
+            symlink(entry.path(), &own)?;
+            links.push(own);
         }
     }
-    Ok(())
+    Ok(links)
 }
 
 /// The executable of a completed build, if there is one.

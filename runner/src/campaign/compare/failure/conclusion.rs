@@ -23,6 +23,8 @@ const ANSWER: &str = "answer.json";
 pub(super) enum Outcome {
     Fixed,
     NotFixed,
+    /// A bisection has its commit.
+    Found,
     CannotTell,
 }
 
@@ -49,6 +51,7 @@ impl Conclusion {
         let (word, exit) = match self.outcome {
             Outcome::Fixed => ("FIXED", Exit::Pass),
             Outcome::NotFixed => ("NOT FIXED", Exit::Violation),
+            Outcome::Found => ("FOUND", Exit::Pass),
             Outcome::CannotTell => ("CANNOT TELL", Exit::Undecided),
         };
         let (folder, file) = (inquiry.folder(), inquiry.reproducer.as_ref().map(|_| &inquiry.file));
