@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
-use whitewater_checker::store::run_folder::night::{Shard, ShardRecord, shards};
+use whitewater_checker::internal::is_covered;
+use whitewater_checker::store::run_folder::night::{CampaignRunResult, Shard, ShardRecord, shards};
 use whitewater_checker::store::run_folder::{Part, RunLine};
+use whitewater_history::internal::CRASHES;
 use whitewater_reports::group_by_key;
 
 use crate::campaign::nightly::plan::Failure;
 use crate::campaign::nightly::plan::stable_hash;
 use crate::engine::machine::environment::git;
+use crate::engine::reproducer::rule::PASSES_MIN;
 use crate::engine::store::Store;
 
-/// A failure counts as fixed after this many passes. One is not enough, because most failures are
-/// intermittent.
-const PASSES: usize = 3;
 /// The most failures retried in one campaign, so that there is time for new seeds.
 const FAILURES_MAX: usize = 10;
 
@@ -36,31 +36,66 @@ pub(crate) fn campaigns(runs_dir: &Path, this: &str) -> Vec<ShardRecord> {
     records.filter(|record| record.night != this).collect()
 }
 
+/// What has become of a failed run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Fate {
+    pub(crate) has_reproducer: bool,
+    /// Whether its reproducer has passed.
+    pub(crate) is_retired: bool,
+}
+
+/// The results of the earlier retries of a failed run.
+pub(crate) fn retries<'a>(
+    campaigns: &'a [ShardRecord],
+    run: &'a str,
+) -> impl Iterator<Item = &'a CampaignRunResult> {
+    let own =
+        campaigns.iter().flat_map(|it| &it.runs).filter(move |it| it.again.as_deref() == Some(run));
+    own.filter_map(|it| it.ended.as_ref())
+}
+
+/// Whether a failure's reproducer is given up for its plan. It would otherwise keep every campaign undecided.
+pub(crate) fn is_inconclusive(campaigns: &[ShardRecord], run: &str) -> bool {
+    retries(campaigns, run).filter(|it| it.verdict == Verdict::Undecided).count() >= 3
+}
+
 /// The failures that this shard retries. The newest of each signature comes first, so that many
 /// seeds of one bug do not crowd out another.
-pub(crate) fn failures(lines: &[RunLine], scenarios: &[&str], shard: Shard) -> Vec<Failure> {
-    let mut runs: BTreeMap<(&str, u64), Vec<&RunLine>> = BTreeMap::new();
-    for line in lines {
+pub(crate) fn failures(
+    lines: &[RunLine],
+    campaigns: &[ShardRecord],
+    scenarios: &[&str],
+    shard: Shard,
+    fate: impl Fn(&str) -> Fate,
+) -> Vec<Failure> {
+    let violations = lines.iter().filter(|it| it.verdict() == Verdict::Violation);
+    let all = Vec::from_iter(violations.map(|it| (it, fate(&it.id))));
+    let mut failed: Vec<(&RunLine, Failure)> = Vec::new();
+    for (line, fate) in &all {
         let (Some(Part::Night { scenario, control: false, .. }), Some(seed)) =
             (&line.part, line.seed)
         else {
             continue;
         };
-        if scenarios.contains(&scenario.as_str()) {
-            runs.entry((scenario, seed)).or_default().push(line);
-        }
-    }
-    let mut failed: Vec<(&RunLine, Failure)> = Vec::new();
-    for ((scenario, seed), mut runs) in runs {
-        runs.sort_by(|one, other| (&one.started_at, &one.id).cmp(&(&other.started_at, &other.id)));
-        let Some(last) = runs.iter().rposition(|run| run.verdict() == Verdict::Violation) else {
-            continue;
+        let signature = line.figures.signature.clone();
+        // A campaign makes one reproducer for each signature. This short one does not tell crashes apart.
+        let is_represented = signature.as_ref().is_some_and(|it| !is_covered(CRASHES, it))
+            && all.iter().any(|(it, fate)| {
+                fate.has_reproducer && (&it.part, &it.figures.signature) == (&line.part, &signature)
+            });
+        let passes = retries(campaigns, &line.id).filter(|it| it.verdict == Verdict::Pass).count();
+        // Without a measured rate, only the rule's minimum applies.
+        let is_over = match fate.has_reproducer {
+            true if !is_inconclusive(campaigns, &line.id) => fate.is_retired,
+            has_own => is_represented && !has_own || passes as u64 >= PASSES_MIN,
         };
-        let passes = runs[last..].iter().filter(|run| run.verdict() == Verdict::Pass).count();
-        if passes < PASSES {
-            let (run, signature) = (runs[last].id.clone(), runs[last].figures.signature.clone());
-            let failure = Failure { scenario: scenario.into(), seed, run, signature };
-            failed.push((runs[last], failure));
+        // The run in which it failed again has taken its place.
+        let has_recurred = retries(campaigns, &line.id).any(|it| it.signature == signature);
+        if scenarios.contains(&scenario.as_str()) && !is_over && !has_recurred {
+            failed.push((
+                line,
+                Failure { scenario: scenario.clone(), seed, run: line.id.clone(), signature },
+            ));
         }
     }
     failed.sort_by(|(one, _), (other, _)| other.started_at.cmp(&one.started_at));
@@ -129,7 +164,7 @@ fn last_pass<'a>(earlier: &'a [ShardRecord], scenario: &str) -> Option<&'a str> 
 #[cfg(test)]
 mod tests {
     use whitewater_checker::store::run_folder::Figures;
-    use whitewater_checker::store::run_folder::night::{CampaignRun, CampaignRunResult};
+    use whitewater_checker::store::run_folder::night::CampaignRun;
 
     use super::*;
 
@@ -153,24 +188,41 @@ mod tests {
     }
 
     fn seeds(lines: &[RunLine]) -> Vec<u64> {
-        failures(lines, &["kills", "cuts"], WHOLE).iter().map(|it| it.seed).collect()
+        failures(lines, &[], &["kills", "cuts"], WHOLE, |_| Fate::default())
+            .iter()
+            .map(|it| it.seed)
+            .collect()
     }
 
     #[test]
-    fn a_seed_that_failed_is_tried_until_it_has_passed_three_times() {
+    fn a_failure_is_retried_until_enough_seeds_have_passed() {
         let failed = line(1, "kills", 7, Verdict::Violation, "a/b");
-        let pass = |day| line(day, "kills", 7, Verdict::Pass, "");
-        assert_eq!(seeds(std::slice::from_ref(&failed)), [7]);
-        assert_eq!(seeds(&[pass(3), failed.clone(), pass(2)]), [7]);
-        assert_eq!(seeds(&[failed.clone(), pass(2), pass(3), pass(4)]), [0; 0]);
-        let again = line(4, "kills", 7, Verdict::Violation, "a/b");
-        let all = [failed.clone(), pass(2), pass(3), again, pass(5)];
-        assert_eq!(failures(&all, &["kills"], WHOLE)[0].run, "kills-7-4", "the newest failed run");
-        assert_eq!(
-            failures(&all, &["cuts"], WHOLE),
-            [],
-            "failures of removed scenarios are ignored"
-        );
+        let lines = [failed.clone(), line(1, "kills", 8, Verdict::Violation, "a/b")];
+        let open = |(has_reproducer, is_retired), signature: Option<&str>, count| {
+            let verdict = signature.map_or(Verdict::Pass, |_| Verdict::Violation);
+            let ended = CampaignRunResult {
+                verdict,
+                signature: signature.map(Into::into),
+                ..Default::default()
+            };
+            let retry = CampaignRun {
+                again: Some(failed.id.clone()),
+                ended: Some(ended),
+                ..Default::default()
+            };
+            let campaigns = [ShardRecord { runs: vec![retry; count], ..Default::default() }];
+            let fate =
+                |run: &str| Fate { has_reproducer: has_reproducer && run == failed.id, is_retired };
+            Vec::from_iter(
+                failures(&lines, &campaigns, &["kills"], WHOLE, fate).iter().map(|it| it.seed),
+            )
+        };
+        assert_eq!(open((false, false), None, 19), [7, 8]);
+        assert_eq!(open((false, false), None, 20), [8]);
+        assert_eq!(open((false, false), Some("a/b"), 1), [8], "the newer run stands for it");
+        assert_eq!(open((true, false), None, 20), [7], "its reproducer decides, for both");
+        assert_eq!(open((true, true), None, 1), [0; 0]);
+        assert_eq!(seeds(&[line(1, "removed", 7, Verdict::Violation, "a/b")]), [0; 0]);
         let mut control = failed;
         if let Some(Part::Night { control, .. }) = &mut control.part {
             *control = true;
@@ -189,7 +241,9 @@ mod tests {
         assert_eq!(seeds.len(), FAILURES_MAX);
         let mut parts: Vec<u64> = Vec::new();
         for index in 1..=3 {
-            let part = failures(&lines, &["kills", "cuts"], Shard { index, of: 3 });
+            let part = failures(&lines, &[], &["kills", "cuts"], Shard { index, of: 3 }, |_| {
+                Fate::default()
+            });
             parts.extend(part.iter().map(|it| it.seed));
         }
         parts.sort_unstable();

@@ -5,42 +5,33 @@
 
 pub(crate) mod config;
 mod coverage;
+mod driver;
 pub(crate) mod earlier;
 mod examination;
 mod lean;
 pub(crate) mod plan;
+mod regressions;
 pub(crate) mod shard;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, FromArgMatches};
-use whitewater_checker::Verdict;
-use whitewater_checker::internal::{is_covered, violation_signatures};
-use whitewater_checker::store::run_folder::night::{
-    Campaign as StoredCampaign, CampaignRun, CampaignRunResult, KnownFailure, SCHEMA_VERSION,
-    Shard, ShardRecord, shards,
-};
-use whitewater_checker::store::run_folder::plan::PlanOutline;
-use whitewater_checker::store::run_folder::{
-    INDEX, NIGHTS, PLAN, Part, RunRecord, SHRUNK_PLAN, write_whole,
-};
+use whitewater_checker::store::run_folder::night::{SCHEMA_VERSION, Shard, ShardRecord, shards};
+use whitewater_checker::store::run_folder::{INDEX, write_whole};
 use whitewater_reports::Night;
-use whitewater_reports::internal::{line_coverage_summary, share_failures, unexamined_failures};
+use whitewater_reports::internal::line_coverage_summary;
 
-use crate::campaign::child_run::{RunRequest, RunResult};
 use crate::campaign::configuration::{Configuration, Profile, Scenario};
-use crate::campaign::executor::{Executor, Job, Jobs, Strategy};
+use crate::campaign::executor::Jobs;
 use crate::campaign::nightly::config::ProfileArguments;
 use crate::campaign::nightly::coverage::CoverageByTarget;
-use crate::campaign::nightly::earlier::Checkout;
 use crate::campaign::nightly::plan::{
-    CampaignPlan, CampaignStep, Examination, Failure, KnownFailurePolicy, campaign_exit, controls,
-    is_further, lock, run_exit,
+    CampaignPlan, Failure, KnownFailurePolicy, campaign_exit, controls, lock,
 };
+use crate::campaign::nightly::regressions::{RETIRED, find_shared, stored_reproducer};
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::{StoreArguments, duration};
@@ -51,6 +42,8 @@ use crate::engine::error as error_message;
 use crate::engine::machine::environment::{self, cores};
 use crate::engine::run::relative_to_cwd;
 use crate::engine::store::Store;
+use driver::drive;
+pub(super) use driver::stored_plan;
 
 const TIME_BUDGET: Duration = Duration::from_secs(3600);
 
@@ -138,6 +131,7 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     let agenda = CampaignPlan {
         name,
         shard: this,
+        committed: regressions::committed(&configuration.file, &scenarios)?,
         scenarios,
         seeds: arguments.seeds.or(profile.seeds),
         searches: arguments.search,
@@ -296,7 +290,13 @@ fn begun(
     store: &Store,
 ) -> anyhow::Result<ShardRecord> {
     let names: Vec<&str> = agenda.scenarios.iter().map(|it| it.name.as_str()).collect();
-    let mut failures = earlier::failures(&earlier::runs(store), &names, agenda.shard);
+    let fate = |run: &str| earlier::Fate {
+        has_reproducer: stored_reproducer(store.root(), run).is_some(),
+        is_retired: find_shared(store.root(), run, RETIRED).is_some(),
+    };
+    let campaigns = earlier::campaigns(store.root(), &agenda.name);
+    let mut failures =
+        earlier::failures(&earlier::runs(store), &campaigns, &names, agenda.shard, fate);
     failures.retain(|failure| can_retry(failure, agenda, store));
     Ok(ShardRecord {
         schema_version: SCHEMA_VERSION,
@@ -337,344 +337,6 @@ fn can_retry(failure: &Failure, agenda: &CampaignPlan, store: &Store) -> bool {
         ));
     }
     held.is_ok()
-}
-
-fn drive(
-    agenda: &CampaignPlan,
-    record: &mut ShardRecord,
-    store: &Store,
-    allowed: &KnownFailurePolicy,
-    jobs: Jobs,
-) -> anyhow::Result<Option<Exit>> {
-    let mut executor = Executor::new(jobs, false)?;
-    let widths = executor.widths();
-    let examined =
-        record.runs.iter().filter_map(|it| Some(it.ended.as_ref()?.examined.as_ref()?.took_ms));
-    let spent = agenda.times(&record.runs, widths).iter().sum::<Duration>()
-        + Duration::from_millis(examined.sum());
-    let part =
-        if agenda.shard.of > 1 { format!(", shard {}", agenda.shard) } else { String::new() };
-    print(&format!(
-        "campaign {}{part}: {} scenarios and controls, time budget {}\n",
-        agenda.name,
-        agenda.scenarios.len(),
-        run::format_duration(agenda.time_budget)
-    ));
-    let runs_dir = store.root();
-    let earlier = earlier::campaigns(runs_dir, &agenda.name);
-    let mut driver = Driver {
-        agenda,
-        record,
-        runs_dir,
-        allowed,
-        widths,
-        began: Instant::now(),
-        spent,
-        earlier: &earlier,
-        coverage: CoverageByTarget::read(runs_dir),
-        examined: BTreeSet::new(),
-        lean: lean::LeanShare::new(&agenda.scenarios),
-        are_lean: BTreeSet::new(),
-        due: None,
-    };
-    loop {
-        let mut interrupted = executor.execute(&mut driver)?.signal();
-        match driver.due.take().filter(|_| interrupted.is_none()) {
-            Some(failure) => interrupted = driver.examine(&mut executor, failure)?,
-            None => return Ok(interrupted),
-        }
-        if interrupted.is_some() {
-            return Ok(interrupted);
-        }
-    }
-}
-
-struct Driver<'a> {
-    agenda: &'a CampaignPlan,
-    record: &'a mut ShardRecord,
-    runs_dir: &'a Path,
-    allowed: &'a KnownFailurePolicy,
-    /// See [`Executor::widths`].
-    widths: [u32; 2],
-    began: Instant,
-    /// The time used before the campaign was interrupted.
-    spent: Duration,
-    earlier: &'a [ShardRecord],
-    coverage: CoverageByTarget,
-    /// The signatures that this process has examined. An examination that fails may leave no trace.
-    examined: BTreeSet<String>,
-    lean: lean::LeanShare,
-    /// The places of the runs that this process has made lean.
-    are_lean: BTreeSet<usize>,
-    /// The failure for which the runs have paused.
-    due: Option<(usize, String, Examination)>,
-}
-
-impl Strategy for Driver<'_> {
-    /// The run's place in the record.
-    type Key = usize;
-    /// The plan abandons only the scenario.
-    const STOPS_AT_ERRORS: bool = false;
-
-    fn next(&mut self, pending: &[&usize]) -> anyhow::Result<Option<(usize, Job)>> {
-        let (busy, spent) =
-            (pending.iter().map(|it| **it).collect(), self.spent + self.began.elapsed());
-        loop {
-            let step = self.agenda.next(&self.record.runs, &busy, spent, self.widths);
-            let is_due = match &step {
-                CampaignStep::Execute(at) => is_further(&self.record.runs, *at),
-                CampaignStep::Add(_) | CampaignStep::Done | CampaignStep::OutOfTime => true,
-                CampaignStep::Wait => false,
-            };
-            let is_last = matches!(step, CampaignStep::Done | CampaignStep::OutOfTime);
-            self.due = is_due.then(|| self.examination(spent, is_last)).flatten();
-            match step {
-                // An examination needs all cores.
-                _ if self.due.is_some() => return Ok(None),
-                CampaignStep::Execute(at) => return Ok(Some((at, self.wanted(at).into()))),
-                CampaignStep::Add(run) => self.record.runs.push(*run),
-                _ => return Ok(None),
-            }
-        }
-    }
-
-    fn record(&mut self, at: usize, ended: RunResult) -> anyhow::Result<()> {
-        self.note(at, &ended)
-    }
-
-    /// It is repeated on resume, unless it has already found a violation.
-    fn record_interrupted(&mut self, at: usize, ended: RunResult) -> anyhow::Result<()> {
-        if self.has_found(at, &ended) { self.note(at, &ended) } else { Ok(()) }
-    }
-
-    fn is_ordered(&self) -> bool {
-        false
-    }
-}
-
-impl Driver<'_> {
-    fn has_found(&self, at: usize, ended: &RunResult) -> bool {
-        ended.verdict() == Some(Verdict::Violation) && self.record.runs[at].expect.is_none()
-    }
-
-    /// The most harmful failure that no campaign has examined yet: its run, its signature and its budget.
-    fn examination(&self, spent: Duration, is_last: bool) -> Option<(usize, String, Examination)> {
-        let runs = &self.record.runs;
-        let mut open = unexamined_failures(self.record, self.runs_dir);
-        let is_repeated = |run: &CampaignRun, signature: &str| {
-            run.again_signature.as_ref().is_some_and(|it| is_covered(it, signature))
-                && repeated_plan(self.runs_dir, run).is_some()
-        };
-        open.retain(|(_, it)| {
-            !self.examined.contains(it) && !runs.iter().any(|run| is_repeated(run, it))
-        });
-        let (at, signature) = open.first()?.clone();
-        Some((
-            at,
-            signature,
-            self.agenda.examination(&runs[at], open.len() as u32, spent, is_last)?,
-        ))
-    }
-
-    /// Shrinks a failure, measures its rate, and records the results.
-    fn examine(
-        &mut self,
-        executor: &mut Executor,
-        (at, signature, mut budget): (usize, String, Examination),
-    ) -> anyhow::Result<Option<Exit>> {
-        let ended = self.record.runs[at].ended.as_mut().context("a run that failed has ended")?;
-        let folder =
-            self.runs_dir.join(ended.run.as_ref().context("a run that failed has a folder")?);
-        // A replay looks for the violation that the run leads with.
-        let is_leading = ended.signature.as_ref().is_some_and(|it| is_covered(it, &signature));
-        budget.replays *= u32::from(is_leading);
-        let mut examined = match examination::examine(executor, &folder, &signature, budget) {
-            Ok(examined) => examined,
-            Err(exit) => return Ok(Some(exit)),
-        };
-        if let Some(earlier) = ended.examined.take() {
-            examined.took_ms += earlier.took_ms;
-            examined.others.extend(earlier.others);
-            examined.missing.extend(earlier.missing);
-        }
-        ended.examined = Some(examined);
-        self.examined.insert(signature.clone());
-        self.share_plan(&folder.join(SHRUNK_PLAN), &folder)?;
-        share_failures(&folder, &self.folder())?;
-        self.write()?;
-        let report = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] };
-        let lines = report.examined_failure(&signature);
-        print(&lines);
-        Ok(None)
-    }
-
-    /// Copies a run's smallest plan next to the campaign record. Campaigns on other machines
-    /// receive that folder, but not the run folders.
-    fn share_plan(&self, plan: &Path, run: &Path) -> anyhow::Result<()> {
-        if !plan.is_file() {
-            return Ok(());
-        }
-        let name = run.file_name().unwrap_or_default().to_string_lossy();
-        let path = ShardRecord::plan_path(self.runs_dir, &self.record.night, &name);
-        let copied = fs::read(plan).and_then(|text| write_whole(&path, &text));
-        copied.with_context(|| format!("copy {} to {}", plan.display(), path.display()))
-    }
-
-    fn folder(&self) -> PathBuf {
-        self.runs_dir.join(NIGHTS).join(&self.record.night)
-    }
-
-    /// The target whose coverage a run uses and adds to. A control has none.
-    fn covered_target(&self, run: &CampaignRun) -> Option<String> {
-        let scenario = self.agenda.scenario(&run.scenario).filter(|_| run.expect.is_none())?;
-        let target = scenario.text("target").unwrap_or(whitewater_target::BUNDLED);
-        Some(relative_to_cwd(Path::new(target)).display().to_string())
-    }
-
-    fn wanted(&mut self, at: usize) -> RunRequest {
-        let run = &self.record.runs[at];
-        let plan = run.again.as_ref().and_then(|id| stored_plan(self.runs_dir, id));
-        let scenario = self.agenda.scenario(&run.scenario).cloned().unwrap_or_default();
-        let mut words = scenario.run_args(plan.is_some());
-        words.push(match &plan {
-            Some(plan) => format!("--plan={}", plan.display()),
-            None => format!("--seed={}", run.seed),
-        });
-        if run.again.is_none() && self.lean.is_due(&run.scenario) {
-            words.push(lean::FLAG.into());
-            self.are_lean.insert(at);
-        }
-        if let Some(target) = self.covered_target(run).filter(|_| run.again.is_none()) {
-            match self.coverage.write_for(&target, (&run.scenario, run.seed), &self.folder()) {
-                Ok(file) => words.extend(file.map(|it| format!("--covered={}", it.display()))),
-                Err(error) => {
-                    print_error(&format!("warning: could not pass on the coverage: {error}"))
-                }
-            }
-        }
-        let part = Part::Night {
-            night: self.record.night.clone(),
-            scenario: run.scenario.clone(),
-            control: run.expect.as_ref().is_some_and(|expect| expect != "pass"),
-        };
-        RunRequest {
-            arguments: words.into_iter().map(Into::into).collect(),
-            time: plan.as_deref().and_then(time_of).unwrap_or(scenario.time()),
-            part: Some(part),
-            runs_dir: self.runs_dir.to_owned(),
-            ..RunRequest::default()
-        }
-    }
-
-    fn note(&mut self, at: usize, ended: &RunResult) -> anyhow::Result<()> {
-        let verdict = ended.verdict().unwrap_or(Verdict::Error);
-        let signatures = ended.record.as_ref().map(|it| violation_signatures(&it.analysis));
-        let signatures = signatures.unwrap_or_default();
-        let known = (self.record.known.as_slice(), self.allowed);
-        let run = &self.record.runs[at];
-        if run.again.is_none() && ended.failed.is_none() {
-            self.lean.add(&run.scenario, self.are_lean.contains(&at), ended.took);
-        }
-        let exit = run_exit(run, (verdict, ended.code), &signatures, known);
-        let needs_headline = verdict != Verdict::Pass || exit != Exit::Pass;
-        let scenario = self.agenda.scenario(&run.scenario);
-        let repository = scenario.and_then(|scenario| scenario.repository.as_deref());
-        let repository = repository.and_then(Checkout::current);
-        let chosen = ended.record.as_ref().filter(|_| self.agenda.is_searched(run));
-        let noted = CampaignRunResult {
-            run: ended.id(),
-            chosen_seed: chosen.map(|record| record.seed),
-            verdict,
-            exit: exit.code(),
-            signature: ended.signature(),
-            beside: beside(&self.record.known, &self.allowed.today, signatures),
-            // A run that found a violation counts as executed, even if it failed afterwards.
-            failed: ended.failed.clone().filter(|_| !self.has_found(at, ended)),
-            headline: ended.record.as_ref().filter(|_| needs_headline).map(headline),
-            took_ms: ended.took.as_millis() as u64,
-            commits: match (verdict, &run.expect, &repository) {
-                (Verdict::Violation, None, Some(checkout)) => {
-                    earlier::since_last_pass(self.earlier, &run.scenario, checkout)
-                }
-                _ => Vec::new(),
-            },
-            revision: repository.map(|checkout| checkout.revision),
-            examined: None,
-        };
-        self.record.runs[at].ended = Some(noted);
-        if let Some((target, run)) =
-            self.covered_target(&self.record.runs[at]).zip(ended.folder.as_ref())
-        {
-            let campaign = self.folder();
-            self.coverage.add_run(&target, run, &campaign).context("store the run's coverage")?;
-        }
-        let plan = repeated_plan(self.runs_dir, &self.record.runs[at]);
-        if let (Some(plan), Some(folder)) = (plan, &ended.folder) {
-            self.share_plan(&plan, folder)?;
-        }
-        ended.folder.iter().try_for_each(|run| share_failures(run, &self.folder()))?;
-        self.write()?;
-        let line = Night { record: self.record, runs_dir: self.runs_dir, missing: &[] }.line(at);
-        print(&format!("{line}\n"));
-        Ok(())
-    }
-
-    fn write(&self) -> anyhow::Result<()> {
-        let written = self.record.write(self.runs_dir);
-        written.with_context(|| format!("write the campaign record in {}", self.runs_dir.display()))
-    }
-}
-
-/// The unknown violations of a run that reports would show as a known failure. They group runs by
-/// the check and anomaly of the main violation, so that may be a crash other than the known one.
-fn beside(known: &[KnownFailure], today: &str, mut signatures: Vec<String>) -> Vec<String> {
-    let class = signatures.first().map(|it| it.split('/').take(2).collect::<Vec<_>>().join("/"));
-    let valid = || known.iter().filter(|known| *today <= *known.expires);
-    if !class.is_some_and(|class| valid().any(|known| known.is_about(&class))) {
-        return Vec::new();
-    }
-    signatures.retain(|signature| !valid().any(|known| known.covers(signature, today)));
-    signatures
-}
-
-/// The one-line summary of a run. An undecided run includes its reason, because the verdict alone
-/// says little.
-fn headline(record: &RunRecord) -> String {
-    let (headline, explanation) = whitewater_reports::sentences(record);
-    match (record.verdict, record.objectives.lines().first()) {
-        (Verdict::Pass, Some(missed)) => missed.clone(),
-        (Verdict::Undecided | Verdict::Error, _) => {
-            format!("{}: {explanation}", headline.trim_end_matches('.'))
-        }
-        (Verdict::Pass | Verdict::Violation, _) => headline,
-    }
-}
-
-/// The plan for retrying a failed run: the smallest that still fails, or else the original.
-pub(super) fn stored_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
-    let own = || Some(runs_dir.join(run).join(PLAN)).filter(|path| path.is_file());
-    smallest_plan(runs_dir, run).or_else(own)
-}
-
-/// The smallest plan found for a run, from its run folder or from its campaign's folder.
-fn smallest_plan(runs_dir: &Path, run: &str) -> Option<PathBuf> {
-    let campaigns = StoredCampaign::names(runs_dir).into_iter().rev();
-    let shared = campaigns.map(|name| ShardRecord::plan_path(runs_dir, &name, run));
-    let mut paths = [runs_dir.join(run).join(SHRUNK_PLAN)].into_iter().chain(shared);
-    paths.find(|path| path.is_file())
-}
-
-/// The smallest plan of an earlier failure, if this run executed it and failed in the same way.
-/// Such a run needs no further examination.
-fn repeated_plan(runs_dir: &Path, run: &CampaignRun) -> Option<PathBuf> {
-    let (then, now) = (run.again_signature.as_ref()?, run.ended.as_ref()?.signature.as_ref()?);
-    run.again.as_ref().filter(|_| then == now).and_then(|again| smallest_plan(runs_dir, again))
-}
-
-fn time_of(plan: &Path) -> Option<Duration> {
-    let text = fs::read(plan).ok()?;
-    let plan: PlanOutline = serde_json::from_slice(&text).ok()?;
-    Some(Duration::from_millis(plan.time_ms))
 }
 
 /// Reports the campaign's result and returns its exit status.
@@ -727,45 +389,5 @@ mod tests {
         assert_eq!(of("--resume"), ("quick".into(), Some(2), time, true));
         assert_eq!(of("--resume --seeds 3"), ("quick".into(), Some(3), time, true));
         assert!(resumed_arguments(&words("--gone"), Vec::new()).is_err());
-    }
-
-    /// A CI cache keeps campaign records but not run folders.
-    #[test]
-    fn the_smallest_plan_is_found_with_and_without_the_runs_folder() {
-        let root = tempfile::tempdir().unwrap();
-        let put = |path: PathBuf| {
-            fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(&path, "{}").unwrap();
-            path
-        };
-        assert_eq!(stored_plan(root.path(), "r"), None);
-        let own = put(root.path().join("r").join(PLAN));
-        assert_eq!(stored_plan(root.path(), "r"), Some(own));
-        let shared = put(ShardRecord::plan_path(root.path(), "yesterday", "r"));
-        assert_eq!(stored_plan(root.path(), "r"), Some(shared));
-        let shrunk = put(root.path().join("r").join(SHRUNK_PLAN));
-        assert_eq!(stored_plan(root.path(), "r"), Some(shrunk));
-    }
-
-    #[test]
-    fn only_the_same_failure_counts_as_examined() {
-        let root = tempfile::tempdir().unwrap();
-        let plan = ShardRecord::plan_path(root.path(), "yesterday", "r");
-        fs::create_dir_all(plan.parent().unwrap()).unwrap();
-        fs::write(&plan, "{}").unwrap();
-        let looked = |signature: Option<&str>| {
-            let signature = signature.map(str::to_owned);
-            let ended = CampaignRunResult { signature, ..CampaignRunResult::default() };
-            let again = CampaignRun {
-                again: Some("r".into()),
-                again_signature: Some("a/b".into()),
-                ended: Some(ended),
-                ..CampaignRun::default()
-            };
-            repeated_plan(root.path(), &again)
-        };
-        assert_eq!(looked(Some("a/b")), Some(plan));
-        assert_eq!(looked(Some("c/d")), None, "a different failure has not been examined");
-        assert_eq!(looked(None), None, "the run passed");
     }
 }

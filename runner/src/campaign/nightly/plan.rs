@@ -2,7 +2,7 @@
 //! results.
 //!
 //! Pure functions of the campaign's name, scenarios and completed runs decide which run is next and
-//! compute the overall result. The controls run first, then seeds that failed in earlier campaigns,
+//! compute the overall result. The controls run first, then committed reproducers and earlier failures,
 //! then new seeds for each scenario in turn. All seeds are derived from the campaign's name, so
 //! shards never overlap and a resumed campaign continues with the same list.
 
@@ -15,6 +15,7 @@ use anyhow::Context;
 use whitewater_checker::Verdict;
 use whitewater_checker::store::run_folder::night::{CampaignRun, KnownFailure, Shard, ShardRecord};
 
+use super::regressions::Committed;
 use crate::campaign::configuration::{CONTROLS, Scenario};
 use crate::campaign::executor::FAILED_MAX;
 use crate::console::exit::{Exit, SetupError};
@@ -41,6 +42,7 @@ pub(crate) struct CampaignPlan {
     pub(crate) shard: Shard,
     /// The profile's scenarios and the built-in controls.
     pub(crate) scenarios: Vec<Scenario>,
+    pub(crate) committed: Vec<Committed>,
     /// The number of new seeds per scenario, or `None` for as many as time allows.
     pub(crate) seeds: Option<u32>,
     pub(crate) time_budget: Duration,
@@ -115,7 +117,10 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
 
 impl CampaignPlan {
     pub(crate) fn scenario(&self, name: &str) -> Option<&Scenario> {
-        self.scenarios.iter().find(|scenario| scenario.name == name)
+        self.scenarios
+            .iter()
+            .chain(self.committed.iter().map(|it| &it.scenario))
+            .find(|it| it.name == name)
     }
 
     /// Whether the run's record has a `chosen_seed`, which programs expect with `--search`.
@@ -123,7 +128,7 @@ impl CampaignPlan {
         self.searches && is_new(run)
     }
 
-    fn seed(&self, scenario: &str, round: u32) -> u64 {
+    pub(super) fn seed(&self, scenario: &str, round: u32) -> u64 {
         stable_hash(&[&self.name, scenario]) % SEED_END + u64::from(round)
     }
 
@@ -169,6 +174,17 @@ impl CampaignPlan {
                 ..CampaignRun::default()
             })
         });
+        let mine = self
+            .committed
+            .iter()
+            .skip(self.shard.index as usize - 1)
+            .step_by(self.shard.of as usize);
+        let committed = mine.map(|Committed { scenario, reproducer }| CampaignRun {
+            scenario: scenario.name.clone(),
+            again: Some(scenario.name.clone()),
+            again_signature: Some(reproducer.signature.clone()),
+            ..CampaignRun::default()
+        });
         let again = earlier.iter().map(|failure| CampaignRun {
             scenario: failure.scenario.clone(),
             seed: failure.seed,
@@ -181,7 +197,7 @@ impl CampaignPlan {
             // There are more shards than scenarios. Give this shard at least one run.
             new.extend(self.new_runs().next().map(|(_, run)| run));
         }
-        controls.chain(again).chain(new).collect()
+        controls.chain(committed).chain(again).chain(new).collect()
     }
 
     /// The requested new runs, or the first round if no number of seeds was given.
@@ -432,6 +448,7 @@ mod tests {
             seeds,
             time_budget,
             searches: false,
+            committed: Vec::new(),
         }
     }
 
