@@ -9,7 +9,7 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use whitewater_target::internal::{SHIM_TEMPLATE, draft_target_file};
 
-use crate::campaign::configuration::{FILE, TEMPLATE};
+use crate::campaign::configuration::{FILE, starter};
 use crate::console::exit::{Exit, SetupError};
 use crate::console::invocation::command;
 use crate::console::progress::print;
@@ -77,7 +77,15 @@ pub(crate) fn run(arguments: &InitArguments) -> anyhow::Result<Exit> {
                 true => command(["nightly"]),
                 false => command(["nightly", "--config", &name]),
             };
-            (file, TEMPLATE.to_owned(), format!("run it with `{again}`"))
+            let folder = std::path::absolute(&file)?.with_file_name("");
+            let found = starter::target_files(&folder);
+            let tested = match &found[..] {
+                [] => "the bundled server, because there is no target file beside it".into(),
+                [only] => only.clone(),
+                [first, others @ ..] => format!("{first}, and not {}", others.join(" or ")),
+            };
+            let text = starter::campaign(&folder, found.first().map(String::as_str));
+            (file, text, format!("it tests {tested}; run it with `{again}`"))
         }
     };
     write_new(&file, &text)?;

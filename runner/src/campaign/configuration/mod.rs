@@ -5,6 +5,7 @@
 //! scenario, target, the file's defaults, built-in default. The whole file is validated when it is
 //! read, including unused parts, and errors show the line.
 
+pub(crate) mod starter;
 #[cfg(test)]
 mod tests;
 

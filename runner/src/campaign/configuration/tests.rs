@@ -30,8 +30,8 @@ fn the_template_is_valid_with_and_without_its_commented_lines() {
         let configuration = read(text).unwrap();
         (configuration.scenarios.len(), configuration.targets.len(), configuration.known.len())
     };
-    assert_eq!(names(TEMPLATE), (3, 0, 0));
-    assert_eq!(names(&uncommented(TEMPLATE)), (4, 1, 1));
+    assert_eq!(names(TEMPLATE), (1, 0, 0));
+    assert_eq!(names(&uncommented(TEMPLATE)), (3, 1, 1));
 }
 
 #[test]
