@@ -6,7 +6,9 @@ pub use whitewater_history::internal::{
 };
 
 pub use crate::recording::crash_point::{CrashPoint, DurabilityStep, Side};
-pub use crate::recording::exit::{Exit, StoredProcessEvent, marks_exception};
+pub use crate::recording::exit::{
+    CrashReport, Exit, FatalLine, StoredProcessEvent, marks_exception,
+};
 pub use crate::recording::legacy::{
     lost_race, names_fault, power_loss_in, split_at_gap, unused_known_entries,
 };
@@ -23,13 +25,16 @@ pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence
 pub use crate::run::observed::scenario::SCENARIO;
 pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;
+pub use crate::run::ranking::matching::{Names, violation_signatures_as};
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::advice::RunAdvice;
 pub use crate::store::run_folder::checked::{Checked, RequiredProgress};
 pub use crate::store::run_folder::coverage::{CellHit, FaultCoverage, RunCoverage, StepCoverage};
 pub use crate::store::run_folder::exact::{EXECUTION, ExactRun, STALLS, TURNS};
 pub use crate::store::run_folder::lines::{ChangedLine, ChangedLines, FileLines, LineCoverage};
-pub use crate::store::run_folder::shrinking::{SHRUNK_PROGRAM, ShrinkResult, shrink_folder};
+pub use crate::store::run_folder::shrinking::{
+    REPRODUCER, SHRUNK_PROGRAM, ShrinkResult, shrink_folder,
+};
 pub use crate::store::statistics::client_errors::{ErrorGroup, message_form};
 pub use crate::store::statistics::key_times::KeyTimes;
 pub use crate::store::statistics::stale_reads::StaleRead;

@@ -1,5 +1,7 @@
 //! How a process ended, as a field of `processes.jsonl`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::observation::{ProcessChange, ProcessEvent};
@@ -20,6 +22,34 @@ pub fn marks_exception(line: &str) -> bool {
     line == "Traceback (most recent call last):" || line.starts_with("Node.js v")
 }
 
+/// What the log of a process that has ended says about its failure.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CrashReport {
+    /// The assertion, exception or error that explains the exit.
+    pub message: Option<String>,
+    /// The server's innermost frame in the stack trace: `log.go:88`, or a function.
+    pub frame: Option<String>,
+    /// Its panics, and the other lines that match the target's `panics`.
+    pub fatal_lines: Vec<FatalLine>,
+}
+
+/// A fatal line with its context, which may not have been written yet when the line was recorded.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FatalLine {
+    /// Its text.
+    pub line: String,
+    /// The server's innermost frame in the stack trace that belongs to it.
+    pub frame: Option<String>,
+    /// Whether it is part of what the process printed about its exit.
+    pub is_about_exit: bool,
+}
+
+/// The crash reports of a run, by their line in `processes.jsonl`. Simulated runs and those of
+/// earlier releases have none.
+pub(crate) type CrashReports = BTreeMap<u32, CrashReport>;
+
 /// A line of `processes.jsonl`. The released [`ProcessEvent`] has an exit only as text.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StoredProcessEvent {
@@ -27,6 +57,9 @@ pub struct StoredProcessEvent {
     event: ProcessEvent,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exit: Option<Exit>,
+    /// Only the exit of a process that has failed has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub crash: Option<CrashReport>,
 }
 
 impl From<ProcessEvent> for StoredProcessEvent {
@@ -35,13 +68,13 @@ impl From<ProcessEvent> for StoredProcessEvent {
             ProcessChange::Exited { how, .. } => Exit::parse(how),
             _ => None,
         };
-        Self { event, exit }
+        Self { event, exit, crash: None }
     }
 }
 
 /// The field decides, so a verdict does not depend on how the run's build worded an exit.
 impl From<StoredProcessEvent> for ProcessEvent {
-    fn from(StoredProcessEvent { mut event, exit }: StoredProcessEvent) -> Self {
+    fn from(StoredProcessEvent { mut event, exit, .. }: StoredProcessEvent) -> Self {
         if let ProcessChange::Exited { how, .. } = &mut event.change {
             match exit.filter(|exit| Exit::parse(how) != Some(*exit)) {
                 Some(Exit::Code(code)) => *how = format!("exit code {code}"),

@@ -4,7 +4,9 @@
 //! its reader, if the checker has both. Do not add to this module: new facts belong in a field.
 
 use whitewater_history::analysis::{Analysis, CheckResult, Finding};
-pub(crate) use whitewater_history::internal::{BUSY, crash, crash_line, is_cause, is_stored};
+pub(crate) use whitewater_history::internal::{
+    BUSY, crash, crash_line, further_crash_lines, is_cause, is_still_running, is_stored,
+};
 
 use super::exit::Exit;
 use super::fact::Fact;

@@ -270,13 +270,16 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         start.stale_reads |= target.promises.reads == Reads::Stale;
     }
     let planned = plan.requirements.map_or(RunRequirements::Nothing, RunRequirements::For);
+    let processes = STORED_PROCESSES.read(folder)?;
+    let reports =
+        processes.iter().flatten().filter_map(|(line, it)| Some((*line, it.crash.clone()?)));
     Ok(Observed {
         is_without_clients: plan.workload.name == ELECTIONS,
         history,
         name: path.display().to_string(),
         status: STATUS.read(folder)?,
-        processes: STORED_PROCESSES
-            .read(folder)?
+        crash_reports: reports.collect(),
+        processes: processes
             .map(|all| all.into_iter().map(|(line, it)| (line, it.into())).collect()),
         faults,
         stored_faults: stored_faults.into_iter().map(|(_, fault)| fault).collect(),
@@ -545,6 +548,7 @@ fn check_all(
     link_consequences(
         &mut checks,
         observed.processes.as_deref(),
+        &observed.crash_reports,
         observed.history(),
         observed.timeline(),
     );

@@ -366,7 +366,7 @@ mod tests {
 
     #[test]
     fn levels_crashes_and_causes_survive_the_released_type() {
-        let crash = Crash { exit: None, message: Some("panic: no leader".to_owned()) };
+        let crash = Crash { message: Some("panic: no leader".to_owned()), ..Crash::default() };
         let evidence = vec![legacy::crash_line("processes.jsonl:4", "n1", &crash)];
         let panic = Finding { evidence, ..Finding::new("panic", "Bad.", String::new()) };
         let panic = Problem { crash: Some(crash), ..Problem::new(CheckState::Broken, panic) };

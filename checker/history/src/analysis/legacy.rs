@@ -89,6 +89,8 @@ pub(super) fn busy_note(run: &CheckResult) -> Option<&str> {
 
 const CYCLE_PREFIX: &str = "cycle: ";
 const LOGGED: &str = "logged: ";
+const FRAME: &str = "failed at ";
+const FATAL_LINE: &str = "matched `panics` with: ";
 
 pub(crate) fn cycle_line(cycle: &Cycle) -> String {
     let json = serde_json::to_string(cycle).expect("a cycle has only string map keys");
@@ -128,17 +130,42 @@ pub fn crash_line(location: &str, node: &str, crash: &Crash) -> String {
     format!("{location}: {node} {}", parts.join(", "))
 }
 
+/// The lines of evidence for the parts of a crash that [`crash_line`] leaves out. The process's last
+/// words must follow them.
+pub fn further_crash_lines(location: &str, node: &str, crash: &Crash) -> Vec<String> {
+    let frame = crash.frame.iter().map(|it| (FRAME, it));
+    let all = frame.chain(crash.fatal_lines.iter().map(|it| (FATAL_LINE, it)));
+    all.map(|(label, text)| format!("{location}: {node} {label}{text}")).collect()
+}
+
+/// Whether the finding for a log line lacks the end of its process, which is its second record.
+pub fn is_still_running(finding: &Finding) -> bool {
+    finding.evidence.get(1).is_none_or(|line| line.contains(LOGGED))
+}
+
 /// The crash of a finding of the `processes` check.
 pub fn crash(finding: &Finding) -> Option<Crash> {
     let (location, rest) = finding.evidence.first()?.split_once(' ')?;
-    let (_node, line) = rest.split_once(' ').filter(|_| is_record_line(location))?;
+    let (node, line) = rest.split_once(' ').filter(|_| is_record_line(location))?;
     let (exit, message) = match line.split_once(LOGGED) {
         Some((exit, message)) => (exit.trim_end_matches(", "), Some(message.to_owned())),
         None => (line, None),
     };
     // Records of older builds may start with the exit of a process that panicked.
     let is_usable = finding.anomaly != "panic" || exit.is_empty();
-    is_usable.then(|| Crash { exit: (!exit.is_empty()).then(|| exit.to_owned()), message })
+    let labelled = |label: &str| {
+        let prefix = format!("{location} {node} {label}");
+        finding.evidence.iter().filter_map(move |it| it.strip_prefix(&prefix).map(str::to_owned))
+    };
+    let file = location.split(':').next()?;
+    let last_word = finding.evidence.iter().rfind(|it| !exit.is_empty() && !it.starts_with(file));
+    is_usable.then(|| Crash {
+        exit: (!exit.is_empty()).then(|| exit.to_owned()),
+        message,
+        frame: labelled(FRAME).next(),
+        fatal_lines: labelled(FATAL_LINE).collect(),
+        last_word: last_word.cloned(),
+    })
 }
 
 /// Links a finding to the crash whose first line of evidence is `citation`.
@@ -187,8 +214,16 @@ mod tests {
         for exit in exits {
             for message in [None, Some("bad crc"), Some("it logged: a, b")] {
                 let (exit, message) = (exit.map(str::to_owned), message.map(str::to_owned));
-                let own = Crash { exit, message };
-                let evidence = vec![crash_line("processes.jsonl:7", "n2", &own)];
+                let own = Crash {
+                    last_word: exit.as_ref().map(|_| "a banner".to_owned()),
+                    frame: Some("log.go:88".to_owned()),
+                    fatal_lines: Vec::from_iter(message.clone()),
+                    exit,
+                    message,
+                };
+                let mut evidence = vec![crash_line("processes.jsonl:7", "n2", &own)];
+                evidence.extend(further_crash_lines("processes.jsonl:7", "n2", &own));
+                evidence.push("a banner".to_owned());
                 assert_eq!(crash(&Finding { evidence, ..Finding::default() }), Some(own));
             }
         }

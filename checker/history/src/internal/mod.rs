@@ -15,8 +15,11 @@ pub use crate::analysis::assessment::{
     AFTER_KNOWN, Assessment, CRASHES, Cause, Heading, Problem, SHOWN_MAX, UNEXPLAINED,
     class_signature, conclude, is_violation_class,
 };
-pub use crate::analysis::crash::{Crash, readable};
-pub use crate::analysis::legacy::{BUSY, crash, crash_line, is_cause, is_record_line, is_stored};
+pub use crate::analysis::crash::{Crash, is_date_word, readable, source_place};
+pub use crate::analysis::legacy::{
+    BUSY, crash, crash_line, further_crash_lines, is_cause, is_record_line, is_still_running,
+    is_stored,
+};
 pub use crate::analysis::occurrences::{NodeOccurrences, Occurrences};
 pub use crate::check::guarantees::{Guarantees, Reads};
 pub use crate::check::{HEADING, canary, check_guarantee, in_pool};

@@ -93,8 +93,11 @@ mod tests {
             (1, ProcessEvent { node: "n1".into(), time_ns: 5, pid: 7, change })
         };
         let events: Vec<_> = logs.iter().map(exit).collect();
-        let (exits, outside) =
-            reassign(processes(Some(&events), None), outside(Some(&events)), faults);
+        let (exits, outside) = reassign(
+            processes(Some(&events), &Default::default(), None),
+            outside(Some(&events)),
+            faults,
+        );
         exits.state.max(outside.state)
     }
 

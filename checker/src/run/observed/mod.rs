@@ -39,6 +39,7 @@ use whitewater_history::internal::{Assessment, HEADING, Reads, Remedy};
 use whitewater_history::txn::Level;
 
 use crate::recording::bounds::LivenessBounds;
+use crate::recording::exit::CrashReports;
 use crate::recording::fact::Fact;
 use crate::recording::fault::FaultRecord;
 use crate::recording::node_set::NodeSet;
@@ -71,6 +72,7 @@ pub(crate) struct Observed {
     pub(crate) name: String,
     pub(crate) status: Option<Numbered<StatusPoll>>,
     pub(crate) processes: Option<Numbered<ProcessEvent>>,
+    pub(crate) crash_reports: CrashReports,
     pub(crate) faults: Vec<FaultRecord>,
     /// The faults that have a line in `faults.jsonl`, with all its fields.
     pub(crate) stored_faults: Vec<StoredFault>,
@@ -160,7 +162,7 @@ impl Observed {
             None => Cow::Borrowed(events),
         });
         let outside = outside::outside(processes.as_deref());
-        let exits = processes::processes(processes.as_deref(), history);
+        let exits = processes::processes(processes.as_deref(), &self.crash_reports, history);
         let (exits, outside) = interception::reassign(exits, outside, &self.faults);
         let nodes = BTreeSet::from_iter(self.final_nodes().names());
         let final_ns = history.and_then(|history| began_ns(history, "final"));

@@ -233,7 +233,10 @@ mod tests {
             let change =
                 ProcessChange::Exited { how: how.to_owned(), expected, last_words: Vec::new() };
             let events = [event("n1", change)];
-            (processes(Some(&events), None).state, outside(Some(&events)).state)
+            (
+                processes(Some(&events), &Default::default(), None).state,
+                outside(Some(&events)).state,
+            )
         };
         let with_children = "signal 9, and 1 of its processes that were left were killed";
         for sent in
@@ -263,11 +266,18 @@ mod tests {
             assert_eq!(found.state, CheckState::Undecided, "{words}");
             assert_eq!(found.findings[0].headline, format!("A server failed because {reason}."));
             assert_eq!(found.findings[0].evidence[1], words);
-            assert_eq!(processes(Some(&events), None).state, CheckState::Holds, "{words}");
+            assert_eq!(
+                processes(Some(&events), &Default::default(), None).state,
+                CheckState::Holds,
+                "{words}"
+            );
         }
         for own in ["error: the snapshot is damaged", "too many open files"] {
             let events = [event("n1", exited(&[own]))];
-            let states = (processes(Some(&events), None).state, outside(Some(&events)).state);
+            let states = (
+                processes(Some(&events), &Default::default(), None).state,
+                outside(Some(&events)).state,
+            );
             assert_eq!(states, (CheckState::Broken, CheckState::Holds), "{own}");
         }
     }
@@ -311,7 +321,8 @@ mod tests {
         let answered = event("n2", ProcessChange::AnsweredWhileDown);
         let state = |node: &str, last_words: &[&str]| {
             let events = [answered.clone(), event(node, exited(last_words))];
-            excuse(processes(Some(&events), None), &outside(Some(&events))).state
+            excuse(processes(Some(&events), &Default::default(), None), &outside(Some(&events)))
+                .state
         };
         assert_eq!(state("n2", &["address in use"]), CheckState::Undecided);
         assert_eq!(state("n2", &["thread panicked at x.rs:1"]), CheckState::Broken);

@@ -16,6 +16,7 @@ use whitewater_history::internal::{
     file, times,
 };
 
+use super::matching::Names;
 use super::{CheckLevel, check_level};
 use crate::recording::legacy::{ABSENT, EXPIRED};
 use crate::store::run_folder::PLAN;
@@ -45,26 +46,6 @@ pub struct KnownFinding {
     pub has_expired: bool,
 }
 
-/// Whether an entry with the signature `known` covers a finding: the two are equal, or `known` is
-/// the beginning of `signature` up to a `/`.
-pub fn is_covered(known: &str, signature: &str) -> bool {
-    let rest = signature.strip_prefix(known.trim_end_matches('/'));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
-/// Whether `signature` is that of the log line which the signature of an `exit` quotes.
-///
-/// A failed assertion gives two findings: its line, and the abort. This compares only signatures,
-/// because the line is recorded first, and `--fail-fast` must not stop before the exit follows.
-fn is_last_error_of(exit: &str, signature: &str) -> bool {
-    match exit.split_terminator('/').collect::<Vec<_>>()[..] {
-        ["processes", "unexpected-exit" | "crash-on-stop", _how, error] => {
-            signature.strip_prefix("processes/complaint/") == Some(error)
-        }
-        _ => false,
-    }
-}
-
 impl KnownFinding {
     /// Marks the findings with this signature as known.
     pub fn new(signature: impl Into<String>, reason: impl Into<String>) -> Self {
@@ -76,8 +57,11 @@ impl KnownFinding {
     /// [`full_signature`](super::full_signature). An entry for an exit with a certain last error
     /// also covers the finding for that log line.
     pub fn matches(&self, signature: &str) -> bool {
-        let own = &self.signature;
-        !self.has_expired && (is_covered(own, signature) || is_last_error_of(own, signature))
+        self.covers(&Names::new(signature, &[]))
+    }
+
+    fn covers(&self, names: &Names) -> bool {
+        !self.has_expired && names.is_covered_by(&self.signature)
     }
 
     /// The reason, owner, link and expiry, as far as they are given.
@@ -170,6 +154,8 @@ struct Occurred {
     findings: Vec<Problem>,
     /// The number of violations of each signature, including those without a finding.
     counts: BTreeMap<String, u64>,
+    /// The names of `findings`.
+    names: Vec<Names>,
 }
 
 /// See [`KnownFinding::apply`].
@@ -200,11 +186,11 @@ impl Occurred {
     fn take_from(&mut self, check: &mut Assessment, known: &[KnownFinding]) {
         let is_all_known = is_known(known, &check.name);
         for mut problem in std::mem::take(&mut check.findings) {
-            let signature = check.signature(&problem);
+            let names = Names::of_problem(check, &problem);
             // Violations of an unknown class are covered only if all classes are.
             let is_violation =
                 problem.is_violation() || is_all_known && problem.anomaly == UNEXPLAINED;
-            let Some(entry) = known.iter().find(|it| is_violation && it.matches(&signature)) else {
+            let Some(entry) = known.iter().find(|it| is_violation && it.covers(&names)) else {
                 check.findings.push(problem);
                 continue;
             };
@@ -212,8 +198,9 @@ impl Occurred {
                 (headline, details) if details.is_empty() => format!("{headline}."),
                 (headline, details) => format!("{headline} ({details})."),
             };
-            *self.counts.entry(signature.clone()).or_default() += 1;
-            problem.anomaly = signature;
+            *self.counts.entry(names.signature.clone()).or_default() += 1;
+            problem.anomaly = names.signature.clone();
+            self.names.push(names);
             self.findings.push(Problem { state: CheckState::NotExercised, ..problem });
         }
         for (anomaly, count) in std::mem::take(&mut check.counted) {
@@ -233,6 +220,7 @@ impl Occurred {
             _ => format!("{signature} occurred {}", times(*count)),
         });
         let unused = known.iter().filter(|it| !self.counts.keys().any(|own| it.matches(own)));
+        let unused = unused.filter(|it| !self.names.iter().any(|own| it.covers(own)));
         let unused = unused.map(|it| match it.expires.as_ref().filter(|_| it.has_expired) {
             Some(day) => format!("{} expired after {day} and {EXPIRED}", it.signature),
             None => format!("{} is marked as known but {ABSENT}", it.signature),

@@ -18,6 +18,7 @@
 
 mod known;
 mod look_past;
+pub(crate) mod matching;
 #[cfg(test)]
 mod run_tests;
 
@@ -31,10 +32,10 @@ use whitewater_history::internal::{CRASHES, KNOWN, class_signature, is_violation
 
 use crate::recording::legacy;
 pub(crate) use known::apply_known;
-#[doc(hidden)]
-pub use known::is_covered;
 pub use known::{KnownFinding, known_findings};
 pub(crate) use look_past::{Operations, look_past};
+#[doc(hidden)]
+pub use matching::is_covered;
 
 /// The level at which a check observes the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -253,7 +254,7 @@ pub fn violation_signatures(analysis: &Analysis) -> Vec<String> {
     distinct_violations(analysis, full_signature)
 }
 
-fn distinct_violations(analysis: &Analysis, name: fn(Found<'_>) -> String) -> Vec<String> {
+fn distinct_violations(analysis: &Analysis, name: impl Fn(Found<'_>) -> String) -> Vec<String> {
     let broken = ranked(analysis).into_iter().filter(|(check, finding)| {
         check.state.verdict() == Verdict::Violation && is_violation_class(&finding.anomaly)
     });

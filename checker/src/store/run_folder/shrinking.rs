@@ -9,6 +9,8 @@ use crate::run::ranking::violation_signatures;
 
 /// The faults of a run's smallest failing plan, as a program.
 pub const SHRUNK_PROGRAM: &str = "shrunk/program.faults";
+/// The regression test that is made from that plan.
+pub const REPRODUCER: &str = "shrunk/reproducer.toml";
 /// The longest folder name that is made from a signature.
 const NAME_CHARS_MAX: usize = 150;
 

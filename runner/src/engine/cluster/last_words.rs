@@ -3,15 +3,18 @@
 //! The last line of a log rarely does: servers log the error, and then a stack trace, their
 //! shutdown and their exit code. So the end of the log is grouped into messages, and the last ones
 //! that report an error are kept, without stack frames. The most specific line comes last.
+//!
+//! These lines are evidence; `crash_report` decides what identifies a crash. Earlier releases named
+//! a crash by the last of them, so choosing another would break the signatures that users have stored.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
-use std::sync::LazyLock;
 
-use regex::bytes::{Regex, RegexBuilder};
 use whitewater_checker::internal::{Exit, marks_exception, secrets};
+
+use super::log_messages::{ANNOUNCES_EXIT, Level, messages};
 
 /// How much of the end of a log is searched for last words. This is enough for a panic with its
 /// backtrace.
@@ -19,7 +22,7 @@ const SCAN_BYTES: u64 = 64 * 1024;
 /// The most lines of last words. The latest are kept, because they are closest to the exit.
 const LINES_MAX: usize = 20;
 /// How many of the last messages are searched for errors, and how many errors are kept.
-const MESSAGES_SEARCHED: usize = 40;
+pub(super) const MESSAGES_SEARCHED: usize = 40;
 const ERRORS_MAX: usize = 3;
 /// Text that the Rust and Go runtimes print in a crash, matched in any case.
 const CRASHES: [&str; 5] =
@@ -56,15 +59,15 @@ pub(super) fn uncaught_exception(log: &Path, offset: u64) -> Option<Vec<String>>
 
 /// Drops last words that report no error, if the process has ended with SIGILL, SIGBUS, SIGFPE or SIGSEGV. It had no
 /// chance to say why, so its last line is arbitrary, and would give one crash many signatures.
-pub(super) fn related_to(how: &str, words: Vec<String>) -> Vec<String> {
+pub(super) fn related_to(exit: Option<Exit>, words: Vec<String>) -> Vec<String> {
     let lines = Vec::from_iter(words.iter().map(String::as_str));
     let has_error = lines.iter().any(|it| is_crash(it))
         || messages(&lines).iter().any(|it| it.level >= Level::Error);
-    let is_sudden = matches!(Exit::parse(how), Some(Exit::Signal(4 | 7 | 8 | 11)));
+    let is_sudden = matches!(exit, Some(Exit::Signal(4 | 7 | 8 | 11)));
     if is_sudden && !has_error { Vec::new() } else { words }
 }
 
-fn is_crash(line: &str) -> bool {
+pub(super) fn is_crash(line: &str) -> bool {
     CRASHES.iter().any(|mark| line.to_lowercase().contains(mark))
 }
 
@@ -103,100 +106,6 @@ fn last_errors<'a>(lines: &[&'a str]) -> Vec<&'a str> {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Level {
-    Info,
-    Warning,
-    Error,
-    Fatal,
-}
-
-/// A log line and its continuation lines, such as an exception and its causes.
-struct Message<'a> {
-    level: Level,
-    lines: Vec<&'a str>,
-}
-
-fn pattern(text: &str) -> Regex {
-    // The build has no Unicode tables.
-    RegexBuilder::new(text).unicode(false).build().expect("the patterns in this file are valid")
-}
-
-/// A log level as a field of JSON or logfmt, as an upper-case word, or as the letter of glog,
-/// capnslog or MongoDB.
-static LEVEL: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(concat!(
-        r#"(?i:\b(?:level|lvl|severity)"?\s*[:=]\s*"?([a-z]+))|"s":"([DIWEF])"|^([IWEF])\d{4} |"#,
-        r" ([DINWEC]) \| |",
-        r"\b(TRACE|DEBUG|DBG|INFO|INF|NOTICE|WARNING|WARN|WRN|ERROR|ERRO|ERR|SEVERE|",
-        r"FATAL|FATA|FTL|CRITICAL|CRIT|PANIC)\b",
-    ))
-});
-/// A line without a level that a runtime prints as it ends the process.
-static ABORTS: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r#"^Exception in thread "main"|Assertion .*failed|^terminate called|(?i:\bfatal\b)"#)
-});
-/// A line without a level that reports an error.
-static COMPLAINS: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r"(?i)error\b|exception\b|\b(failed|cannot|can't|unable|could not|corrupt\w*)\b")
-});
-/// The first line of a Java exception, or a cause of one.
-static EXCEPTION: LazyLock<Regex> =
-    LazyLock::new(|| pattern(r"^Caused by:|^([\w$]+\.)+[\w$]*(Exception|Error)\b"));
-/// A line that only says that the process is exiting.
-static ANNOUNCES_EXIT: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(r"(?i)\bexit(ing|ed)?( \w+)?( with)?( error)? (code|status)\W+(code\W+)?\d+\W*$")
-});
-
-/// The level that a line states, if any.
-fn stated_level(line: &str) -> Option<Level> {
-    let word = LEVEL.captures(line.as_bytes())?.iter().skip(1).flatten().next()?.as_bytes();
-    Some(match char::from(*word.first()?).to_ascii_lowercase() {
-        'f' | 'c' | 'p' => Level::Fatal,
-        'e' | 's' => Level::Error,
-        'w' => Level::Warning,
-        _ => Level::Info,
-    })
-}
-
-/// Groups lines into messages, and drops stack frames.
-fn messages<'a>(lines: &[&'a str]) -> Vec<Message<'a>> {
-    let mut messages: Vec<Message<'a>> = Vec::new();
-    let mut is_in_traceback = false;
-    for line in lines.iter().copied().filter(|line| !line.trim().is_empty()) {
-        let text = line.trim_start();
-        let stated = stated_level(line);
-        let is_indented = text.len() < line.len();
-        let is_frame = is_indented && (text.starts_with("at ") || text.starts_with("... "));
-        let continues = EXCEPTION.is_match(line.as_bytes()) || is_indented && stated.is_none();
-        match messages.last_mut() {
-            // Of a Python traceback, keep the innermost location and the exception after it.
-            Some(last) if is_in_traceback => {
-                if text.starts_with("File \"") {
-                    last.lines = vec![line];
-                } else if !is_indented {
-                    last.lines.push(line);
-                    is_in_traceback = false;
-                }
-            }
-            _ if is_frame => {}
-            Some(last) if continues && last.level > Level::Info => last.lines.push(line),
-            _ => {
-                is_in_traceback = line.starts_with("Traceback (");
-                let level = stated.unwrap_or_else(|| match line {
-                    // Python also prints the tracebacks of exceptions that it survives.
-                    _ if is_in_traceback => Level::Error,
-                    _ if ABORTS.is_match(line.as_bytes()) => Level::Fatal,
-                    _ if !is_indented && COMPLAINS.is_match(line.as_bytes()) => Level::Error,
-                    _ => Level::Info,
-                });
-                messages.push(Message { level, lines: vec![line] });
-            }
-        }
-    }
-    messages
-}
-
 /// The last line of a log that is not blank.
 pub(super) fn last_line(log: &Path) -> Option<String> {
     let text = read_end(log, 0..u64::MAX);
@@ -217,7 +126,7 @@ pub(super) fn lines_of_panic(lines: &[&str]) -> usize {
 
 /// Reads at most [`SCAN_BYTES`] from the end of a byte range. Returns an empty string if the log
 /// cannot be read.
-fn read_end(log: &Path, range: Range<u64>) -> String {
+pub(super) fn read_end(log: &Path, range: Range<u64>) -> String {
     let read = || {
         let mut file = File::open(log)?;
         let end = file.metadata()?.len().min(range.end);
@@ -326,7 +235,7 @@ bye"#,
 
     #[test]
     fn an_ordinary_line_does_not_explain_a_segmentation_fault() {
-        let is_kept = |how, line: &str| !related_to(how, vec![line.into()]).is_empty();
+        let is_kept = |how, line: &str| !related_to(Exit::parse(how), vec![line.into()]).is_empty();
         assert!(!is_kept("signal 11", "leader in term 1"));
         assert!(is_kept("signal 11", "ERROR no entry 1") && is_kept("exit code 1", "giving up"));
     }

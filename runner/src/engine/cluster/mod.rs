@@ -6,6 +6,7 @@
 mod control_error;
 mod control_loss;
 mod crash_point;
+mod crash_report;
 mod disk;
 pub(crate) mod durability;
 mod excuses;
@@ -14,10 +15,12 @@ mod file_watch;
 pub(crate) mod hosts;
 mod last_words;
 mod lines;
+mod log_messages;
 mod output;
 mod power;
 mod preparation;
 mod process;
+mod process_log;
 mod requests;
 mod services;
 
@@ -51,6 +54,7 @@ use preparation::AfterStartState;
 pub(crate) use preparation::{NotReady, command_line};
 pub(crate) use process::Process;
 use process::Site;
+use process_log::ProcessLog;
 use requests::RequestResults;
 
 use crate::engine::error::target_file_hint;
@@ -449,7 +453,7 @@ impl Cluster {
         }
         let (pid_sender, pid) = std::sync::mpsc::channel();
         self.power.iter().for_each(|power| power.folder(number).started());
-        let on_exit = self.exit_handler(number, launch.log.clone(), pid);
+        let on_exit = self.exit_handler(number, ProcessLog::new(&launch, output.patterns()), pid);
         let (started, pipes) = match (host, &self.router) {
             (Some(host), _) => (
                 Process::Remote(RemoteProcess::spawn(host, &launch, output.paths(), on_exit)?),
@@ -489,10 +493,9 @@ impl Cluster {
     fn exit_handler(
         &self,
         number: u32,
-        log: PathBuf,
+        log: ProcessLog,
         pid: std::sync::mpsc::Receiver<u32>,
     ) -> impl FnOnce(&str, bool) + Send + 'static {
-        let log_start = fs::metadata(&log).map_or(0, |log| log.len());
         let recorder = self.recorder.clone();
         let power = self.power.clone();
         let name = node_name(number);
@@ -521,15 +524,9 @@ impl Cluster {
             let mut excused_from = excuses.current_start();
             let has_lost_excuse = excused_from.take_if(|_| is_bug).is_some();
             let expected = is_expected && !has_lost_excuse || excused_from.is_some();
-            // A panic that was logged before the excuse began is still reported.
-            let unexcused = log_start..excused_from.unwrap_or(u64::MAX);
-            // An abort needs an explanation even if the node was asked to stop or to leave.
-            let has_aborted = excused_from.is_none() && Exit::parse(how) == Some(Exit::Signal(6));
-            let last_words = last_words::last_words(&log, unexcused, expected && !has_aborted);
-            let has_failed = excused_from.is_none() && Exit::parse(how) == Some(Exit::Code(1));
-            let stop = locked(&terminated_at).take().filter(|_| has_failed);
-            let exception = stop.and_then(|it| last_words::uncaught_exception(&log, it));
-            let last_words = exception.unwrap_or_else(|| last_words::related_to(how, last_words));
+            let stopped_at = locked(&terminated_at).take();
+            let (last_words, crash) =
+                log.explain(Exit::parse(how), expected, excused_from, stopped_at);
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
             let how = match (
@@ -553,7 +550,7 @@ impl Cluster {
                 locked(&failure).get_or_insert_with(|| format!("exited with {how}"));
             }
             let exited = ProcessChange::Exited { how, expected, last_words };
-            recorder.process(&name, pid.recv().unwrap_or_default(), exited);
+            recorder.exit(&name, pid.recv().unwrap_or_default(), exited, crash);
         }
     }
 

@@ -22,7 +22,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::{broadcast, watch};
 use whitewater_checker::internal::coordination::Record;
-use whitewater_checker::internal::{StoredFault, StoredProcessEvent};
+use whitewater_checker::internal::{CrashReport, StoredFault, StoredProcessEvent};
 use whitewater_checker::recording::attempt::Attempt;
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
@@ -233,6 +233,20 @@ impl Recorder {
         let time_ns = monotonic_ns();
         let event = ProcessEvent { node: node.to_owned(), time_ns, pid, change };
         self.append(&self.files.processes, &event.into());
+    }
+
+    /// Like [`Self::process`], with what the log says if the process has failed.
+    pub(crate) fn exit(
+        &self,
+        node: &str,
+        pid: u32,
+        change: ProcessChange,
+        crash: Option<CrashReport>,
+    ) {
+        let event = ProcessEvent { node: node.to_owned(), time_ns: monotonic_ns(), pid, change };
+        let mut stored = StoredProcessEvent::from(event);
+        stored.crash = crash;
+        self.append(&self.files.processes, &stored);
     }
 
     pub(crate) fn fault(&self, record: &StoredFault) {

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use whitewater_checker::internal::Names;
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::run::certainty::{Certainty, Look};
-use whitewater_checker::run::ranking::{full_signature, is_covered};
 use whitewater_checker::{Options, check_run};
 use whitewater_history::analysis::Analysis;
 
@@ -82,7 +82,7 @@ impl InterimChecks {
 fn keep_only(signature: &str, analysis: &mut Analysis) {
     analysis.checks.retain_mut(|check| {
         let mut findings = std::mem::take(&mut check.findings);
-        findings.retain(|it| is_covered(signature, &full_signature((check, it))));
+        findings.retain(|it| Names::of((check, it)).is_covered_by(signature));
         check.findings = findings;
         !check.findings.is_empty()
     });

@@ -12,6 +12,7 @@ use whitewater_history::history::History;
 use whitewater_history::internal::{Assessment, CRASHES, Cause, Problem};
 
 use super::life::{Life, identity, lives};
+use crate::recording::exit::CrashReports;
 use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::recording::spans::{Span, overlap_ns, union};
@@ -33,12 +34,13 @@ struct Outage<'a> {
 pub(crate) fn link_consequences(
     checks: &mut [Assessment],
     events: Option<&[(u32, ProcessEvent)]>,
+    reports: &CrashReports,
     history: Option<&History>,
     timeline: &Timeline,
 ) {
     let events = events.unwrap_or_default();
     let crashes = checks.iter().filter(|check| check.name == CRASHES).flat_map(|it| &it.findings);
-    let outages = outages(&crashes.collect::<Vec<_>>(), events, history);
+    let outages = outages(&crashes.collect::<Vec<_>>(), events, reports, history);
     let end_ns = history.and_then(|it| began_ns(it, "end")).unwrap_or(u64::MAX - 1);
     for check in checks {
         for finding in &mut check.findings {
@@ -69,6 +71,7 @@ fn reword(check: &str, finding: &mut Finding) {
 fn outages<'a>(
     crashes: &[&Problem],
     events: &'a [(u32, ProcessEvent)],
+    reports: &'a CrashReports,
     history: Option<&History>,
 ) -> Vec<Outage<'a>> {
     let outage = |life: Life<'a>| {
@@ -85,7 +88,7 @@ fn outages<'a>(
         let crash = crashes.iter().find(|crash| identity(crash) == own)?;
         Some(Outage { node: life.node, span, cause: crash.as_cause() })
     };
-    lives(events).into_iter().filter_map(outage).collect()
+    lives(events, reports).into_iter().filter_map(outage).collect()
 }
 
 /// The time that a finding is about. `None` if no crash can explain it.

@@ -7,7 +7,7 @@ use whitewater_history::history::History;
 use whitewater_history::internal::{Crash, Problem, grouped, readable, seconds};
 
 use crate::recording::cluster_fact::ClusterFact;
-use crate::recording::exit::marks_exception;
+use crate::recording::exit::{CrashReport, CrashReports, FatalLine, marks_exception};
 use crate::recording::legacy;
 use crate::recording::member_change::{ChangeOutcome, MemberChange};
 use crate::recording::node_set::number;
@@ -45,10 +45,31 @@ struct Exit<'a> {
     how: &'a str,
     is_expected: bool,
     last_words: &'a [String],
+    report: Option<&'a CrashReport>,
+}
+
+impl Exit<'_> {
+    /// The line that explains it. Without a report, that is the last word, which is the most specific.
+    fn message(&self) -> Option<&str> {
+        self.report.map_or(self.last_words.last(), |it| it.message.as_ref()).map(|it| it.trim())
+    }
+
+    fn fatal_line(&self, message: &str) -> Option<&FatalLine> {
+        self.report?.fatal_lines.iter().find(|it| it.line == message.trim())
+    }
+
+    /// Whether a fatal log line and this exit are one failure, like an assertion and its abort.
+    fn includes(&self, message: &str) -> bool {
+        self.message() == Some(message)
+            || self.fatal_line(message).is_some_and(|it| it.is_about_exit)
+    }
 }
 
 /// Groups events by process. Failures of the host are left to the `outside` check.
-pub(super) fn lives(events: &[(u32, ProcessEvent)]) -> Vec<Life<'_>> {
+pub(super) fn lives<'a>(
+    events: &'a [(u32, ProcessEvent)],
+    reports: &'a CrashReports,
+) -> Vec<Life<'a>> {
     let is_full = is_disk_full(events);
     let events = events.iter().filter(|(_, it)| machine(&it.change, is_full).is_none());
     let mut by_node: BTreeMap<&str, Vec<Life<'_>>> = BTreeMap::new();
@@ -67,7 +88,8 @@ pub(super) fn lives(events: &[(u32, ProcessEvent)]) -> Vec<Life<'_>> {
         match &event.change {
             ProcessChange::Exited { how, expected, last_words } => {
                 let (line, at_ns, is_expected) = (*line, event.time_ns, *expected);
-                own[last].exit = Some(Exit { line, at_ns, how, is_expected, last_words });
+                let report = reports.get(&line);
+                own[last].exit = Some(Exit { line, at_ns, how, is_expected, last_words, report });
             }
             ProcessChange::Complained { line: message } => {
                 // Logs are read with a delay, so the node may have been restarted in the meantime.
@@ -96,13 +118,18 @@ impl Life<'_> {
     fn has_last_words(&self, message: &str) -> bool {
         let words = self.exit.iter().flat_map(|exit| exit.last_words);
         words.map(|word| word.trim()).any(|word| !word.is_empty() && message.starts_with(word))
+            || self.exit.is_some_and(|exit| exit.fatal_line(message).is_some())
     }
 
     /// This process's distinct failures, the first one first. Each is a panic, another fatal log
     /// line, or an exit that no panic explains.
     pub(super) fn failures(&self, history: Option<&History>) -> Vec<Problem> {
         let exited_ns = self.exit.map_or(u64::MAX, |exit| exit.at_ns);
-        let read = self.complaints.iter().map(|(line, at_ns, message)| match is_panic(message) {
+        let wrong_exit = self.wrong_exit(history);
+        let failed = self.exit.filter(|_| wrong_exit.is_some());
+        let read =
+            self.complaints.iter().filter(|it| !failed.is_some_and(|exit| exit.includes(it.2)));
+        let read = read.map(|(line, at_ns, message)| match is_panic(message) {
             true => self.panic(message, *line, Some(*at_ns), history),
             false => self.complaint(message, *line, exited_ns.min(*at_ns)),
         });
@@ -114,7 +141,7 @@ impl Life<'_> {
                 }
             }
         }
-        all.extend(self.wrong_exit(history));
+        all.extend(wrong_exit);
         let mut seen = BTreeSet::new();
         all.retain(|finding| seen.insert(identity(finding)));
         all
@@ -153,7 +180,11 @@ impl Life<'_> {
         };
         let (node, since) = (self.node, since.unwrap_or_default());
         let explanation = format!("{node} panicked{since}: {} {then}", sentence(words));
-        self.finding(Finding::new("panic", headline, explanation), at_ns, (line, logged(words)))
+        self.finding(
+            Finding::new("panic", headline, explanation),
+            at_ns,
+            (line, self.logged(words)),
+        )
     }
 
     /// The headline and description for a process that survived its panic. `read_ns` is when the
@@ -227,19 +258,23 @@ impl Life<'_> {
                 format!("{node} ended with {how}, although the run had not stopped it."),
             ),
         };
-        // The runner puts the most specific line last.
-        let last_words = exit.last_words.last();
-        let explanation = match last_words {
+        let explanation = match exit.message() {
             Some(words) => format!("{ended} Last error in its log: {}", sentence(words)),
-            // The line that matched has a finding of its own.
+            // The line that matched is in the evidence, or has a finding of its own.
             None if !self.complaints.is_empty() => ended,
-            None => format!("{ended} No error was found at the end of its log."),
+            None => format!("{ended} No error at the end of its log explains that."),
         };
-        let message = last_words.map(|words| words.trim().to_owned());
-        let crash = Crash { exit: Some(exit.how.to_owned()), message };
+        let own = || self.complaints.iter().filter(|it| exit.includes(it.2));
+        let crash = Crash {
+            exit: Some(exit.how.to_owned()),
+            message: exit.message().map(str::to_owned),
+            frame: exit.report.and_then(|it| it.frame.clone()),
+            fatal_lines: own().map(|it| it.2.to_owned()).collect(),
+            last_word: exit.last_words.last().cloned(),
+        };
         Some(self.finding(
             Finding::new(anomaly, headline, explanation),
-            exit.at_ns,
+            own().map(|it| it.1).fold(exit.at_ns, u64::min),
             (exit.line, crash),
         ))
     }
@@ -252,19 +287,28 @@ impl Life<'_> {
             sentence(message)
         );
         let finding = Finding::new("complaint", "A server logged a fatal error.", explanation);
-        self.finding(finding, at_ns, (line, logged(message)))
+        self.finding(finding, at_ns, (line, self.logged(message)))
+    }
+
+    fn logged(&self, words: &str) -> Crash {
+        let frame = self.exit.and_then(|exit| exit.fatal_line(words)?.frame.clone());
+        Crash { message: Some(words.trim().to_owned()), frame, ..Crash::default() }
     }
 
     /// Adds the time, the node and the evidence to a finding. `line` is where the crash is recorded.
-    fn finding(&self, finding: Finding, at_ns: u64, (line, crash): (u32, Crash)) -> Problem {
-        let node = self.node;
-        let mut evidence = vec![legacy::crash_line(&format!("{PROCESSES}:{line}"), node, &crash)];
+    fn finding(&self, mut finding: Finding, at_ns: u64, (line, crash): (u32, Crash)) -> Problem {
+        let (node, location) = (self.node, format!("{PROCESSES}:{line}"));
+        let mut evidence = vec![legacy::crash_line(&location, node, &crash)];
         if let Some(exit) = self.exit {
             if crash.exit.is_none() {
                 evidence.push(format!("{PROCESSES}:{}: {node} {}", exit.line, exit.how));
             }
+            evidence.extend(legacy::further_crash_lines(&location, node, &crash));
             evidence.extend(exit.last_words.iter().cloned());
         }
+        finding
+            .explanation
+            .extend(crash.frame.iter().map(|it| format!(" Its stack trace points to {it}.")));
         let nodes = vec![node.to_owned()];
         let finding = Finding { at_ns: Some(at_ns), nodes, evidence, ..finding };
         Problem { crash: Some(crash), ..Problem::new(CheckState::Broken, finding) }
@@ -288,10 +332,6 @@ fn is_leaving(history: &History, node: &str, at_ns: u64) -> bool {
 /// What repeats of a failure have in common.
 pub(super) fn identity(failure: &Problem) -> String {
     failure.as_cause().signature
-}
-
-fn logged(words: &str) -> Crash {
-    Crash { exit: None, message: Some(words.trim().to_owned()) }
 }
 
 /// A log line for an explanation: shortened, and ending like a sentence.

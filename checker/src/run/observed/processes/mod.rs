@@ -13,7 +13,7 @@ use whitewater_history::history::History;
 use whitewater_history::internal::{Assessment, CRASHES, Heading, MILLISECOND, Problem, grouped};
 
 use super::outside::is_sent;
-use crate::recording::exit::Exit;
+use crate::recording::exit::{CrashReports, Exit};
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::store::run_folder::PROCESSES;
 pub(crate) use consequences::link_consequences;
@@ -30,6 +30,7 @@ const KINDS: [(&[&str], &str); 3] = [
 /// Checks `processes.jsonl`. `events` is `None` if the file is missing.
 pub(crate) fn processes(
     events: Option<&[(u32, ProcessEvent)]>,
+    reports: &CrashReports,
     history: Option<&History>,
 ) -> Assessment {
     let Some(events) = events else {
@@ -46,7 +47,7 @@ pub(crate) fn processes(
         grouped(events.iter().filter(|(_, event)| is(&event.change)).count() as u64)
     };
     let mut failures = Vec::new();
-    for life in lives(events) {
+    for life in lives(events, reports) {
         let own = life.failures(history);
         let first = own.first().map(identity);
         let after = |at: usize| first.clone().filter(|_| at > 0);

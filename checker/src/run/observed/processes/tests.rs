@@ -5,7 +5,9 @@ use whitewater_history::internal::conclude;
 use whitewater_history::internal::written::Events;
 
 use super::*;
+use crate::recording::exit::{CrashReport, FatalLine};
 use crate::run::observed::outside::outside;
+use crate::run::ranking::matching::Names;
 use crate::run::ranking::{KnownFinding, apply_known, cause};
 
 fn exited(how: &str, expected: bool, last_words: &[&str]) -> (u32, ProcessEvent) {
@@ -15,7 +17,7 @@ fn exited(how: &str, expected: bool, last_words: &[&str]) -> (u32, ProcessEvent)
 }
 
 fn checked(events: &[(u32, ProcessEvent)]) -> Assessment {
-    processes(Some(events), None)
+    processes(Some(events), &Default::default(), None)
 }
 
 #[test]
@@ -82,7 +84,7 @@ fn marking_an_abort_as_known_covers_its_assertion_and_no_other() {
         let (line, exit) = exited("signal 6", is_stopping, &[MARKED]);
         let change = ProcessChange::Complained { line: logged.to_owned() };
         let check = checked(&[(6, ProcessEvent { change, ..exit.clone() }), (line, exit)]);
-        assert_eq!(check.findings.len(), 2, "{check:?}");
+        assert_eq!(check.findings.len(), if logged == MARKED { 1 } else { 2 }, "{check:?}");
         let of_exit = check.signature(&check.findings[0]);
         let known = KnownFinding::new(if known.is_empty() { &of_exit } else { known }, "");
         let mut checks = vec![check];
@@ -94,7 +96,7 @@ fn marking_an_abort_as_known_covers_its_assertion_and_no_other() {
         assert_eq!(state("", "kv: replicas differ", is_stopping), CheckState::Broken);
     }
     for broad in ["processes/unexpected-exit", "processes/unexpected-exit/signal-6"] {
-        assert_eq!(state(broad, MARKED, false), CheckState::Broken, "{broad}");
+        assert_eq!(state(broad, "kv: replicas differ", false), CheckState::Broken, "{broad}");
     }
 }
 
@@ -147,7 +149,7 @@ fn a_server_that_survives_a_panic_is_reported_with_its_availability() {
     let killed = exited("signal 9", true, &["thread 'raft' panicked at src/node.rs:7:", "a vote"]);
     let events = panicked(&[(20, killed.1.change)]);
     let described = |events: &[(u32, ProcessEvent)], count, served| {
-        let check = processes(Some(events), Some(&requests(count, served)));
+        let check = processes(Some(events), &Default::default(), Some(&requests(count, served)));
         assert_eq!((check.state, check.findings.len()), (CheckState::Broken, 1), "{check:?}");
         let Finding { headline, explanation, at_ns, .. } = check.findings[0].finding.clone();
         assert_eq!(at_ns, Some(12 * S), "the time at which the panic was read");
@@ -195,8 +197,8 @@ fn a_host_failure_is_not_a_violation() {
 
 #[test]
 fn without_the_file_the_check_is_not_exercised() {
-    assert_eq!(processes(None, None).state, CheckState::NotExercised);
-    assert_eq!(processes(None, None).summary, "no processes.jsonl");
+    assert_eq!(processes(None, &Default::default(), None).state, CheckState::NotExercised);
+    assert_eq!(processes(None, &Default::default(), None).summary, "no processes.jsonl");
 }
 
 /// Process events, each with its node and its time in seconds.
@@ -279,7 +281,7 @@ fn consequences(crashed: &[&str], is_back: bool) -> Vec<String> {
     ];
     let observed =
         crate::run::observed::Observed { processes: Some(events.clone()), ..Default::default() };
-    link_consequences(&mut checks, Some(&events), None, observed.timeline());
+    link_consequences(&mut checks, Some(&events), &Default::default(), None, observed.timeline());
     let analysis = conclude(checks);
     let linked = analysis.checks.iter().filter(|it| cause(&analysis, &it.findings[0]).is_some());
     linked.map(|check| check.name.clone()).collect()
@@ -291,4 +293,62 @@ fn a_finding_follows_from_a_crash_only_if_the_nodes_were_still_down() {
     assert_eq!(consequences(&["n1"], false), ["healing"], "a majority was left");
     assert!(consequences(&["n3"], false).is_empty());
     assert!(consequences(&["n1", "n3"], true).is_empty());
+}
+
+/// Whether `entry` covers the only failure of a process. `--known` and `--fail-fast` must agree.
+fn covers(entry: &str, changes: &[ProcessChange], report: &CrashReport) -> bool {
+    let events = events(changes.iter().map(|it| ("n1", 1, it.clone())).collect());
+    let reports = [(events.len() as u32, report.clone())].into();
+    let mut checks = vec![processes(Some(&events), &reports, None)];
+    let (stored, entry) = (checks[0].clone().into_result(), format!("processes/{entry}"));
+    assert_eq!(stored.findings.len(), 1, "{stored:?}");
+    let is_covered = Names::of((&stored, &stored.findings[0])).is_covered_by(&entry);
+    apply_known(&[KnownFinding::new(entry, "")], &mut checks);
+    assert_eq!(checks[0].findings.is_empty(), is_covered);
+    assert_eq!(checks[1].summary.contains("did not occur"), !is_covered);
+    is_covered
+}
+
+#[test]
+fn an_assertion_is_covered_before_and_after_its_abort() {
+    let line = "kv: log.c:7: append: Assertion `ok' failed.";
+    let both = [logs(line), exited("signal 6", false, &[line]).1.change];
+    let report = CrashReport { message: Some(line.into()), ..CrashReport::default() };
+    for (entry, expected) in [
+        ("unexpected-exit/signal-6/log.c:7/append-assertion-ok-failed", true),
+        ("unexpected-exit/signal-6/log.c:7", true),
+        ("unexpected-exit/signal-6/kv-append-assertion-ok-failed", true),
+        ("complaint/kv-append-assertion-ok-failed", true),
+        ("unexpected-exit/signal-6/log.c:9/append-assertion-ok-failed", false),
+        ("unexpected-exit/signal-6/no-message", false),
+    ] {
+        assert_eq!(covers(entry, &both, &report), expected, "{entry}");
+        assert_eq!(covers(entry, &both[..1], &report), expected, "{entry}, before the exit");
+    }
+}
+
+#[test]
+fn a_frame_tells_panics_apart_once_it_is_recorded() {
+    let line = "panic: nil map";
+    let both = [logs(line), exited("exit code 2", false, &[line]).1.change];
+    let fatal =
+        FatalLine { line: line.into(), frame: Some("log.go:8".into()), is_about_exit: true };
+    let report = CrashReport { fatal_lines: vec![fatal], ..CrashReport::default() };
+    for entry in ["panic/log.go:8/nil-map", "panic/nil-map"] {
+        assert!(covers(entry, &both, &report) && covers(entry, &both[..1], &report), "{entry}");
+    }
+    assert!(!covers("panic/vote.go:8/nil-map", &both, &report));
+    assert!(!covers("panic/log.go:8/nil-map", &both, &CrashReport::default()));
+}
+
+#[test]
+fn a_released_signature_with_a_month_and_a_banner_still_matches() {
+    let banner = "4:M 01 Feb 2027 08:00:00.1 # === ASSERTION FAILED ===";
+    let exit = [exited("signal 11", false, &[banner]).1.change];
+    let report = CrashReport { message: Some("log.c:7 torn".into()), ..CrashReport::default() };
+    let covers = |end: &str| covers(&format!("unexpected-exit/signal-11/{end}"), &exit, &report);
+    assert!(
+        covers("log.c:7/torn") && covers("feb-assertion-failed") && covers("jan-assertion-failed")
+    );
+    assert!(!covers("assertion-failed") && !covers("jan-bad-checksum"));
 }

@@ -175,6 +175,11 @@ impl NodeOutput {
         self.files.iter().map(|it| it.reader.path.clone()).collect()
     }
 
+    /// The target's `panics` patterns.
+    pub(super) fn patterns(&self) -> RegexSet {
+        self.panics.patterns.clone()
+    }
+
     /// Reads the next part of each file. Returns whether more is waiting.
     fn read(&mut self) -> io::Result<bool> {
         let Self { log, panics, observer, sink, .. } = self;

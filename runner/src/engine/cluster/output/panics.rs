@@ -18,7 +18,7 @@ const QUOTED_CHARS_MAX: usize = 8 << 10;
 
 #[derive(Debug)]
 pub(super) struct PanicScanner {
-    patterns: RegexSet,
+    pub(super) patterns: RegexSet,
     /// The lines from the first undecided match on: whether each matches, its offset and its text.
     pending: VecDeque<(bool, u64, String)>,
     /// The number of matches reported for the current process.

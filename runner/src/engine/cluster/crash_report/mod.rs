@@ -1,0 +1,93 @@
+//! Reads the message and the place of a crash from the end of a process's log. The checker makes
+//! the crash's signature from them.
+
+mod cause;
+mod frames;
+#[cfg(test)]
+mod tests;
+
+use std::path::Path;
+
+use regex::bytes::RegexSet;
+use whitewater_checker::internal::{CrashReport, Exit, FatalLine};
+
+use super::last_words::is_crash;
+use cause::{cause, crash_signal, handler_start, is_banner};
+use frames::{frame_of, is_native_frame, traceback_start};
+
+/// The most fatal lines that a report has. The first ones are those that become findings.
+const FATAL_LINES_MAX: usize = 10;
+/// The most lines that follow the stack trace of a crash, if it has no heading.
+const FOOTER_LINES_MAX: usize = 4;
+
+/// A process that has ended.
+pub(super) struct Ended<'a> {
+    /// The end of its log.
+    pub(super) log: &'a str,
+    pub(super) exit: Option<Exit>,
+    /// Whether it ended as the run had asked, or had an excuse.
+    pub(super) is_expected: bool,
+    pub(super) executable: &'a Path,
+    pub(super) panics: &'a RegexSet,
+}
+
+impl Ended<'_> {
+    /// `None` if the process did not fail.
+    pub(super) fn report(&self) -> Option<CrashReport> {
+        let lines = Vec::from_iter(self.log.lines().map(str::trim_end).filter(|it| !it.is_empty()));
+        let signal = crash_signal(self.exit);
+        let has_failed = !self.is_expected || signal.is_some();
+        let cause = has_failed.then(|| cause(&lines, signal)).flatten();
+        let trace =
+            has_failed.then(|| handler_start(&lines).or_else(|| signal.and(last_trace(&lines))));
+        let parts = || cause.into_iter().chain(trace.flatten());
+        let start = parts().min().map(|at| report_start(&lines, at));
+        let is_fatal =
+            |at: &usize| is_crash(lines[*at]) || self.panics.is_match(lines[*at].as_bytes());
+        let fatal_lines =
+            (0..lines.len()).filter(is_fatal).take(FATAL_LINES_MAX).map(|at| FatalLine {
+                line: lines[at].trim().to_owned(),
+                // A Rust panic states its place.
+                frame: frame_of(&lines, at).filter(|_| !lines[at].contains("panicked at ")),
+                // Any other line may be another bug, which a known exit must not hide.
+                is_about_exit: start.is_some_and(|start| at >= start)
+                    && (Some(at) <= cause || Some(at) == trace.flatten() || is_banner(lines[at])),
+            });
+        let report = CrashReport {
+            message: cause.map(|at| self.message(&lines[at..])),
+            frame: parts().find_map(|at| frame_of(&lines, at)),
+            fatal_lines: fatal_lines.collect(),
+        };
+        (has_failed || !report.fatal_lines.is_empty()).then_some(report)
+    }
+
+    /// The message that starts at the first line.
+    fn message(&self, lines: &[&str]) -> String {
+        // C programs start an error with their name, which differs between two builds.
+        let is_own = |name| Path::new(name).file_name() == self.executable.file_name();
+        let first = lines[0].split_once(": ").filter(|it| is_own(it.0)).map_or(lines[0], |it| it.1);
+        match lines.get(1).and_then(|it| it.trim().strip_prefix("what():")) {
+            Some(what) => format!("{}: {}", first.trim(), what.trim()),
+            None => first.trim().to_owned(),
+        }
+    }
+}
+
+/// The first frame of the native stack trace with which a log ends.
+fn last_trace(lines: &[&str]) -> Option<usize> {
+    let last =
+        (0..lines.len()).rev().take(1 + FOOTER_LINES_MAX).find(|at| is_native_frame(lines[*at]))?;
+    (0..=last).rev().take_while(|at| is_native_frame(lines[*at])).last()
+}
+
+/// Where the output about the crash at `at` begins: at its headings, its traceback, or the
+/// exception that it has caused.
+fn report_start(lines: &[&str], at: usize) -> usize {
+    let continues = |it: &str| it.starts_with([' ', '\t']) || it.starts_with("Caused by:");
+    let at =
+        traceback_start(lines, at).unwrap_or_else(|| match lines[at].starts_with("Caused by:") {
+            true => lines[..at].iter().rposition(|it| !continues(it)).unwrap_or(at),
+            false => at,
+        });
+    at - lines[..at].iter().rev().take_while(|it| is_banner(it)).count()
+}

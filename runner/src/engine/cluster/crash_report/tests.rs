@@ -1,0 +1,44 @@
+//! Tests the way from a log to a signature.
+
+use whitewater_history::internal::Crash;
+
+use super::*;
+
+fn report(log: &str, how: &str, is_expected: bool) -> Option<CrashReport> {
+    let panics = &RegexSet::new(["FAILED", "Exception in", "differ"]).unwrap();
+    Ended { log, exit: Exit::parse(how), is_expected, executable: "bin/old".as_ref(), panics }
+        .report()
+}
+
+#[test]
+fn each_log_gives_its_signature() {
+    let mut wrong = Vec::new();
+    for case in include_str!("logs.txt").split("\n>>> ").skip(1) {
+        let (head, log) = case.split_once('\n').unwrap();
+        let (how, expected) = head.split_once(": ").unwrap();
+        let report = report(log, how, false).unwrap();
+        let (message, frame) = match report.fatal_lines.first() {
+            Some(it) if it.line.starts_with("panic: ") => (Some(it.line.clone()), it.frame.clone()),
+            _ => (report.message, report.frame),
+        };
+        let found = Crash { message, frame, ..Crash::default() }.detail();
+        wrong.extend((found != expected).then(|| format!("{found} instead of {expected}")));
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn only_the_lines_of_the_last_report_are_about_the_exit() {
+    let log = "replicas differ\n=== ASSERTION FAILED ===\n==> a.c:1 'ok' is not true\nlogs differ";
+    let lines = report(log, "signal 11", false).unwrap().fatal_lines;
+    assert_eq!(Vec::from_iter(lines.iter().map(|it| it.is_about_exit)), [false, true, false]);
+}
+
+#[test]
+fn a_killed_process_has_a_report_only_for_its_fatal_lines() {
+    assert_eq!(report("ERROR no leader", "signal 9", true), None);
+    let log =
+        "Exception in thread \"sync\" java.lang.Error\n\tat kv.Log.sync(Log.java:8)\nINFO tick";
+    let found = report(log, "signal 9", true).unwrap();
+    assert_eq!((found.message, found.fatal_lines[0].frame.as_deref()), (None, Some("Log.java:8")));
+}
