@@ -67,6 +67,7 @@ pub mod internal {
     pub use crate::index::line_coverage_summary;
     #[cfg(feature = "campaigns")]
     pub use crate::lines::changed::{Unreached, unreached_ranges};
+    pub use crate::story::confirm_fix;
     pub use crate::story::families_untested;
     pub use crate::text_output::terminal::terminal_for_folder;
     pub use crate::triage::{share_failures, unexamined_failures};

@@ -22,11 +22,12 @@ use crate::explanation::causes::{Causes, known_in_words};
 use crate::explanation::client_errors::{ErrorDigest, refused_write};
 use crate::explanation::correlation::{self, Correlation};
 use crate::explanation::damaged_key;
+use crate::explanation::distinct::{distinct, server_error};
 use crate::explanation::needed::Needed;
 use crate::explanation::pattern::Pattern;
 use crate::explanation::undecided::unknown_and_next;
 use crate::format::words::{
-    Clock, clean, counted, dotted, duration, group_by_key, listed, thousands,
+    Clock, clean, counted, dotted, duration, group_by_key, listed, shortened, thousands,
 };
 use crate::load::Run;
 
@@ -42,6 +43,8 @@ pub(crate) struct Story<'a> {
     pub(crate) causes: Causes<'a>,
     /// The remaining findings with their checks, in the order of [`whitewater_checker::run::ranking`].
     pub(crate) others: Vec<(&'a CheckResult, &'a Finding)>,
+    /// The title and the signature of each distinct failure. Empty unless there are several.
+    pub(crate) failures: Vec<(String, String)>,
     pub(crate) correlation: Correlation,
     /// The faults that are enough for the violation, if the plan has been shrunk.
     pub(crate) needed: Option<Needed>,
@@ -130,6 +133,7 @@ impl<'a> Story<'a> {
             client_impact: seen,
             causes,
             others,
+            failures: several_failures(&record.analysis),
             correlation,
             needed: None,
             pattern: None,
@@ -282,6 +286,28 @@ impl<'a> Story<'a> {
     /// The command to try first.
     pub(crate) fn repeat(&self) -> Option<&str> {
         self.commands.first().map(|(_, line)| line.as_str())
+    }
+}
+
+fn several_failures(analysis: &Analysis) -> Vec<(String, String)> {
+    let all = Some(distinct(analysis)).filter(|all| all.len() > 1).unwrap_or_default();
+    all.into_iter().map(|it| (failure_title(it), ranking::full_signature(it))).collect()
+}
+
+/// What happened, and on which node.
+pub(crate) fn failure_title(found @ (check, finding): ranking::Found<'_>) -> String {
+    /// The part of a server's error that fits into a title.
+    const ERROR_CHARS_MAX: usize = 110;
+    let node = correlation::blocked_operation(finding).and_then(|it| it.node.as_ref());
+    // An outage lists the healthy nodes.
+    let node = node.or(finding.nodes.first().filter(|_| finding.until_ns.is_none()));
+    let headline = finding_headline(check, finding);
+    match (node, server_error(found)) {
+        (Some(node), Some(error)) => {
+            format!("{node} crashed: {}", shortened(&error, ERROR_CHARS_MAX))
+        }
+        (Some(node), None) if !headline.contains(node.as_str()) => format!("{headline} ({node})"),
+        _ => headline,
     }
 }
 
@@ -459,9 +485,23 @@ pub fn exact_replay(record: &RunRecord, folder: &Path) -> Option<String> {
         let path = std::path::absolute(exact).ok()?;
         return Some(format!("WHITEWATER_REPLAY={} {command}", quoted(&path.to_string_lossy())));
     }
-    let path = exact.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(&exact);
-    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    Some(format!("{} replay {}", program(command), quoted(&path.to_string_lossy())))
+    Some(format!("{} replay {}", program(command), as_argument(&exact)))
+}
+
+/// The command that tells whether a change has fixed the failure of the run in `folder`. `None` if
+/// the run was simulated, or if only its test can start the server.
+pub fn confirm_fix(record: &RunRecord, folder: &Path) -> Option<String> {
+    let (settings, is_test) = (&record.settings, folder.join(TEST).exists());
+    let needs_test = is_test && settings.setup.is_empty();
+    let program = if is_test { "whitewater" } else { program(&settings.command) };
+    (record.verdict == Verdict::Violation && !settings.is_simulated() && !needs_test)
+        .then(|| format!("{program} compare --failure {}", as_argument(folder)))
+}
+
+/// A folder for a command line, relative to the current one if it is inside it.
+fn as_argument(folder: &Path) -> String {
+    let path = folder.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(folder);
+    if path.as_os_str().is_empty() { ".".to_owned() } else { quoted(&path.to_string_lossy()) }
 }
 
 fn commands(run: &Run) -> Vec<Command> {
@@ -483,6 +523,7 @@ fn commands(run: &Run) -> Vec<Command> {
             .map(|_| ("Stop at the violation, to attach a debugger", stop));
         list.splice(..0, [("Replay it exactly", replay)].into_iter().chain(stop));
     }
+    list.extend(confirm_fix(record, &run.folder).map(|it| ("Confirm a fix", it)));
     if let Some(arguments) = witness_arguments(&record.analysis, &path) {
         list.push(("Check only the smallest failing set", format!("{program} check {arguments}")));
     }

@@ -269,6 +269,7 @@ impl<'a> Night<'a> {
             lines.extend(
                 (!failure.command.is_empty()).then(|| format!("next    {}", failure.command)),
             );
+            lines.extend(failure.confirm.iter().map(|it| format!("fixed?  {it}")));
             lines.extend(problem.run_id().map(|run| format!("report  {}", self.report(run))));
             text.extend(
                 lines
@@ -310,6 +311,9 @@ impl<'a> Night<'a> {
         for (block, language) in [(program, "text"), (&failure.command, "sh")] {
             text.extend((!block.is_empty()).then(|| format!("\n{}", fenced(block, language))));
         }
+        text.extend(
+            failure.confirm.iter().map(|it| format!("\nConfirm a fix:\n\n{}", fenced(it, "sh"))),
+        );
         text
     }
 

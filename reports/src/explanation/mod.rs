@@ -4,6 +4,7 @@ pub(crate) mod causes;
 pub(crate) mod client_errors;
 pub(crate) mod correlation;
 pub(crate) mod damaged_key;
+pub(crate) mod distinct;
 pub(crate) mod isolation;
 pub(crate) mod needed;
 pub(crate) mod pattern;

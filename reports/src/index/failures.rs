@@ -66,6 +66,10 @@ fn entry(number: usize, problem: &Problem<'_>, run: Option<&Entry>) -> Html {
         "" => it.command(),
         line => moved(line, &it.line.id, &it.runs_dir_name),
     });
+    let confirm = run.filter(|it| it.has_folder).zip(failure.confirm.as_ref()).map(|(it, line)| {
+        let line = moved(line, &it.line.id, &it.runs_dir_name);
+        Html::from([tag("p.about", "Confirm a fix:"), command(&line)])
+    });
     let program = failure.small.as_ref().map(|it| some("pre.program", it.program.trim_end()));
     let replays = run
         .and_then(|it| it.line.replays)
@@ -74,6 +78,7 @@ fn entry(number: usize, problem: &Problem<'_>, run: Option<&Entry>) -> Html {
         tag("p.about", prose(&dotted([Some(problem.plan()), replays]))),
         program.into(),
         line.as_deref().map(command).into(),
+        confirm.into(),
     ];
     each("article.failure", [tag("div", left), tag("div", right)])
 }

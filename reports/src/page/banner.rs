@@ -45,12 +45,20 @@ pub(super) fn banner(run: &Run, story: &Story<'_>) -> Html {
         story.finding.map(|finding| findings::consequences(finding, story)).into(),
         clue.into(),
         story.errors.as_ref().map(client_errors::digest).into(),
+        failures(story).into(),
         story.repeat().map(command).into(),
         each("ul.chips", chips(run, story)).with("aria-label", "Checks"),
     ];
     let aside = tag("aside", facts("dl", key_facts(run, story))).with("aria-label", "Key facts");
     let badge = format!("{} {}", appearance.sign, appearance.word);
     verdict(appearance.class, (&badge, &story.tagline), &story.headline, shown, aside)
+}
+
+fn failures(story: &Story<'_>) -> Option<Html> {
+    let title = tag("strong", format!("This run has {} failures:", story.failures.len()));
+    let items =
+        story.failures.iter().map(|(title, it)| tag("li", [text(format!("{title} ")), code(it)]));
+    (!story.failures.is_empty()).then(|| tag("div.clue", [title, each("ul.untested", items)]))
 }
 
 /// The explanation, with the decisive time gap (such as `208 ms later`) in bold.

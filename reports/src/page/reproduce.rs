@@ -1,7 +1,7 @@
 //! The sections "Reproduce" and "Environment".
 
 use std::path::Path;
-use whitewater_checker::internal::{EXECUTION, SHRUNK_PROGRAM};
+use whitewater_checker::internal::{EXECUTION, REPRODUCER, SHRUNK_PROGRAM};
 use whitewater_checker::store::run_folder::{
     COORDINATION, FAULTS, HISTORY, PLAN, PROCESSES, RUN, STATUS, Stream, WITNESS, log, trace,
 };
@@ -35,8 +35,16 @@ pub(super) fn reproduce(run: &Run, story: &Story<'_>, has_folder: bool) -> Html 
         "pre.program",
         program.as_deref().map(text).into(),
     );
-    let again =
-        [heading("Reproduce", ""), program, commands.collect(), some("p.muted", repetition(run))];
+    let test =
+        (has_folder && run.folder.join(REPRODUCER).is_file()).then(|| link(REPRODUCER, REPRODUCER));
+    let test = titled("The regression test to commit", "p.files", test.into());
+    let again = [
+        heading("Reproduce", ""),
+        program,
+        test,
+        commands.collect(),
+        some("p.muted", repetition(run)),
+    ];
     let environment = (!run.is_history()).then(|| tag("div#environment.card", environment));
     let parts = [tag("div.card", again), environment.into()];
     tag("section#reproduce.two", parts)

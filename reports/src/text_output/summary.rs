@@ -21,8 +21,15 @@ const EVIDENCE_MAX: usize = 12;
 const FAULTS_MAX: usize = 60;
 
 pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
-    let parts =
-        [head(run, story), proof(run, story), known(story), checks(run), figures(run), faults(run)];
+    let parts = [
+        head(run, story),
+        failures(story),
+        proof(run, story),
+        known(story),
+        checks(run),
+        figures(run),
+        faults(run),
+    ];
     let mut text = parts.concat() + "\n**Next**\n";
     for (title, line) in &story.commands {
         text.push_str(&format!("\n{title}:\n\n{}", fenced(line, "sh")));
@@ -85,6 +92,15 @@ fn head(run: &Run, story: &Story<'_>) -> String {
         story.crash_signature.as_ref().map(|signature| format!("this crash `{}`", code(signature))),
     ]);
     text + &format!("\n{facts}\n")
+}
+
+fn failures(story: &Story<'_>) -> String {
+    let items =
+        story.failures.iter().map(|(title, it)| format!("- {} (`{}`)\n", plain(title), code(it)));
+    match story.failures.len() {
+        0 => String::new(),
+        count => format!("\n**This run has {count} failures:**\n\n{}", items.collect::<String>()),
+    }
 }
 
 /// The list of findings that follow from a crash. Empty if there are none.

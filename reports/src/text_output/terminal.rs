@@ -13,7 +13,7 @@ use whitewater_checker::internal::{evidence_check, is_record_line};
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Finding, Witness};
-use whitewater_history::internal::is_violation_class;
+use whitewater_history::internal::{crash, is_violation_class};
 
 use crate::TerminalStyle;
 use crate::explanation::causes::known_in_words;
@@ -163,9 +163,8 @@ fn details(
     let edges = story.witnessed().into_iter().flat_map(isolation_lines);
     let edges = edges.chain(isolation::satisfied(&record.analysis));
     let edges = edges.flat_map(|line| paragraph(&line)).collect();
-    // Show server log lines, but leave raw JSON records to the report.
-    let log_lines = story.finding.iter().flat_map(|finding| recorded_lines(finding));
-    let log_lines = log_lines.filter(|line| !is_record_line(line)).take(EVIDENCE_MAX).map(|line| {
+    let log_lines = story.finding.iter().flat_map(|finding| log_lines(finding));
+    let log_lines = log_lines.take(EVIDENCE_MAX).map(|line| {
         // In ASCII, the ellipsis of a truncated line takes three columns.
         let line = shortened(&plain(line, style.unicode), width - 4);
         format!("| {}", plain(&line, style.unicode))
@@ -199,10 +198,39 @@ fn details(
         clues,
         story.errors.as_ref().map(|it| list(&it.title, it.lines(), style)),
         crash,
+        Some(failures(story, style)),
         again,
         more,
     ];
     indented(blocks.into_iter().flatten().filter(|block| !block.is_empty())).collect()
+}
+
+/// The server's lines in the evidence. Raw JSON records are left to the report, and so are the last
+/// errors before an exit if none of them explains it.
+fn log_lines(finding: &Finding) -> Vec<&String> {
+    let lines = Vec::from_iter(recorded_lines(finding).iter().filter(|it| !is_record_line(it)));
+    let is_exit = ["unexpected-exit", "crash-on-stop"].contains(&&*finding.anomaly);
+    let message = crash(finding).and_then(|it| it.message);
+    let explains = |line: &&String| message.as_ref().is_some_and(|it| line.contains(it));
+    if is_exit && !lines.iter().any(explains) { Vec::new() } else { lines }
+}
+
+/// The list of a run's failures, if it has several. A signature stays on one line, so that it can be copied.
+fn failures(story: &Story<'_>, style: TerminalStyle) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (title, signature) in &story.failures {
+        lines.extend(item(title, style));
+        lines.push(format!("  {}", plain(signature, style.unicode)));
+    }
+    if !lines.is_empty() {
+        lines.insert(0, format!("This run has {} failures:", story.failures.len()));
+    }
+    lines
+}
+
+fn item(text: &str, style: TerminalStyle) -> Vec<String> {
+    let lines = wrapped(&plain(text, style.unicode), style.width - 4).into_iter().enumerate();
+    lines.map(|(at, line)| format!("{} {line}", if at == 0 { '-' } else { ' ' })).collect()
 }
 
 /// The list of findings that follow from a crash. Empty if there are none.
@@ -212,11 +240,7 @@ fn consequences(cause: &Finding, story: &Story<'_>, style: TerminalStyle) -> Vec
 
 /// A list under a title. Empty if there are no items.
 fn list(title: &str, items: impl Iterator<Item = String>, style: TerminalStyle) -> Vec<String> {
-    let item = |text: String| {
-        let lines = wrapped(&plain(&text, style.unicode), style.width - 4).into_iter().enumerate();
-        lines.map(|(at, line)| format!("{} {line}", if at == 0 { '-' } else { ' ' }))
-    };
-    let items: Vec<String> = items.flat_map(item).collect();
+    let items: Vec<String> = items.flat_map(|it| item(&it, style)).collect();
     if items.is_empty() { items } else { [wrapped(title, style.width - 2), items].concat() }
 }
 

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::{FaultCoverage, RunCoverage, is_covered};
+use whitewater_checker::internal::{FaultCoverage, RunCoverage};
 use whitewater_checker::store::run_folder::night::{
     Campaign, CampaignRun, CampaignRunResult, KnownFailure, ShardRecord,
 };
 use whitewater_checker::store::run_folder::{NIGHTS, PLAN};
 
+use crate::explanation::distinct::Harm;
 use crate::format::words::{counted, duration, group_by_key};
-use failure::Harm;
 pub use failure::share_failures;
 pub(crate) use failure::{Failure, write_failures};
 
@@ -140,7 +140,10 @@ fn grouped<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Problem<'a>> {
         all.sort_by_key(|(it, _)| {
             (it.small.as_ref().map_or(u64::MAX, |it| it.faults), it.search.is_none())
         });
-        let known = record.known.iter().find(|it| it.is_about(&signature) && *day <= *it.expires);
+        let is_about = |it: &KnownFailure| {
+            it.is_about(&signature) || all.iter().all(|own| own.0.is_covered_by(&it.signature))
+        };
+        let known = record.known.iter().find(|it| is_about(it) && *day <= *it.expires);
         let runs: Vec<_> = all.iter().map(|it| it.1).collect();
         let known = known.filter(|_| runs.iter().all(|it| it.ended.beside.is_empty()));
         Problem {
@@ -176,7 +179,7 @@ pub(crate) fn problems<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Prob
         // Older campaigns recorded only the short signature of a crash.
         let had_it = earlier
             .iter()
-            .filter(|it| it.1.iter().any(|it| is_covered(&it.0.signature, &own.failure.signature)));
+            .filter(|it| it.1.iter().any(|it| own.failure.is_covered_by(&it.0.signature)));
         let includes = |other: &Problem<'_>| {
             // A failure that every run has says nothing about a rarer one.
             (other.runs.len() < runs || own.runs.len() == runs)
@@ -213,10 +216,10 @@ fn common_setting(record: &ShardRecord, runs_dir: &Path, problem: &Problem<'_>) 
 /// the signature. Known failures and those of controls are left out.
 pub fn unexamined_failures(record: &ShardRecord, runs_dir: &Path) -> Vec<(usize, String)> {
     let is_known =
-        |signature: &str| record.known.iter().any(|it| is_covered(&it.signature, signature));
+        |failure: &Failure| record.known.iter().any(|it| failure.is_covered_by(&it.signature));
     let open = |Problem { failure, runs, .. }| {
         let run = runs.iter().find(|it| it.run.expect.is_none() && it.ended.run.is_some())?;
-        (failure.search.is_none() && failure.small.is_none() && !is_known(&failure.signature))
+        (failure.search.is_none() && failure.small.is_none() && !is_known(&failure))
             .then_some((run.at, failure.signature))
     };
     grouped(record, runs_dir).into_iter().filter_map(open).collect()

@@ -81,3 +81,32 @@ fn a_pass_names_its_known_findings_and_its_gaps() {
     }
     assert!(!junit.contains("<failure") && junit.contains("fixed in v2"), "{junit}");
 }
+
+#[test]
+fn crashes_with_one_message_at_two_places_are_both_in_the_verdict() {
+    let at = |place: &str| {
+        let frame = format!("processes.jsonl:4: n1 failed at {place}");
+        broken("processes", "panic", "A server panicked.", &[PANIC, &frame])
+    };
+    for output in &outputs(vec![at("log.go:8"), at("vote.go:9")], "{}")[..3] {
+        let (_, list) = output.split_once("This run has 2 failures:").expect(output);
+        assert!(list.contains("processes/panic/vote.go:9/no-leader"), "{output}");
+    }
+    assert!(!outputs(vec![at("log.go:8")], "{}")[0].contains("This run has"));
+}
+
+#[test]
+fn a_failure_says_how_to_confirm_its_fix() {
+    let reported = Reported::new(Shape::Panic, 100);
+    let link = r#"href="shrunk/reproducer.toml""#;
+    assert!(!reported.read("report.html").contains(link));
+    std::fs::create_dir(reported.folder.join("shrunk")).unwrap();
+    std::fs::write(reported.folder.join("shrunk/reproducer.toml"), "").unwrap();
+    std::fs::write(reported.folder.join("plan.json"), "{}").unwrap();
+    write_with(&reported.folder, &reported.record).unwrap();
+    assert!(reported.read("report.html").contains(link));
+    for file in ["report.html", "summary.md", "failures.json"] {
+        assert!(reported.read(file).contains("compare --failure "), "{file}");
+    }
+    assert!(!Reported::new(Shape::Pass, 100).read("summary.md").contains("--failure"));
+}

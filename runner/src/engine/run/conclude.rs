@@ -18,7 +18,7 @@ use whitewater_checker::{Options, Verdict};
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_processes::monotonic_ns;
 use whitewater_reports::TerminalStyle;
-use whitewater_reports::internal::terminal_for_folder;
+use whitewater_reports::internal::{confirm_fix, terminal_for_folder};
 
 use super::options::{ExtraCheck, KeepData, RunConfig};
 use super::progress::{Progress, RunEvent};
@@ -307,5 +307,7 @@ pub(crate) fn footer(record: &RunRecord, report: &Path) -> String {
         .filter(|_| record.verdict != Verdict::Pass)
         .map(|it| format!("  replay  {it}\n"))
         .unwrap_or_default();
-    format!("{seed}{replay}  report  {}\n", relative_to_cwd(report).display())
+    let confirm = report.parent().and_then(|folder| confirm_fix(record, folder));
+    let confirm = confirm.map(|it| format!("  fixed?  {it}\n")).unwrap_or_default();
+    format!("{seed}{replay}{confirm}  report  {}\n", relative_to_cwd(report).display())
 }
