@@ -62,6 +62,7 @@ impl Outcome {
             "undecided": report.undecided, "keys_by_method": report.keys_by_method,
             "configurations": report.configurations, "slowest": report.slowest, "notes": report.notes,
             "verdict": analysis.verdict, "checks": checks(analysis),
+            "signatures": ranking::violation_signatures(analysis),
             "witness": witness.map_or(&[][..], |witness| &witness.operations),
         });
         if let Some(run) = &self.run {

@@ -206,6 +206,7 @@ fn verdict_event(run: &FinishedRun) -> serde_json::Value {
     json!({
         "event": "verdict",
         "verdict": record.verdict,
+        "signatures": whitewater_checker::internal::violation_signatures(&record.analysis),
         "run": run.folder.path,
         "seed": record.seed,
         "operations_ok": statistics.operations.ok,
