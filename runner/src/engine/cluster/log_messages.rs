@@ -48,6 +48,18 @@ static EXCEPTION: LazyLock<Regex> =
 pub(super) static ANNOUNCES_EXIT: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"(?i)\bexit(ing|ed)?( \w+)?( with)?( error)? (code|status)\W+(code\W+)?\d+\W*$")
 });
+/// A heading, or what a runtime or a shell adds to every crash.
+static BANNER: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(concat!(
+        r"(===|---|\*\*\*) .* (===|---|\*\*\*)|^\W*$|^goroutine \d+ |^Node\.js v|",
+        r"(?i:^(stack ?|back)+trace:$|^\s*please (report|send|file))|",
+        r"(^|: line \d+: +\d+ )(Aborted|Segmentation fault)\b",
+    ))
+});
+
+pub(super) fn is_banner(line: &str) -> bool {
+    BANNER.is_match(line.as_bytes())
+}
 
 /// The level that a line states, if any.
 pub(super) fn stated_level(line: &str) -> Option<Level> {

@@ -8,7 +8,7 @@ use whitewater_checker::internal::Exit;
 use super::frames::{frame_of, is_go_frame, is_native_frame};
 use crate::engine::cluster::last_words::MESSAGES_SEARCHED;
 use crate::engine::cluster::log_messages::{
-    ANNOUNCES_EXIT, Level, messages, pattern, stated_level,
+    ANNOUNCES_EXIT, Level, is_banner, messages, pattern, stated_level,
 };
 
 /// How many messages other threads may log between a fatal error and its signal.
@@ -28,14 +28,6 @@ static HANDLER: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
         r"^(\*\*\* |# +)?SIG(SEGV|ABRT|BUS|ILL|FPE)\b|",
         r"(?i:(crashed by|received|caught|got|fatal) signal:? (4|6|7|8|11|SIG(SEGV|ABRT|BUS|ILL|FPE))\b)",
-    ))
-});
-/// A heading, or what a runtime or a shell adds to every crash.
-static BANNER: LazyLock<Regex> = LazyLock::new(|| {
-    pattern(concat!(
-        r"(===|---|\*\*\*) .* (===|---|\*\*\*)|^\W*$|^goroutine \d+ |^Node\.js v|",
-        r"(?i:^(stack ?|back)+trace:$|^\s*please (report|send|file))|",
-        r"(^|: line \d+: +\d+ )(Aborted|Segmentation fault)\b",
     ))
 });
 /// Further marks of a fatal error: glog's with a year, spdlog's, and a failed check.
@@ -60,10 +52,6 @@ struct Candidate<'a> {
     level: Level,
     /// Whether the message states its level. Otherwise the level is guessed from its words.
     is_stated: bool,
-}
-
-pub(super) fn is_banner(line: &str) -> bool {
-    BANNER.is_match(line.as_bytes())
 }
 
 /// The index of the line with which a signal handler starts its report.

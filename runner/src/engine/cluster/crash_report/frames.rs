@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::bytes::Regex;
 use whitewater_history::internal::source_place;
 
-use crate::engine::cluster::log_messages::{pattern, stated_level};
+use crate::engine::cluster::log_messages::{is_banner, pattern, stated_level};
 
 /// The most lines between a message and its stack trace, or between two parts of a trace.
 const GAP_MAX: usize = 6;
@@ -126,7 +126,9 @@ pub(super) fn frame_of(lines: &[&str], at: usize) -> Option<String> {
             gap += 1;
             // The traces that follow the first useful one are those of other threads.
             let is_found = frames.iter().any(|it| it.place.is_some());
-            if is_found || gap > GAP_MAX || stated_level(lines[next]).is_some() {
+            // The heading "STACK TRACE" only looks as if it had a level.
+            let is_message = stated_level(lines[next]).is_some() && !is_banner(lines[next]);
+            if is_found || gap > GAP_MAX || is_message {
                 break;
             }
         }

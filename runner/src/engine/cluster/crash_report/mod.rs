@@ -12,7 +12,8 @@ use regex::bytes::RegexSet;
 use whitewater_checker::internal::{CrashReport, Exit, FatalLine};
 
 use super::last_words::is_crash;
-use cause::{cause, crash_signal, handler_start, is_banner};
+use super::log_messages::is_banner;
+use cause::{cause, crash_signal, handler_start};
 use frames::{frame_of, is_native_frame, traceback_start};
 
 /// The most fatal lines that a report has. The first ones are those that become findings.
