@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::{is_covered, violation_signatures};
+use whitewater_checker::internal::{is_covered, violation_signatures_as};
 use whitewater_checker::store::run_folder::night::{
     Campaign as StoredCampaign, CampaignRun, CampaignRunResult, KnownFailure, ShardRecord,
 };
@@ -370,7 +370,10 @@ impl Driver<'_> {
             Some(_) => (Verdict::Undecided, Some(Exit::Undecided.code())),
             None => (ended.verdict().unwrap_or(Verdict::Error), ended.code),
         };
-        let signatures = ended.record.as_ref().map(|it| violation_signatures(&it.analysis));
+        let valid = self.record.known.iter().filter(|it| self.allowed.today <= it.expires);
+        let entries = Vec::from_iter(valid.map(|it| &*it.signature));
+        let signatures =
+            ended.record.as_ref().map(|it| violation_signatures_as(&it.analysis, &entries));
         let signatures = signatures.unwrap_or_default();
         let known = (self.record.known.as_slice(), self.allowed);
         let run = &self.record.runs[at];

@@ -16,7 +16,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::{is_covered, violation_signatures};
+use whitewater_checker::internal::{is_covered, violation_signatures, violation_signatures_as};
 use whitewater_checker::run::custom::Test;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
@@ -517,7 +517,7 @@ impl Reproduction {
             // A server can have several bugs, so the wanted violation may not be the first in the
             // report.
             (None, Some(record))
-                if violation_signatures(&record.analysis)
+                if violation_signatures_as(&record.analysis, &[wanted])
                     .iter()
                     .any(|it| it == wanted || !is_whole && is_covered(wanted, it)) =>
             {

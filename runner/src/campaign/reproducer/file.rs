@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+pub(crate) use whitewater_checker::internal::REPRODUCER as SHRUNK_REPRODUCER;
 use whitewater_checker::internal::text_of;
 
 use crate::console::exit::SetupError;
@@ -11,8 +12,6 @@ use crate::engine::error::failed;
 use crate::engine::reproducer::Reproducer;
 use crate::engine::run::relative_to_cwd;
 
-/// Where `shrink` writes it, within the run folder.
-pub(crate) const SHRUNK_REPRODUCER: &str = "shrunk/reproducer.toml";
 /// The folder beside a campaign's configuration into which users commit them.
 pub(crate) const COMMITTED: &str = "reproducers";
 

@@ -17,7 +17,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::Args;
-use whitewater_checker::internal::{is_covered, shrink_folder, violation_signatures};
+use whitewater_checker::internal::{Names, shrink_folder, violation_signatures};
+use whitewater_checker::run::ranking::ranked;
 use whitewater_checker::store::run_folder::{
     LAST_FAILED, Part, SHRINK_RUNS, SHRINK_STEPS, STORED_FAULTS,
 };
@@ -222,8 +223,10 @@ pub(crate) fn full_signature(
     let Some(wanted) = wanted else {
         return Ok(all.into_iter().next().unwrap_or(original.signature.clone()));
     };
-    let found =
-        all.iter().find(|it| *it == wanted).or(all.iter().find(|it| is_covered(wanted, it)));
+    let names = Vec::from_iter(ranked(&original.record.analysis).into_iter().map(Names::of));
+    let is_named =
+        |own: &&String| names.iter().any(|it| it.signature == **own && it.is_covered_by(wanted));
+    let found = all.iter().find(|it| *it == wanted).or(all.iter().find(is_named));
     found.cloned().ok_or_else(|| {
         usage(format!(
             "{} has no violation `{wanted}`; pass one of these as --signature: {}",

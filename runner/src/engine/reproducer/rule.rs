@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::{is_covered, violation_signatures};
+use whitewater_checker::internal::{Names, is_covered, violation_signatures};
 use whitewater_checker::run::ranking::{self, CheckLevel, check_level, known_findings};
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::RunRecord;
@@ -36,8 +36,16 @@ pub(crate) fn passes_needed(Rate { hits, runs }: Rate) -> u64 {
 
 /// Whether a violation is the wanted one, in any build. An edit moves lines, and a copy of a script has another name.
 pub(crate) fn is_same_failure(wanted: &str, found: &str) -> bool {
-    let is_place = |it: &str| it.rsplit_once(':').is_some_and(|it| it.1.parse::<u32>().is_ok());
-    let parts = |it| str::split(it, '/').filter(|it| !is_place(it));
+    let parts = |it| {
+        str::split(it, '/').map(|part| {
+            match part.rsplit_once(':').filter(|it| it.1.parse::<u32>().is_ok()) {
+                Some((file, _)) => {
+                    [".py", "js"].into_iter().find(|it| file.ends_with(it)).unwrap_or(file)
+                }
+                None => part,
+            }
+        })
+    };
     parts(wanted).eq(parts(found)) || wanted.split('/').count() <= 2 && is_covered(wanted, found)
 }
 
@@ -49,6 +57,8 @@ pub(crate) type Served = BTreeMap<String, u64>;
 pub(crate) struct Observation {
     pub(super) violations: Vec<String>,
     pub(super) known: Vec<String>,
+    /// What earlier releases called its crashes.
+    pub(super) aliases: Vec<String>,
     /// Why the run did not pass, if it did not.
     pub(super) doubt: Option<String>,
     /// The signatures of its undecided findings.
@@ -69,6 +79,10 @@ impl Observation {
         Self {
             violations: violation_signatures(analysis),
             known: known.map(|it| it.anomaly.clone()).collect(),
+            aliases: ranking::ranked(analysis)
+                .into_iter()
+                .flat_map(|it| Names::of(it).aliases)
+                .collect(),
             doubt: (record.verdict != Verdict::Pass)
                 .then(|| whitewater_reports::sentences(record).1),
             undecided: undecided.map(ranking::full_signature).collect(),
@@ -95,6 +109,7 @@ impl Observation {
                 .violations
                 .iter()
                 .chain(&self.known)
+                .chain(&self.aliases)
                 .any(|it| is_same_failure(signature, it)) =>
             {
                 Shown::Same

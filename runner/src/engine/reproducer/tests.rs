@@ -93,6 +93,7 @@ fn only_a_build_that_was_tested_and_served_is_fixed() {
 
 #[test]
 fn a_crash_is_the_same_after_its_line_has_moved() {
+    assert!(!is_same_failure("processes/panic/log.go:7/nil", "processes/panic/vote.go:7/nil"));
     let is_same = |it| is_same_failure("processes/panic/old.py:7/no-leader", it);
     assert!(
         is_same("processes/panic/new.py:9/no-leader")
