@@ -100,8 +100,9 @@ impl Conclusion<'_> {
         let mut flags = parse_flags(&self.original.setup())?;
         flags.set("deterministic", is_deterministic);
         flags.set("keep_data", "never");
-        let smallest = &numbered(&self.state.search.smallest);
-        let plans = Plans { smallest, first: self.state.first.as_ref().unwrap_or(smallest) };
+        let own = &numbered(&self.state.search.smallest);
+        let [first, smallest] = self.state.failed.as_ref().map_or([own; 2], <[_; 2]>::each_ref);
+        let plans = Plans { smallest, first };
         let made = Build::as_it_is(flags)
             .and_then(|it| make(executor, &it, &self.state.signature, plans, context));
         // The smaller plan is worth having in any case.

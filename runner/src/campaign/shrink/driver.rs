@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use whitewater_checker::internal::violation_signatures;
+use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
-use whitewater_checker::store::run_folder::{Part, SHRINK_RUNS, SHRINK_STEPS};
+use whitewater_checker::store::run_folder::{Part, SHRINK_RUNS, SHRINK_STEPS, STORED_FAULTS};
 
 use super::guesses::Guess;
 use super::search::{Attempt, Decided, Rules, Search};
@@ -54,9 +55,9 @@ pub(super) struct State {
     /// The folder of a failed run of the smallest plan.
     pub(super) newest: Option<PathBuf>,
     pub(super) search: Search,
-    /// The first plan of the search that failed.
+    /// The first and the latest plan of the search that failed, [as they happened](as_happened).
     #[serde(default)]
-    pub(super) first: Option<Plan>,
+    pub(super) failed: Option<[Plan; 2]>,
 }
 
 /// A violation other than the one being shrunk.
@@ -75,7 +76,7 @@ impl State {
             server: String::new(),
             others: BTreeMap::new(),
             newest: None,
-            first: None,
+            failed: None,
             search,
         }
     }
@@ -147,7 +148,9 @@ impl Strategy for Driver<'_> {
                 }
                 let decided = self.state.search.record(&attempt, shown == Reproduction::Same);
                 if matches!(decided, Decided::Fails(_)) {
-                    self.state.first.get_or_insert_with(|| numbered(&attempt.plan));
+                    let plan = as_happened(&attempt.plan, &ended);
+                    self.state.failed.get_or_insert_with(|| [plan.clone(), plan.clone()])[1] =
+                        plan.clone();
                     std::mem::swap(&mut self.state.newest, &mut ended.folder);
                     (self.changes, ended.plan_file) = (self.changes + 1, None);
                 }
@@ -208,6 +211,7 @@ impl Driver<'_> {
         self.has_restarted = !std::mem::replace(&mut self.state.server, server).is_empty();
         if self.has_restarted {
             self.verbosity.info(REBUILT);
+            self.state.failed = None;
             self.state.search = Search::new(self.original.plan.clone(), self.state.rules(), false);
         }
         self.has_restarted
@@ -243,6 +247,24 @@ impl Driver<'_> {
 pub(super) fn numbered(plan: &Plan) -> Plan {
     let mut plan = plan.clone();
     plan.number_faults();
+    plan
+}
+
+/// Makes the faults optional that had no proven effect in a failed run. A refused request can trigger a bug too, and a fix
+/// could never pass if it had to succeed.
+fn as_happened(plan: &Plan, failed: &RunResult) -> Plan {
+    let mut plan = numbered(plan);
+    let faults = Vec::from_iter(
+        failed.folder.iter().flat_map(|it| STORED_FAULTS.read_leniently(it, &mut Vec::new())),
+    );
+    // After the violation, the bug itself may keep a fault from working.
+    let findings = failed.record.iter().flat_map(|it| ranking::leading(&it.analysis));
+    let violation_ns = findings.filter_map(|it| it.1.at_ns).next().unwrap_or(u64::MAX);
+    for statement in &mut plan.faults {
+        let mut tries = faults.iter().filter(|it| it.planned_id() == statement.id);
+        let has_ended = tries.clone().any(|it| it.healed_at_ns.is_some_and(|it| it < violation_ns));
+        statement.optional |= has_ended && !tries.any(|it| it.effective);
+    }
     plan
 }
 

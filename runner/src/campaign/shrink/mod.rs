@@ -211,6 +211,8 @@ fn shrink(
         quiet: verbosity.quiet,
     };
     conclusion.make_reproducer(executor, &context, own_flags.get("target"), changes > 0)?;
+    // A comparison goes on, and has its own advice.
+    conclusion.verbosity.quiet |= arguments.setup.is_some();
     conclusion.report()
 }
 

@@ -211,7 +211,8 @@ impl Reproducer {
             }),
             clients: own.clients,
             keys: own.keys,
-            rate: own.rate,
+            // A low rate would be refused for the criteria of a generated schedule, which this plan does not have.
+            rate: 0,
             snapshot_entries: own.snapshot_entries,
             operation_deadline: Duration::from_millis(own.operation_deadline_ms),
             known: [&own.known[..], &usual.known].concat(),
@@ -220,6 +221,7 @@ impl Reproducer {
         let mut plan = generate_plan(&options, target, seed)?;
         (plan.choices, plan.latency, plan.server_settings) =
             (own.choices.clone(), own.latency, own.server_settings);
+        plan.workload.rate = own.rate;
         let bounds = plan
             .bounds
             .and(target.capabilities().liveness_bounds)

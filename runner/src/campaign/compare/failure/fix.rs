@@ -39,11 +39,9 @@ pub(super) fn test(inquiry: &mut Inquiry<'_>) -> anyhow::Result<Conclusion> {
     a.iter().for_each(|a| inquiry.say(&format!("A is {}", a.name)));
     inquiry.say(&format!("B is {}", b.name));
     let reproducer = match &a {
-        Some(a) => inquiry.reproducer_on(&a.build).map_err(|why| {
-            format!(
-                "{why}. That was on A, {}. If it has been fixed since, pass the old build as --a",
-                a.name
-            )
+        Some(a) => inquiry.reproducer_on(&a.build).map_err(|why| match (&inquiry.arguments.a, inquiry.end.signal()) {
+            (None, None) => format!("{why}. If a library of the server has changed since the run, pass the old build as --a"),
+            _ => why,
         }),
         None => inquiry.reproducer.clone().ok_or(format!(
             "the build that failed has changed, and the run has no reproducer yet. {PASS_A}"
