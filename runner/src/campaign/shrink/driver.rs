@@ -20,6 +20,7 @@ use crate::campaign::executor::{Job, Strategy};
 use crate::campaign::replay::{OriginalRun, Reproduction, simulated};
 use crate::console::exit::usage;
 use crate::console::progress::Verbosity;
+use crate::engine::nemesis::MEMBERSHIP;
 use crate::engine::plan::Plan;
 use crate::engine::reproducer::rule::is_same_failure;
 use crate::engine::store::RunFolder;
@@ -250,20 +251,23 @@ pub(super) fn numbered(plan: &Plan) -> Plan {
     plan
 }
 
-/// Makes the faults optional that had no proven effect in a failed run. A refused request can trigger a bug too, and a fix
-/// could never pass if it had to succeed.
+/// Requires the faults that had an effect in a failed run, and makes those optional that had none. A refused request can
+/// trigger a bug too, and a fix could never pass if it had to succeed.
 fn as_happened(plan: &Plan, failed: &RunResult) -> Plan {
     let mut plan = numbered(plan);
     let faults = Vec::from_iter(
         failed.folder.iter().flat_map(|it| STORED_FAULTS.read_leniently(it, &mut Vec::new())),
     );
-    // After the violation, the bug itself may keep a fault from working.
-    let findings = failed.record.iter().flat_map(|it| ranking::leading(&it.analysis));
-    let violation_ns = findings.filter_map(|it| it.1.at_ns).next().unwrap_or(u64::MAX);
+    let mut findings = failed.record.iter().flat_map(|it| ranking::leading(&it.analysis));
+    // From this time on, the bug itself may keep a fault from working. A lost membership change is noticed only later.
+    let violation_ns = match findings.next() {
+        Some((check, _)) if check.name == MEMBERSHIP.name => 0,
+        found => found.and_then(|it| it.1.at_ns).unwrap_or(u64::MAX),
+    };
     for statement in &mut plan.faults {
         let mut tries = faults.iter().filter(|it| it.planned_id() == statement.id);
         let has_ended = tries.clone().any(|it| it.healed_at_ns.is_some_and(|it| it < violation_ns));
-        statement.optional |= has_ended && !tries.any(|it| it.effective);
+        statement.optional = (statement.optional || has_ended) && !tries.any(|it| it.effective);
     }
     plan
 }
