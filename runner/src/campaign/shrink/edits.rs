@@ -164,6 +164,9 @@ fn removals(plan: &Plan) -> Vec<(Edit, f64)> {
     let mut sets: BTreeSet<Vec<u32>> =
         sizes.flat_map(|size| units.chunks(size).map(<[_]>::concat)).collect();
     sets.extend(plan.faults.iter().map(|it| vec![it.id]));
+    // The waits between the faults of a long sequence outlast most of those faults.
+    let waits = Vec::from_iter(plan.faults.iter().filter(|it| it.is_wait()).map(|it| it.id));
+    sets.extend(Some(waits).filter(|it| it.len() > 1));
     let mut all = Vec::new();
     for ids in sets {
         let share = ids.len() as f64 / plan.faults.len() as f64;
