@@ -151,6 +151,29 @@ mod tests {
     }
 
     #[test]
+    fn the_campaign_tests_the_target_file_beside_it_like_a_plain_run() {
+        let folder = tempfile::tempdir().unwrap();
+        let target = whitewater_target::template_for("http").unwrap();
+        for (name, text) in [("Cargo.toml", "[package]"), ("store.toml", target)] {
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        let file = folder.path().join(FILE);
+        run(&InitArguments {
+            target: None,
+            schema: false,
+            proto: Vec::new(),
+            file: Some(file.clone()),
+        })
+        .unwrap();
+        let campaign: toml::Table = std::fs::read_to_string(file).unwrap().parse().unwrap();
+        assert_eq!(
+            campaign["defaults"],
+            toml::Value::Table("target = 'store.toml'".parse().unwrap())
+        );
+        assert!(campaign["scenarios"]["default"].as_table().unwrap().is_empty());
+    }
+
+    #[test]
     fn the_schema_covers_the_keys_of_the_template() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("s.json");

@@ -278,7 +278,9 @@ pub(crate) fn large_cluster() -> Slots {
 /// Waits until the machine has room for a command. A test that needs more reserves that first.
 pub(crate) fn room_for(arguments: &str) -> Slots {
     match arguments.split_whitespace().next().unwrap_or_default() {
-        "run" if arguments.contains("--deterministic") => one_core(),
+        "run" if arguments.contains("--deterministic") || arguments.contains("--reproducer") => {
+            one_core()
+        }
         "run" | "try" | "doctor" => small_cluster(),
         "compare" | "nightly" | "replay" | "shrink" | "sim" => one_core(),
         _ => Slots(Vec::new()),

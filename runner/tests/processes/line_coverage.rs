@@ -38,7 +38,7 @@ write = { put = "/keys/{key}", body = "{value}" }
 "#;
 const FLAGS: &str = "--target t.toml --deterministic --nodes 1 --faults kill --seed 1 --clients 2 --rate 100 --time 4s";
 /// A much shorter run, for the tests that need no generated faults.
-const BRIEF: &str = "--target t.toml --deterministic --plan brief.json";
+pub(crate) const BRIEF: &str = "--target t.toml --deterministic --plan brief.json";
 
 pub(crate) fn bench() -> Option<Bench> {
     let bench = deterministic::bench()?;
@@ -64,7 +64,7 @@ pub(crate) fn call(bench: &Bench, line: &str) -> Outcome {
     finish(command.spawn().unwrap(), line)
 }
 
-fn shell(bench: &Bench, script: &str) {
+pub(crate) fn shell(bench: &Bench, script: &str) {
     let status = Command::new("sh").args(["-ec", script]).current_dir(bench.path("")).status();
     assert!(status.unwrap().success(), "{script}");
 }

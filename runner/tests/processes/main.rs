@@ -17,6 +17,7 @@ mod deterministic;
 mod elections;
 mod errors;
 mod evidence;
+mod fixes;
 mod grid;
 mod grpc;
 mod harness;

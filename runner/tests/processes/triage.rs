@@ -47,4 +47,14 @@ fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
         "\n",
         "only the run builds, and only once"
     );
+    // The fix retires the failure. A committed reproducer whose check never runs must not pass.
+    fs::write(bench.path("node.c"), NODE).unwrap();
+    fs::create_dir(bench.path("reproducers")).unwrap();
+    let blind = crate::fixes::REPRODUCER.replace("processes/panic/no-lock", "vote-once/two-votes");
+    fs::write(bench.path("reproducers/votes.toml"), blind).unwrap();
+    let outcome = call(&bench, "nightly --night n2 --profile once --time-budget 1h").expect(3);
+    for part in ["UNDECIDED  reproducers/votes.toml", "is fixed: 20 seeds of its reproducer passed"]
+    {
+        assert!(outcome.stdout.contains(part), "{outcome:?}");
+    }
 }

@@ -1,0 +1,111 @@
+//! From a failure to its confirmed fix, its regression test, and the commit that introduced it.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use nix::sys::signal::Signal;
+use serde_json::json;
+use whitewater::{ChaosTest, Server, Verdict};
+
+use crate::harness::{Bench, finish, one_core, signal, until};
+use crate::line_coverage::{BRIEF, NODE, bench, call, shell};
+
+const COMMIT: &str = "git -c user.name=t -c user.email=t@localhost -c commit.gpgsign=false commit --allow-empty -qam";
+pub(crate) const REPRODUCER: &str = r#"format = 1
+signature = "processes/panic/no-lock"
+target = "t.toml"
+deterministic = true
+program = "kill n1 for 50ms"
+settings = { nodes = 1, workload = "register", clients = 2, keys = 2, rate = 50, operation_deadline_ms = 1000 }
+measured = { failed = 5, runs = 5 }
+"#;
+
+/// Writes a node that logs this panic when it is restarted.
+fn plant(bench: &Bench, message: &str) {
+    let line = format!(r#"fputs("panic: {message}\n", stderr)"#);
+    fs::write(bench.path("node.c"), NODE.replace("puts(\"restarted\")", &line)).unwrap();
+}
+
+#[test]
+fn only_the_real_fix_is_called_fixed() {
+    let Some(bench) = bench() else { return };
+    let (_slots, line) = (one_core(), "compare --failure last-failed --json");
+    plant(&bench, "no lock");
+    call(&bench, &format!("run {BRIEF}")).expect(1);
+    // The build of B overwrites A, on which the reproducer must be made.
+    plant(&bench, "bad lock");
+    let answer = call(&bench, line).expect(1).json();
+    assert_eq!(answer["b"]["others"], json!({ "processes/panic/bad-lock": 1 }), "{answer}");
+    plant(&bench, "no lock 2");
+    let known = format!("{line} --known processes/panic");
+    assert_eq!(call(&bench, &known).expect(1).json()["b"]["failed"], 1, "a known bug is not fixed");
+    fs::write(bench.path("node.c"), NODE).unwrap();
+    assert_eq!(
+        call(&bench, &format!("{line} --time-budget 1ms")).expect(3).json()["answer"],
+        "cannot-tell"
+    );
+    let child = bench.command(line).current_dir(bench.path("")).spawn().unwrap();
+    let journal = || {
+        fs::read_to_string(fs::read_dir(bench.path("runs/unfinished")).ok()?.next()?.ok()?.path())
+            .ok()
+    };
+    until("a finished run", || journal().filter(|it| it.lines().count() > 2));
+    signal(&child, Signal::SIGINT);
+    let interrupted = finish(child, line).expect(130).json();
+    let runs =
+        || fs::read_dir(format!("{}/b", interrupted["folder"].as_str().unwrap())).unwrap().count();
+    let before = runs();
+    let answer = call(&bench, &format!("{line} --resume")).expect(0).json();
+    assert_eq!([&answer["a"]["failed"], &answer["b"]["passed"]], [5, 20], "{answer}");
+    assert!((1..20).contains(&(runs() - before)), "the finished runs are not executed again");
+    plant(&bench, "no lock");
+    call(&bench, &format!("run --reproducer {}", answer["reproducer"].as_str().unwrap())).expect(1);
+}
+
+#[test]
+fn a_bisection_skips_a_broken_commit_and_leaves_the_checkout_alone() {
+    let Some(bench) = bench() else { return };
+    fs::write(bench.path("r.toml"), REPRODUCER).unwrap();
+    shell(&bench, &format!("git init -q; git add *.py t.toml node.c; {COMMIT} good"));
+    plant(&bench, "no lock");
+    shell(
+        &bench,
+        &format!(
+            "{COMMIT} culprit; echo x >>node.c; {COMMIT} broken; git checkout -q HEAD~1 node.c; {COMMIT} mended; {COMMIT} last; echo mine >node.c"
+        ),
+    );
+    let outcome = call(&bench, "compare --failure r.toml --bisect --a HEAD~4").expect(0);
+    assert!(
+        outcome.stdout.contains(" culprit.") && outcome.stdout.contains("does not build"),
+        "{outcome:?}"
+    );
+    shell(
+        &bench,
+        "grep -qx mine node.c; test ! -e node; test $(git worktree list | wc -l) = 1; test ! -e .git/BISECT_LOG",
+    );
+    let swapped = call(&bench, "compare --failure r.toml --bisect --a HEAD --b HEAD~4").expect(2);
+    assert!(swapped.stderr.contains("does not come before"), "{swapped:?}");
+}
+
+#[test]
+fn a_test_runs_a_reproducer_with_the_seeds_that_its_rate_requires() {
+    if !whitewater_processes::internal::is_traced() && bench().is_none() {
+        return;
+    }
+    let (_slots, bench) = (one_core(), Bench::new());
+    let text = REPRODUCER.replace("runs = 5", "runs = 7").replace("kill n1", "wait");
+    fs::write(bench.path("r.toml"), text).unwrap();
+    let test = || ChaosTest::new(Server::from_file("minimal")).seed(1).runs_dir(bench.path("runs"));
+    let outcome = ChaosTest::run_reproducer(bench.path("r.toml"), test).unwrap();
+    assert_eq!((outcome.verdict(), outcome.seed()), (Verdict::Pass, 21), "{outcome}");
+}
+
+#[test]
+fn the_deterministic_pairs_of_one_plan_have_different_seeds() {
+    let Some(bench) = bench() else { return };
+    shell(&bench, "cc -o node node.c");
+    call(&bench, &format!("compare --a node --b node --runs 2 --fail-fast {BRIEF}")).expect(0);
+    let runs = call(&bench, "ls --json").stdout;
+    let seed = |it| serde_json::from_str::<serde_json::Value>(it).unwrap()["seed"].as_u64();
+    assert_eq!(BTreeSet::from_iter(runs.lines().filter_map(seed)), [1, 2].into());
+}
