@@ -35,7 +35,8 @@ use crate::console::progress::{print, print_error};
 use crate::console::run_options as run;
 use crate::engine::plan::Plan;
 use crate::engine::reproducer::Reproducer;
-use crate::engine::reproducer::rule::{Answer, is_same_failure};
+use crate::engine::reproducer::rule::Answer;
+use crate::engine::reproducer::symptoms::is_same_failure;
 use crate::engine::run::relative_to_cwd;
 use crate::engine::store::Store;
 

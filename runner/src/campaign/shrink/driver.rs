@@ -22,7 +22,7 @@ use crate::console::exit::usage;
 use crate::console::progress::Verbosity;
 use crate::engine::nemesis::MEMBERSHIP;
 use crate::engine::plan::Plan;
-use crate::engine::reproducer::rule::is_same_failure;
+use crate::engine::reproducer::symptoms::{is_same_failure, is_same_symptom};
 use crate::engine::store::RunFolder;
 use crate::sim;
 
@@ -131,12 +131,11 @@ impl Strategy for Driver<'_> {
         let signature = if is_simulated { &short(signature) } else { signature };
         let record = ended.record.as_ref().filter(|_| !is_simulated);
         let server = record.map(|it| it.environment.server_digest.clone());
-        // In another build, the same crash may be in another line.
+        let is_same = if self.original.is_other_build { is_same_failure } else { is_same_symptom };
         let found =
             Vec::from_iter(record.into_iter().flat_map(|it| violation_signatures(&it.analysis)));
-        let moved =
-            found.iter().find(|it| self.original.is_other_build && is_same_failure(signature, it));
-        match Reproduction::from_run(&ended, moved.unwrap_or(signature)) {
+        let same = found.iter().find(|it| is_same(signature, it));
+        match Reproduction::from_run(&ended, same.unwrap_or(signature)) {
             failed @ Reproduction::Failed(_) => {
                 self.verbosity.info(&failed.to_string());
                 self.state.search.reject(&attempt);

@@ -4,6 +4,7 @@
 //! of the server turns each seed into another run. The [`rule`] says how many seeds must pass.
 
 pub(crate) mod rule;
+pub(crate) mod symptoms;
 #[cfg(test)]
 mod tests;
 

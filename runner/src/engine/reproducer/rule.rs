@@ -16,6 +16,8 @@ use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::CheckState;
 
+use super::symptoms::is_same_failure;
+
 /// The failures at which a rate counts as measured.
 pub(crate) const HITS: u64 = 5;
 /// An edit can make a bug rarer without fixing it. This many runs still catch one that 30% of the seeds hit.
@@ -32,21 +34,6 @@ pub(crate) fn passes_needed(Rate { hits, runs }: Rate) -> u64 {
     // More failures than those only say how many runs five of them take.
     let rounds = runs as f64 * (HITS as f64 / hits as f64).min(1.0);
     ((rounds * per_round - 1e-6).ceil() as u64).max(PASSES_MIN)
-}
-
-/// Whether a violation is the wanted one, in any build. An edit moves lines, and a copy of a script has another name.
-pub(crate) fn is_same_failure(wanted: &str, found: &str) -> bool {
-    let parts = |it| {
-        str::split(it, '/').map(|part| {
-            match part.rsplit_once(':').filter(|it| it.1.parse::<u32>().is_ok()) {
-                Some((file, _)) => {
-                    [".py", "js"].into_iter().find(|it| file.ends_with(it)).unwrap_or(file)
-                }
-                None => part,
-            }
-        })
-    };
-    parts(wanted).eq(parts(found)) || wanted.split('/').count() <= 2 && is_covered(wanted, found)
 }
 
 /// The successful operations of each kind per second.

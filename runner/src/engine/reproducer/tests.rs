@@ -91,16 +91,6 @@ fn only_a_build_that_was_tested_and_served_is_fixed() {
     }
 }
 
-#[test]
-fn a_crash_is_the_same_after_its_line_has_moved() {
-    assert!(!is_same_failure("processes/panic/log.go:7/nil", "processes/panic/vote.go:7/nil"));
-    let is_same = |it| is_same_failure("processes/panic/old.py:7/no-leader", it);
-    assert!(
-        is_same("processes/panic/new.py:9/no-leader")
-            && !is_same("processes/panic/old.py:7/bad-index")
-    );
-}
-
 const FILE: &str = r#"format = 1
 signature = "a/b"
 target = "a \"b\".toml"

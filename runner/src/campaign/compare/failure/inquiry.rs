@@ -24,6 +24,7 @@ use crate::console::progress::Verbosity;
 use crate::console::run_options::{absolute_path, unbuilt_target};
 use crate::engine::reproducer::rule::HITS;
 use crate::engine::reproducer::{Measured, Reproducer};
+use crate::engine::run::relative_to_cwd;
 
 /// The folder of the answers and their runs, within the runs folder. There they do not become `last-failed`.
 const FOLDER: &str = "fixes";
@@ -171,7 +172,14 @@ impl<'a> Inquiry<'a> {
             );
             let made = FollowUp::from_result(made, "shrink");
             self.end = made.interrupted().map_or(End::Done, End::Signal);
-            missing = made.missing;
+            // One bug can break several checks, but only the user knows whether it is one bug.
+            let others = made.others.iter().map(|(other, run)| {
+                format!(
+                    ". Its faults also cause {other}; if that is the same bug, use `--failure {}`",
+                    relative_to_cwd(run).display()
+                )
+            });
+            missing = made.missing.map(|why| why + &String::from_iter(others));
             self.reproducer = file::read(&self.file)
                 .ok()
                 .filter(|_| missing.is_none() && made.exit == Exit::Pass);
