@@ -30,6 +30,9 @@ use crate::sim;
 const SMALL_FAULTS: usize = 3;
 /// The time for the likeliest edits of such a plan, if other work is waiting.
 const AFTER_SMALL: Duration = Duration::from_secs(20);
+/// The same for a plan that is still short enough for a reproducer, from its last loss of a fault.
+const USABLE_FAULTS: usize = 20;
+const AFTER_USABLE: Duration = Duration::from_secs(45);
 /// Printed if the saved progress was for a different server build.
 pub(super) const REBUILT: &str =
     "the server has been rebuilt since the last search; starting again";
@@ -100,7 +103,8 @@ pub(super) struct Driver<'a> {
     pub(super) budget: Duration,
     /// Whether a small plan reduces the budget.
     pub(super) ends_when_small: bool,
-    pub(super) small_since: Option<Instant>,
+    /// Since when the plan has had this number of faults.
+    pub(super) small_since: Option<(Instant, usize)>,
     /// How often the smallest plan has changed.
     pub(super) changes: u32,
     /// Whether the search has already restarted because the server changed.
@@ -113,11 +117,10 @@ impl Strategy for Driver<'_> {
 
     fn next(&mut self, pending: &[&Self::Key]) -> anyhow::Result<Option<(Self::Key, Job)>> {
         let search = &self.state.search;
-        if self.ends_when_small
-            && search.rate.is_some()
-            && search.smallest.size().faults <= SMALL_FAULTS
-        {
-            self.small_since.get_or_insert_with(Instant::now);
+        let faults = search.smallest.size().faults.max(SMALL_FAULTS);
+        let is_fewer = faults < self.small_since.map_or(USABLE_FAULTS + 1, |it| it.1);
+        if self.ends_when_small && search.rate.is_some() && is_fewer {
+            self.small_since = Some((Instant::now(), faults));
         }
         let pending = Vec::from_iter(pending.iter().map(|it| &it.0));
         let Some(attempt) = search.next(&self.guesses, &pending) else { return Ok(None) };
@@ -170,7 +173,8 @@ impl Strategy for Driver<'_> {
         // Once there is a plan for it, the reproducer gets a third of the time.
         let is_shared = self.state.mode != Mode::Simulated && self.state.search.rate.is_some();
         let end = self.begun + if is_shared { self.budget * 2 / 3 } else { self.budget };
-        Some(self.small_since.map_or(end, |it| end.min(it + AFTER_SMALL)))
+        let patience = |faults| if faults == SMALL_FAULTS { AFTER_SMALL } else { AFTER_USABLE };
+        Some(self.small_since.map_or(end, |(since, faults)| end.min(since + patience(faults))))
     }
 
     /// The result of a simulated search must not depend on the machine.
