@@ -25,6 +25,7 @@ applied, copy = 0, {}  # What is answered, or, elsewhere, known to be committed.
 known = {}  # Of n1: how much of the log each node has.
 entries = []  # Elsewhere: the log as far as it was told.
 heard = 0.0
+seen: set[tuple[str, int]] = set()  # Of n1: the requests in its log.
 lists: dict[int, list[int]] = {}
 
 
@@ -96,6 +97,10 @@ def follow(body):
 
 def request(source, body):
     if me == "n1":
+        # The network may duplicate a forwarded request.
+        if (source, body["msg_id"]) in seen:
+            return
+        seen.add((source, body["msg_id"]))
         log.append([body, (source, body["msg_id"])])
         replicate()
         commit()
