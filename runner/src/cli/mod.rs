@@ -386,7 +386,7 @@ mod tests {
         --data-dir --endpoints --enter --expect --export --initial --journal --junit --known --merge \
         --night --other-server --peer --plan --profile --program --proto --report --runs-dir --server \
         --server-arg --target --tls-ca --tls-cert --tls-key --token --trace \
-        --diff --line-coverage-path --signature";
+        --diff --line-coverage-path --signature --failure --reproducer";
 
     #[test]
     fn every_flag_with_a_bad_value_is_named_with_the_value_and_what_was_expected() {
