@@ -26,3 +26,20 @@ impl Signals {
         }
     }
 }
+
+/// Lets a signal end the process during `work`, although [`Signals`] exists. That is for a build, which ends with its parent.
+pub(crate) fn exiting_on_signal<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let mut signals = runtime.block_on(async { Signals::listen() })?;
+    let (_working, ended) = tokio::sync::oneshot::channel::<()>();
+    std::thread::spawn(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _ = ended => {}
+                exit = signals.next() => std::process::exit(exit.code().into()),
+            }
+        })
+    });
+    work()
+}

@@ -22,6 +22,7 @@ use crate::console::exit::{Exit, usage};
 use crate::console::flags::ExplicitFlags;
 use crate::console::progress::Verbosity;
 use crate::console::run_options::{absolute_path, unbuilt_target};
+use crate::console::signals::exiting_on_signal;
 use crate::engine::reproducer::rule::HITS;
 use crate::engine::reproducer::{Measured, Reproducer};
 use crate::engine::run::relative_to_cwd;
@@ -133,9 +134,12 @@ impl<'a> Inquiry<'a> {
     }
 
     /// Stops the budget's clock during a build.
-    pub(super) fn while_building<T>(&mut self, build: impl FnOnce(&Self) -> T) -> T {
+    pub(super) fn while_building<T>(
+        &mut self,
+        build: impl FnOnce(&Self) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
         let begun = Instant::now();
-        let built = build(self);
+        let built = exiting_on_signal(|| build(self));
         self.building += begun.elapsed();
         built
     }
