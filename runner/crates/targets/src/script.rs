@@ -18,7 +18,8 @@ const INTERPRETERS: &str = "python pypy uv coverage node nodejs deno bun npx tsx
 fn is_interpreter(word: &Path) -> bool {
     let name = word.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let mut parts = name.split(|it: char| !it.is_ascii_alphabetic());
-    parts.any(|part| INTERPRETERS.split(' ').any(|it| it == part))
+    script_extension(word).is_none()
+        && parts.any(|part| INTERPRETERS.split(' ').any(|it| it == part))
 }
 
 fn script_extension(word: &Path) -> Option<&OsStr> {
