@@ -15,13 +15,15 @@ fn is_called_fixed(rng: &mut SeededRng, [a, b]: [u64; 2], most: u64) -> bool {
         run(&mut old, a);
     }
     let needed = Measured::new(&old).passes_needed();
-    while old.failed > 0 {
+    if old.failed == 0 {
+        return false;
+    }
+    loop {
         match new.answer(needed, &Served::new()) {
             Some(answer) => return answer == Answer::Fixed,
             None => run(&mut new, b),
         }
     }
-    false
 }
 
 #[test]
