@@ -161,9 +161,7 @@ impl Tally {
             Shown::Same => self.failed += 1,
             Shown::Passed => self.passed += 1,
             Shown::Other(signature) => *self.others.entry(signature.clone()).or_default() += 1,
-            Shown::Suspect(why) | Shown::Undecided(why) => {
-                self.doubt = why.trim_end_matches('.').into()
-            }
+            Shown::Suspect(why) | Shown::Undecided(why) => self.doubt = first_reason(why),
         }
         self.duration_ms += run.duration_ms;
         for (kind, count) in &run.operations_ok {
@@ -208,4 +206,9 @@ impl Tally {
             (None, None) => Answer::Fixed,
         })
     }
+}
+
+/// Every round of a program repeats the reason, and the advice after it is for a program's author, who may weaken it.
+fn first_reason(explanation: &str) -> String {
+    explanation.split("; ").next().unwrap_or_default().trim_end_matches('.').into()
 }
