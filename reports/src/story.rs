@@ -488,7 +488,7 @@ pub fn exact_replay(record: &RunRecord, folder: &Path) -> Option<String> {
     Some(format!("{} replay {}", program(command), as_argument(&exact)))
 }
 
-/// The command that tells whether a change has fixed the failure of the run in `folder`. `None` if
+/// The command that tests whether a change has fixed the failure of the run in `folder`. `None` if
 /// the run was simulated, or if only its test can start the server.
 pub fn confirm_fix(record: &RunRecord, folder: &Path) -> Option<String> {
     let (settings, is_test) = (&record.settings, folder.join(TEST).exists());

@@ -64,7 +64,7 @@ impl Journal {
             text.lines().next().and_then(|it| serde_json::from_str(it).ok());
         if resumes && origin.is_none() {
             print_error(
-                "warning: --resume: no command with these arguments is unfinished, so this one starts anew",
+                "warning: --resume: no command with these arguments is unfinished, so this one starts over",
             );
         }
         // A torn line only costs its run.

@@ -78,7 +78,7 @@ pub(crate) fn failures(
             continue;
         };
         let signature = line.figures.signature.clone();
-        // A campaign makes one reproducer for each signature. This short one does not tell crashes apart.
+        // A campaign makes one reproducer for each signature. This short one does not distinguish crashes.
         let is_represented = signature.as_ref().is_some_and(|it| !is_covered(CRASHES, it))
             && all.iter().any(|(it, fate)| {
                 fate.has_reproducer && (&it.part, &it.figures.signature) == (&line.part, &signature)

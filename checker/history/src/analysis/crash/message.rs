@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::slug::{readable, slug, split_location};
 
-/// The extensions of source files. They tell `log.go:88` from `example.com:80`.
+/// The extensions of source files. They distinguish `log.go:88` from `example.com:80`.
 const EXTENSIONS: &str =
     "c cc cpp cxx h hh hpp hxx ipp tcc go rs java kt scala clj py js cjs mjs ts zig";
 const DATE_WORDS: &str = "jan feb mar apr may jun jul aug sep sept oct nov dec january february march \

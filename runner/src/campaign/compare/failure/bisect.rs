@@ -1,4 +1,4 @@
-//! Finds the first commit with a failure. `git bisect` chooses the commits, and the reproducer's rule judges each.
+//! Finds the first commit with a failure. `git bisect` chooses the commits, and the reproducer's rule marks each.
 //!
 //! One failure proves a commit bad, but a good one is only likely to be. The bug may be rarer where it began than where
 //! its rate was measured. So the result's own rate is measured too, and its parents must pass the runs that this requires.
@@ -126,7 +126,7 @@ impl Bisection<'_, '_> {
         Ok(self.git(&words)?.lines().map(Into::into).collect())
     }
 
-    /// Git is told all marks each time, because a good one can be withdrawn.
+    /// Git gets all marks each time, because a good one can be withdrawn.
     fn next_commit(&self) -> anyhow::Result<Option<String>> {
         let bad = self.bad();
         let open = Vec::from_iter(
