@@ -49,8 +49,8 @@ pub(crate) const HOSTS: &str = "hosts: nftables drops the packets between nodes,
      process faults use signals; no fault is aimed at a write or a durability step";
 
 const ROUTER: &str = "router: the runner forwards messages between the nodes' stdin and stdout; process faults \
-     use signals; blocked messages are dropped and delayed ones can be reordered, but none is \
-     duplicated or dropped at random";
+     use signals; blocked messages are dropped, delayed ones can be reordered, and a loss \
+     drops and duplicates them at random";
 
 /// The tier description for nodes that communicate over stdin and stdout. They support only `auto`.
 pub(crate) fn router(requested: Tier) -> Result<&'static str, SetupError> {
