@@ -95,7 +95,7 @@ impl<'a> Selection<'a> {
     ) -> anyhow::Result<Self> {
         let (mut candidates, mut refusal) = (Vec::new(), None);
         for Variant { name, program, settings, worth } in
-            variants(plans, Timing::for_target(&*build.target).election_ms)
+            variants(plans, signature, Timing::for_target(&*build.target).election_ms)
         {
             let mut reproducer = Reproducer::new(signature, program, settings);
             reproducer.deterministic = build.flags.get("deterministic") == Some("true");

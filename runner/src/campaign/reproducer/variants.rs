@@ -4,6 +4,7 @@
 //! time. That also keeps them working after an edit that shifts the server's timing.
 
 use whitewater_checker::recording::fault::Scope;
+use whitewater_checker::run::ranking::{CheckLevel, check_level};
 
 use crate::engine::nemesis::{Block, Role, Statement, UntilFailover, find};
 use crate::engine::plan::Plan;
@@ -36,7 +37,11 @@ pub(crate) struct Plans<'a> {
     pub(crate) first: &'a Plan,
 }
 
-pub(super) fn variants(Plans { smallest, first }: Plans<'_>, election_ms: u64) -> Vec<Variant> {
+pub(super) fn variants(
+    Plans { smallest, first }: Plans<'_>,
+    signature: &str,
+    election_ms: u64,
+) -> Vec<Variant> {
     let (small, full) = (Settings::of(smallest), Settings::of(first));
     // More clients and some latency cost nothing, and widen most windows.
     let mut usual = small.clone();
@@ -44,6 +49,11 @@ pub(super) fn variants(Plans { smallest, first }: Plans<'_>, election_ms: u64) -
     let mut busy = usual.clone();
     (busy.clients, busy.rate) =
         (busy.clients.max(10), busy.rate.saturating_mul(3).min(BUSY_RATE_MAX).max(busy.rate));
+    // Most races last for a round trip or a sync. But latency alone could make a correct server too slow.
+    let mut slow = usual.clone();
+    if check_level(signature.split('/').next().unwrap_or_default()) != CheckLevel::Service {
+        slow.latency = slow.latency.widened(election_ms);
+    }
     let mut all = Vec::<Variant>::new();
     let mut add = |name: String, program: String, settings: &Settings, worth| {
         if !all.iter().any(|it| (&it.program, &it.settings) == (&program, settings)) {
@@ -52,9 +62,11 @@ pub(super) fn variants(Plans { smallest, first }: Plans<'_>, election_ms: u64) -
     };
     for (name, plan, times, factor, settings, worth) in [
         ("with ranges", smallest, Times::Ranges, 1, &usual, 1.0),
+        ("with more latency", smallest, Times::Ranges, 1, &slow, 0.85),
         ("with more load", smallest, Times::Ranges, 1, &busy, 0.8),
         ("with the plan's times", smallest, Times::Exact, 1, &small, 0.75),
         ("with ranges", smallest, Times::Ranges, 3, &usual, 0.7),
+        ("with more latency", smallest, Times::Ranges, 3, &slow, 0.72),
         ("of a larger plan", first, Times::Ranges, 1, &full, 0.6),
         ("with more load", smallest, Times::Ranges, 4, &busy, 0.55),
         ("with the plan's times", smallest, Times::Exact, 4, &usual, 0.5),
@@ -155,5 +167,30 @@ fn sequence(group: &[Block], times: Times) -> Vec<String> {
     match group {
         [only] => block("sequence", body(only, times)),
         _ => block("sequence", block("parallel", group.iter().flat_map(branch).collect())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use whitewater_target::BUNDLED;
+
+    use super::*;
+    use crate::console::flags::arguments;
+    use crate::console::run_options::unbuilt_target;
+    use crate::engine::plan::for_target::generate_plan;
+
+    #[test]
+    fn latency_is_added_only_where_it_cannot_be_the_failure() {
+        let options = arguments(&["--faults=kill".to_owned()]).unwrap().plan_options();
+        let plan = &generate_plan(&options, &*unbuilt_target(BUNDLED).unwrap(), 1).unwrap();
+        for (signature, election_ms, most_ms) in [
+            ("linearizability/stale-read", 3_000, 10),
+            ("linearizability/stale-read", 120, 3),
+            ("liveness/no-catch-up", 3_000, 0),
+        ] {
+            let all = variants(Plans { smallest: plan, first: plan }, signature, election_ms);
+            let most = all.iter().map(|it| it.settings.latency.link().as_millis()).max();
+            assert_eq!(most, Some(most_ms), "{signature}");
+        }
     }
 }

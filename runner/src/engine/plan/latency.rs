@@ -13,6 +13,10 @@ use crate::engine::rng::Stream;
 const SYNCS_MS: [u64; 4] = [0, 1, 2, 5];
 /// From one rack to several availability zones, in each direction.
 const LINKS_MS: [u64; 4] = [0, 0, 1, 2];
+/// A spinning disk, or a link between two regions.
+const WIDE_MS: u64 = 10;
+/// A round has two messages and two syncs, and Raft needs it to be a tenth of an election at most.
+const DELAYS_PER_ELECTION: u64 = 40;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -26,6 +30,12 @@ impl Latency {
         let mut rng = Stream::Latency.of(seed);
         let [sync_ms, link_ms] = [SYNCS_MS, LINKS_MS].map(|all| all[rng.index(all.len())]);
         Self { sync_ms, link_ms }
+    }
+
+    /// The latency of a wide-area cluster, as far as an election of this length leaves room for it.
+    pub(crate) fn widened(self, election_ms: u64) -> Self {
+        let least_ms = (election_ms / DELAYS_PER_ELECTION).min(WIDE_MS);
+        Self { sync_ms: self.sync_ms.max(least_ms), link_ms: self.link_ms.max(least_ms) }
     }
 
     pub(crate) fn is_none(&self) -> bool {
