@@ -14,18 +14,26 @@ const DATE_WORDS: &str = "jan feb mar apr may jun jul aug sep sept oct nov dec j
 const LEVELS: &str = "INFO WARN WARNING ERR ERROR SEVERE CRITICAL FATAL";
 /// What C++ runtimes print before the type of an uncaught exception.
 const BEFORE_TYPE: [&str; 2] = ["after throwing an instance of ", "uncaught exception of type "];
+/// Fields that follow a message, and depend on the thread that had the error.
+const TRAILING_FIELDS: [&str; 4] = ["backtrace=", "stacktrace=", "stack=", "thread_name="];
 
 /// The place and the words that identify a crash. `frame` is the place that its stack trace gives.
 pub(super) fn identify(line: &str, frame: Option<&str>) -> (Option<String>, String) {
     let message = readable(line);
     let (location, text) = split_location(&message);
-    if location.is_some() {
+    let is_standard = location.as_deref().and_then(source_place).is_some();
+    if let Some((place, text)) = hooked_panic(&message).filter(|_| !is_standard) {
+        return (Some(place), slug(&without_dates(text)));
+    } else if location.is_some() {
         return (location, slug(&without_dates(text)));
     }
     let (stated, text) = c_assertion(text).unwrap_or_else(|| {
         let json: Value = serde_json::from_str(line).unwrap_or_default();
-        let place = source_place(json["caller"].as_str().unwrap_or(&message));
-        (place, without_dates(without_runtime_words(text)))
+        let logger = || source_place(json["caller"].as_str().unwrap_or(&message));
+        (
+            location_field(line).or_else(logger),
+            without_dates(without_fields(without_runtime_words(text))),
+        )
     });
     // A place in the line wins, because the stack trace may be missing from the next occurrence.
     let stated = stated.filter(|_| frame.is_none() || !message.contains("/include/c++/"));
@@ -41,6 +49,26 @@ pub fn source_place(text: &str) -> Option<String> {
         })?;
         Some(format!("{file}:{}", line.trim_end_matches('.').parse::<u32>().ok()?))
     })
+}
+
+/// The place and the text of a Rust panic that the server's own hook has logged. The place comes last.
+fn hooked_panic(message: &str) -> Option<(String, &str)> {
+    let rest = message.split_once("' panicked ")?.1.trim_start_matches("at ");
+    let (text, tail) = rest.strip_prefix('\'')?.rsplit_once('\'')?;
+    Some((source_place(tail)?, text))
+}
+
+/// The place that a panic hook states in a field. The logger's own is the hook, and the same for every panic.
+fn location_field(line: &str) -> Option<String> {
+    let (_, rest) = ["location=", "location\":"].iter().find_map(|it| line.rsplit_once(it))?;
+    source_place(rest.split_whitespace().next()?)
+}
+
+/// Removes a stack trace that is a field of the line. If the message has brackets of its own, removes all fields.
+fn without_fields(text: &str) -> &str {
+    let message = text.split_once("] [\"").and_then(|(_, rest)| rest.split_once("\"]"));
+    let text = message.map_or(text, |it| it.0);
+    TRAILING_FIELDS.iter().fold(text, |text, it| text.split(it).next().unwrap_or(text))
 }
 
 /// The place of a failed `assert`, and its function and condition.

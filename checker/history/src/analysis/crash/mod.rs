@@ -104,6 +104,22 @@ mod tests {
                 "/log.c:88/append-assertion-failed-rc",
             ),
             (r#"logged: {"caller":"wal/wal.go:7","msg":"torn"}"#, "/wal.go:7/torn"),
+            (
+                r#"logged: [08:00] [FATAL] [hook.rs:4] ["no entry [7]"] [backtrace="a.rs:1"] [location=src/log.rs:9] [thread_name=io]"#,
+                "/log.rs:9/no-entry",
+            ),
+            (
+                r#"logged: {"caller":"hook.rs:4","msg":"torn","location":"wal.rs:7"}"#,
+                "/wal.rs:7/torn",
+            ),
+            (
+                r#"logged: hook.rs:4: thread 'io pool' panicked 'torn' at "src/wal.rs:7""#,
+                "/wal.rs:7/torn",
+            ),
+            (
+                "logged: thread 'io' panicked at 'a torn write': src/wal.rs:7",
+                "/wal.rs:7/a-torn-write",
+            ),
             ("logged: cannot reach example.com:80", "/cannot-reach"),
         ] {
             let evidence = vec![format!("processes.jsonl:7: n2 {line}")];
