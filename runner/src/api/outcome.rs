@@ -165,7 +165,7 @@ impl Outcome {
                 .collect(),
             families_untested: families_untested(record, &run.statistics),
             warnings: run.warnings.iter().cloned().chain(evidence).chain(busy).collect(),
-            observation: Observation::new(record, &run.statistics),
+            observation: Observation::new(&run.folder.path, record, &run.statistics),
             seed: record.seed,
             folder: run.folder.path.clone(),
             summary: summary + &unwritten.unwrap_or_default(),

@@ -30,9 +30,7 @@ pub(super) fn run(file: &Path, test: &mut dyn FnMut() -> Settings) -> Result<Out
         harness.is_deterministic = false;
         let outcome = settings.run(&harness)?;
         tally.add(&outcome.observation.shows(signature), &outcome.observation);
-        let (verdict, sentence) = match tally
-            .answer(measured.passes_needed(), &measured.served_per_second)
-        {
+        let (verdict, sentence) = match tally.answer(measured.passes_needed(), measured) {
             _ if outcome.verdict() == Verdict::Error => return Ok(outcome),
             None => continue,
             Some(Answer::Fixed) => (Verdict::Pass, format!("passed with {} seeds", tally.passed)),

@@ -12,7 +12,7 @@ use crate::campaign::executor::{End, Executor, Job, Strategy};
 use crate::console::exit::{Exit, usage};
 use crate::console::progress::print_error;
 use crate::console::run_options::format_duration;
-use crate::engine::reproducer::rule::{Answer, HITS, Observation, Served, Shown, Tally};
+use crate::engine::reproducer::rule::{Answer, HITS, Observation, Shown, Tally};
 use crate::engine::reproducer::{Measured, Reproducer};
 
 /// A measurement is given up after this many runs for each failure. A fix would need thousands of runs.
@@ -44,7 +44,7 @@ pub(super) fn observe(ended: &RunResult, signature: &str) -> anyhow::Result<(Sho
             Err(usage(format!("could not run the reproducer: {why}")))
         }
         (None, Some(record), Some(folder)) => {
-            let run = Observation::new(record, &Statistics::of_run(folder)?);
+            let run = Observation::new(folder, record, &Statistics::of_run(folder)?);
             Ok((run.shows(signature), run))
         }
         (why, ..) => Ok((Shown::Undecided(why.unwrap_or_default()), Observation::default())),
@@ -63,7 +63,7 @@ pub(super) fn in_words(shown: &Shown) -> String {
 enum Goal {
     /// Enough failures for a rate, of which one must come within this many runs.
     Rate(u64),
-    Passes(u64, Served),
+    Passes(u64, Measured),
 }
 
 pub(crate) struct Seeds<'a> {
@@ -110,7 +110,7 @@ impl<'a> Seeds<'a> {
         // A build that passes the test does not have this bug.
         let first_within = self.reproducer.measured.passes_needed().saturating_mul(2);
         self.pursue(executor, Goal::Rate(first_within.min(RUNS_PER_HIT_MAX)))?;
-        Ok(Measured::new(&self.tally))
+        Ok(Measured::new(&self.tally, &self.reproducer.signature))
     }
 
     /// Runs until the build has passed `needed` times in all, or there is another answer.
@@ -118,11 +118,11 @@ impl<'a> Seeds<'a> {
         &mut self,
         executor: &mut Executor,
         needed: u64,
-        served: &Served,
+        failing: &Measured,
     ) -> anyhow::Result<Answer> {
-        self.pursue(executor, Goal::Passes(needed, served.clone()))?;
+        self.pursue(executor, Goal::Passes(needed, failing.clone()))?;
         let passed = self.tally.passed;
-        Ok(self.tally.answer(needed, served).unwrap_or_else(|| Answer::CannotTell(match &self.end {
+        Ok(self.tally.answer(needed, failing).unwrap_or_else(|| Answer::CannotTell(match &self.end {
             End::Errors(why) => why.clone(),
             End::Signal(_) => format!("it was interrupted after {passed} of {needed} passes"),
             _ if passed == 0 => format!("the time ran out before the first of {needed} passes"),
@@ -139,7 +139,7 @@ impl<'a> Seeds<'a> {
         executor: &mut Executor,
         failing: &Measured,
     ) -> anyhow::Result<Answer> {
-        self.confirm(executor, failing.passes_needed(), &failing.served_per_second)
+        self.confirm(executor, failing.passes_needed(), failing)
     }
 
     fn pursue(&mut self, executor: &mut Executor, goal: Goal) -> anyhow::Result<()> {
@@ -158,7 +158,7 @@ impl<'a> Seeds<'a> {
             Goal::Rate(first_within) => {
                 (first_within + failed * RUNS_PER_HIT_MAX).saturating_sub(runs)
             }
-            Goal::Passes(needed, served) if self.tally.answer(*needed, served).is_some() => 0,
+            Goal::Passes(needed, failing) if self.tally.answer(*needed, failing).is_some() => 0,
             Goal::Passes(needed, _) => needed - passed,
         }
     }

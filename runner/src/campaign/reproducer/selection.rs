@@ -48,7 +48,7 @@ pub(crate) fn make(
     let best = failing.max_by_key(|it| (it.tally.failed, std::cmp::Reverse(it.tally.runs)));
     let Some(Candidate { mut reproducer, tally, .. }) = best else { return missing(end, runs) };
     // The winner's own runs would overstate its rate, so it is measured with other seeds.
-    reproducer.measured = Measured::new(&tally);
+    reproducer.measured = Measured::new(&tally, signature);
     let context =
         Context { first_seed: context.first_seed.wrapping_add(RUNS_MAX), ..context.clone() };
     let mut seeds = Seeds::new("the reproducer", build, &reproducer, context);

@@ -4,6 +4,7 @@
 //! of the server turns each seed into another run. The [`rule`] says how many seeds must pass.
 
 pub(crate) mod rule;
+mod silence;
 pub(crate) mod symptoms;
 #[cfg(test)]
 mod tests;
@@ -12,7 +13,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use whitewater_checker::run::ranking::{CheckLevel, check_level};
 use whitewater_checker::store::rate::Rate;
+use whitewater_history::internal::CRASHES;
 use whitewater_processes::SetupError;
 use whitewater_target::choices::{Chosen, NODES};
 use whitewater_target::description::from_toml;
@@ -77,11 +80,21 @@ pub(crate) struct Measured {
     pub(crate) runs: u64,
     #[serde(default)]
     pub(crate) served_per_second: Served,
+    /// The share of the time in which running nodes gave no status, if the failure may show only there.
+    pub(crate) silent_percent: Option<u64>,
 }
 
 impl Measured {
-    pub(crate) fn new(tally: &rule::Tally) -> Self {
-        Self { failed: tally.failed, runs: tally.runs, served_per_second: tally.served() }
+    pub(crate) fn new(tally: &rule::Tally, signature: &str) -> Self {
+        let check = signature.split('/').next().unwrap_or_default();
+        let needs_status = check_level(check) == CheckLevel::Servers && check != CRASHES;
+        let silent_percent = tally.silence.percent().filter(|_| needs_status);
+        Self {
+            failed: tally.failed,
+            runs: tally.runs,
+            served_per_second: tally.served(),
+            silent_percent,
+        }
     }
 
     pub(crate) fn passes_needed(&self) -> u64 {

@@ -6,6 +6,7 @@
 //! a chance of at most 1/1024. The bound covers the whole procedure, so stopping early needs no correction.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use whitewater_checker::Verdict;
@@ -16,6 +17,8 @@ use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::CheckState;
 
+use super::Measured;
+use super::silence::Silence;
 use super::symptoms::is_same_failure;
 
 /// The failures at which a rate counts as measured.
@@ -27,6 +30,8 @@ const UNDECIDED_MAX: u64 = 6;
 /// A build must complete this share of the failing build's operations. It is low, because a failing run ends before
 /// most of its outages.
 const SERVED_SHARE: f64 = 0.25;
+/// A build's nodes may be silent for twice as long as the failing build's, and for this percentage of the time more.
+const SILENT_MARGIN: u64 = 5;
 
 /// The runs that must pass. With fewer than [`HITS`] failures, each round has more of them, for the same bound.
 pub(crate) fn passes_needed(Rate { hits, runs }: Rate) -> u64 {
@@ -54,10 +59,11 @@ pub(crate) struct Observation {
     pub(super) exercised: BTreeSet<String>,
     pub(super) operations_ok: BTreeMap<String, u64>,
     pub(super) duration_ms: u64,
+    pub(super) silence: Silence,
 }
 
 impl Observation {
-    pub(crate) fn new(record: &RunRecord, statistics: &Statistics) -> Self {
+    pub(crate) fn new(folder: &Path, record: &RunRecord, statistics: &Statistics) -> Self {
         let analysis = &record.analysis;
         let known = known_findings(analysis).into_iter().flat_map(|it| &it.findings);
         let undecided =
@@ -80,6 +86,7 @@ impl Observation {
                 .map(|it| (it.function.clone(), it.counts.ok))
                 .collect(),
             duration_ms: record.duration_ms,
+            silence: Silence::of_run(folder, statistics),
         }
     }
 
@@ -151,6 +158,8 @@ pub(crate) struct Tally {
     operations_ok: BTreeMap<String, u64>,
     #[serde(skip)]
     duration_ms: u64,
+    #[serde(skip)]
+    pub(super) silence: Silence,
 }
 
 impl Tally {
@@ -164,6 +173,7 @@ impl Tally {
             Shown::Suspect(why) | Shown::Undecided(why) => self.doubt = first_reason(why),
         }
         self.duration_ms += run.duration_ms;
+        self.silence.add(run.silence);
         for (kind, count) in &run.operations_ok {
             *self.operations_ok.entry(kind.clone()).or_default() += count;
         }
@@ -181,12 +191,14 @@ impl Tally {
         all.filter(|it| it.1 > 1).collect()
     }
 
-    /// The answer for a build that must pass `needed` runs, or `None` while it needs more. `served` is the failing build's.
-    pub(crate) fn answer(&self, needed: u64, served: &Served) -> Option<Answer> {
+    /// The answer for a build that must pass `needed` runs, or `None` while it needs more.
+    pub(crate) fn answer(&self, needed: u64, failing: &Measured) -> Option<Answer> {
         let Self { runs, passed, doubt, .. } = self;
         let undecided = runs - passed;
-        let starved =
-            served.iter().find(|(kind, then)| self.per_second(kind) < SERVED_SHARE * **then as f64);
+        let starved = failing
+            .served_per_second
+            .iter()
+            .find(|(kind, then)| self.per_second(kind) < SERVED_SHARE * **then as f64);
         Some(match (self.others.keys().next(), starved) {
             _ if self.failed > 0 => Answer::SameFailure,
             (Some(other), _) => Answer::OtherFailure(other.clone()),
@@ -203,7 +215,15 @@ impl Tally {
                  failed. The server must serve its clients for the bug to show",
                 self.per_second(kind)
             )),
-            (None, None) => Answer::Fixed,
+            (None, None) => match (self.silence.percent().unwrap_or(100), failing.silent_percent) {
+                (now, Some(then)) if now.saturating_sub(SILENT_MARGIN) > then.saturating_mul(2) => {
+                    Answer::CannotTell(format!(
+                        "{passed} runs passed, but running nodes gave no status for {now}% of the time, against {then}% on the build \
+                     that failed. They must report it for the bug to show"
+                    ))
+                }
+                _ => Answer::Fixed,
+            },
         })
     }
 }

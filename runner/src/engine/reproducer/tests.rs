@@ -14,12 +14,12 @@ fn is_called_fixed(rng: &mut SeededRng, [a, b]: [u64; 2], most: u64) -> bool {
     while old.failed < HITS && old.runs < most {
         run(&mut old, a);
     }
-    let needed = Measured::new(&old).passes_needed();
+    let needed = Measured::new(&old, "a/b").passes_needed();
     if old.failed == 0 {
         return false;
     }
     loop {
-        match new.answer(needed, &Served::new()) {
+        match new.answer(needed, &Measured::default()) {
             Some(answer) => return answer == Answer::Fixed,
             None => run(&mut new, b),
         }
@@ -55,12 +55,27 @@ fn the_exact_error_is_below_the_stated_one_at_every_rate() {
     }
 }
 
+fn silent(percent: u64) -> silence::Silence {
+    silence::Silence { silent_ns: percent, running_ns: 100 }
+}
+
 /// The answer after these runs in turn, for a build that served 100 reads per second.
 fn answer(signature: &str, runs: &[&Observation]) -> Answer {
-    let (mut tally, served) = (Tally::default(), [("read".into(), 100)].into());
+    let (mut tally, mut failing) = <(Tally, Tally)>::default();
+    let operations_ok = [("read".into(), 100)].into();
+    failing.add(
+        &Shown::Same,
+        &Observation {
+            operations_ok,
+            duration_ms: 1_000,
+            silence: silent(3),
+            ..Observation::default()
+        },
+    );
+    let failing = Measured::new(&failing, signature);
     let mut answers = runs.iter().cycle().filter_map(|run| {
         tally.add(&run.shows(signature), run);
-        tally.answer(PASSES_MIN, &served)
+        tally.answer(PASSES_MIN, &failing)
     });
     answers.next().unwrap()
 }
@@ -68,10 +83,11 @@ fn answer(signature: &str, runs: &[&Observation]) -> Answer {
 #[test]
 fn only_a_build_that_was_tested_and_served_is_fixed() {
     let (stale, reads) = ("linearizability/stale-read", |count| [("read".into(), count)].into());
-    let exercised = ["linearizability".into()].into();
+    let exercised = ["linearizability".into(), "terms".into()].into();
     let pass = &Observation {
         exercised,
         operations_ok: reads(90),
+        silence: silent(11),
         duration_ms: 1_000,
         ..Observation::default()
     };
@@ -82,9 +98,15 @@ fn only_a_build_that_was_tested_and_served_is_fixed() {
     let other = &Observation { violations: vec!["a/b".into()], ..missed.clone() };
     assert_eq!(answer(stale, &[pass, other]), Answer::OtherFailure("a/b".into()));
     let outage = &Observation { undecided: vec!["strength/outage".into()], ..missed.clone() };
+    let quiet = &Observation { silence: silent(12), ..pass.clone() };
+    assert_eq!(
+        [answer(stale, &[quiet]), answer("terms/a", &[pass])],
+        [Answer::Fixed, Answer::Fixed]
+    );
     for (signature, runs, why) in [
         (stale, &[pass, missed, missed][..], "were undecided"),
         (stale, &[&Observation { operations_ok: reads(9), ..pass.clone() }], "only 9.0 `read`"),
+        ("terms/a", &[quiet], "no status for 12%"),
         ("vote-once/two-votes", &[pass], "was not exercised"),
         ("liveness/no-service", &[pass, pass, outage], "a milder form"),
     ] {

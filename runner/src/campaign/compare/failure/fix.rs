@@ -5,6 +5,8 @@ use std::path::Path;
 
 use anyhow::Context;
 use serde_json::json;
+use whitewater_checker::internal::is_covered;
+use whitewater_history::internal::CRASHES;
 use whitewater_target::internal::built_program;
 
 use super::conclusion::{Conclusion, Outcome};
@@ -16,7 +18,7 @@ use crate::campaign::reproducer::seeds::Seeds;
 use crate::console::flags::ExplicitFlags;
 use crate::console::run_options::has_build;
 use crate::engine::machine::environment::{digest, git};
-use crate::engine::reproducer::rule::{Answer, HITS, PASSES_MIN, Served};
+use crate::engine::reproducer::rule::{Answer, HITS, PASSES_MIN};
 use crate::engine::reproducer::{Measured, Reproducer};
 use crate::engine::run::relative_to_cwd;
 
@@ -61,7 +63,7 @@ fn compare(
 ) -> anyhow::Result<Conclusion> {
     // One failure of B is an answer, whatever A does. So B has the runs that it needs in any case first.
     let mut seeds = Seeds::new("B", &b.build, reproducer, inquiry.context("b", 1));
-    let mut answer = seeds.confirm(&mut inquiry.executor, PASSES_MIN, &Served::new())?;
+    let mut answer = seeds.confirm(&mut inquiry.executor, PASSES_MIN, &Measured::default())?;
     let mut measured = reproducer.measured.clone();
     if answer == Answer::Fixed {
         let enough;
@@ -92,6 +94,12 @@ fn compare(
     let undecided = undecided.map(|it| format!(", and {it} were undecided")).unwrap_or_default();
     conclusion
         .line("B", format!("failed in {violations} of {} runs{undecided}: {}", tally.runs, b.name));
+    if conclusion.outcome == Outcome::Fixed && is_covered(CRASHES, &inquiry.signature) {
+        conclusion.line(
+            "note",
+            "only the crash showed this bug, so removing an assertion would pass too",
+        );
+    }
     match conclusion.outcome {
         Outcome::Fixed if inquiry.run.is_some() => {
             conclusion.line("commit", keep_command(&inquiry.file, &inquiry.signature))
