@@ -60,6 +60,9 @@ fn only_the_real_fix_is_called_fixed() {
     assert!((1..20).contains(&(runs() - before)), "the finished runs are not executed again");
     plant(&bench, "no lock");
     call(&bench, &format!("run --reproducer {}", answer["reproducer"].as_str().unwrap())).expect(1);
+    shell(&bench, "sed -i '1i promises.persistent = false' t.toml");
+    let weakened = call(&bench, line).expect(2);
+    assert!(format!("{weakened:?}").contains("no longer promises `persistent`"), "{weakened:?}");
 }
 
 #[test]

@@ -101,6 +101,7 @@ impl<'a> Selection<'a> {
             reproducer.deterministic = build.flags.get("deterministic") == Some("true");
             reproducer.flags = build.flags.to_args(&flags::RUN, |_| true);
             reproducer.flags.retain(|it| is_stored_flag(it));
+            reproducer.promises = reproducer.promises_of(&*build.target);
             // A program has stricter rules than a plan.
             match build.request(&reproducer, 0, &context.runs_dir, None) {
                 Ok(_) => {

@@ -4,12 +4,12 @@
 //! time. That also keeps them working after an edit that shifts the server's timing.
 
 use whitewater_checker::recording::fault::Scope;
-use whitewater_checker::run::ranking::{CheckLevel, check_level};
+use whitewater_checker::run::ranking::CheckLevel;
 
 use crate::engine::nemesis::{Block, Role, Statement, UntilFailover, find};
 use crate::engine::plan::Plan;
 use crate::engine::program::{Times, block, body, print};
-use crate::engine::reproducer::Settings;
+use crate::engine::reproducer::{Settings, level_of};
 
 /// The rounds of a short variant take about this long, so that the cluster's start is a small part of a run.
 const ROUNDS_MS: u64 = 4_000;
@@ -51,7 +51,7 @@ pub(super) fn variants(
         (busy.clients.max(10), busy.rate.saturating_mul(3).min(BUSY_RATE_MAX).max(busy.rate));
     // Most races last for a round trip or a sync. But latency alone could make a correct server too slow.
     let mut slow = usual.clone();
-    if check_level(signature.split('/').next().unwrap_or_default()) != CheckLevel::Service {
+    if level_of(signature) != CheckLevel::Service {
         slow.latency = slow.latency.widened(election_ms);
     }
     let mut all = Vec::<Variant>::new();

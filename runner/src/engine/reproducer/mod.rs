@@ -13,13 +13,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use whitewater_checker::internal::is_covered;
+use whitewater_checker::internal::timeline::Promise;
 use whitewater_checker::run::ranking::{CheckLevel, check_level};
 use whitewater_checker::store::rate::Rate;
 use whitewater_history::internal::CRASHES;
 use whitewater_processes::SetupError;
 use whitewater_target::choices::{Chosen, NODES};
 use whitewater_target::description::from_toml;
-use whitewater_target::{Level, Target};
+use whitewater_target::{Level, Reads, Target};
 
 use crate::engine::plan::for_target::{PlanOptions, complete_plan, generate_plan};
 use crate::engine::plan::{
@@ -44,6 +46,9 @@ pub(crate) struct Reproducer {
     /// Some of [`FLAGS`], with their values after `=`.
     #[serde(default)]
     pub(crate) flags: Vec<String>,
+    /// What the target had promised. Without one of these, the same behaviour may be no violation.
+    #[serde(default)]
+    pub(crate) promises: Vec<String>,
     pub(crate) program: String,
     pub(crate) settings: Settings,
     pub(crate) measured: Measured,
@@ -86,8 +91,8 @@ pub(crate) struct Measured {
 
 impl Measured {
     pub(crate) fn new(tally: &rule::Tally, signature: &str) -> Self {
-        let check = signature.split('/').next().unwrap_or_default();
-        let needs_status = check_level(check) == CheckLevel::Servers && check != CRASHES;
+        let needs_status =
+            level_of(signature) == CheckLevel::Servers && !is_covered(CRASHES, signature);
         let silent_percent = tally.silence.percent().filter(|_| needs_status);
         Self {
             failed: tally.failed,
@@ -128,13 +133,14 @@ impl Settings {
 impl Reproducer {
     /// One that has neither a server nor a measurement yet.
     pub(crate) fn new(signature: &str, program: String, settings: Settings) -> Self {
-        let (target, deterministic, flags, measured) = Default::default();
+        let (target, deterministic, flags, promises, measured) = Default::default();
         Self {
             format: FORMAT,
             signature: signature.into(),
             target,
             deterministic,
             flags,
+            promises,
             program,
             settings,
             measured,
@@ -191,7 +197,7 @@ impl Reproducer {
 
     pub(crate) fn to_toml(&self) -> String {
         let Self { signature, target, deterministic, flags, program, measured, .. } = self;
-        let head = json!({ "signature": signature, "target": target, "deterministic": deterministic, "flags": flags });
+        let head = json!({ "signature": signature, "target": target, "deterministic": deterministic, "flags": flags, "promises": self.promises });
         format!(
             "# A regression test: `whitewater run --reproducer FILE` runs it with {} new seeds.\n\
              format = {FORMAT}\n{}\nprogram = \"\"\"\n{}\"\"\"\n\n[settings]\n{}\n\
@@ -204,6 +210,21 @@ impl Reproducer {
         )
     }
 
+    /// The promises of a target on which this failure may rest.
+    pub(crate) fn promises_of(&self, target: &dyn Target) -> Vec<String> {
+        target.choose(&self.settings.choices);
+        let (promised, claims) = (target.profile().promised, target.capabilities());
+        let mut all = vec![("persistent", promised.persistent)];
+        if level_of(&self.signature) == CheckLevel::Clients {
+            all.push(("linearizable_reads", promised.reads != Reads::Stale));
+        } else {
+            let is_made = |promise| claims.promises.iter().any(|it| it.includes(promise));
+            all.extend(Promise::ALL.iter().map(|it| (it.0, is_made(it.1))));
+            all.push(("step_down", claims.step_down.is_some()));
+        }
+        all.into_iter().filter(|it| it.1).map(|it| it.0.into()).collect()
+    }
+
     /// The plan for a seed. `usual` supplies what the file leaves open, such as further known findings.
     pub(crate) fn plan(
         &self,
@@ -211,7 +232,14 @@ impl Reproducer {
         target: &dyn Target,
         seed: u64,
     ) -> Result<Plan, SetupError> {
-        let own = &self.settings;
+        let (own, promises) = (&self.settings, self.promises_of(target));
+        if let Some(gone) = self.promises.iter().find(|it| !promises.contains(it)) {
+            return Err(SetupError::Usage(format!(
+                "the target no longer promises `{gone}`, so {} might pass unnoticed; restore that in the target file, or \
+                 remove it from the reproducer's `promises` if the failure does not need it",
+                self.signature
+            )));
+        }
         let options = PlanOptions {
             nodes: own.nodes,
             fixed: [(NODES.into(), own.nodes.to_string())].into(),
@@ -245,6 +273,10 @@ impl Reproducer {
             .map_err(|it| SetupError::Usage(format!("the reproducer's settings: {it}")))?;
         Ok(plan)
     }
+}
+
+pub(crate) fn level_of(signature: &str) -> CheckLevel {
+    check_level(signature.split('/').next().unwrap_or_default())
 }
 
 pub(crate) fn is_stored_flag(word: &str) -> bool {

@@ -120,6 +120,7 @@ signature = "a/b"
 target = "a \"b\".toml"
 deterministic = true
 flags = ["--server-arg=-x"]
+promises = ["persistent"]
 program = 'kill on step just-after sync a\"""b'
 measured = { failed = 5, runs = 9, served_per_second = { read = 3 } }
 [settings]

@@ -186,12 +186,15 @@ impl Bisection<'_, '_> {
             seeds: earlier,
             run: None,
         };
-        match build(self.inquiry, &mut self.tree, commit) {
+        let (built, folder) = (build(self.inquiry, &mut self.tree, commit), self.inquiry.folder());
+        // A commit's own target file may lack a fault or a promise.
+        let usable = built.map_err(|why| format!("it does not build: {why}")).and_then(|it| {
+            it.request(&self.reproducer, 0, &folder, None).map_err(|why| why.to_string())?;
+            Ok(it)
+        });
+        match usable {
             Err(why) => {
-                tested.why = format!(
-                    "it does not build: {}",
-                    why.to_string().lines().next().unwrap_or_default()
-                )
+                tested.why = why.lines().next().unwrap_or_default().trim_end_matches(':').into()
             }
             Ok(build) => {
                 let context = self.context(commit);
