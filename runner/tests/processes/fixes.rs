@@ -56,8 +56,8 @@ fn only_the_real_fix_is_called_fixed() {
         || fs::read_dir(format!("{}/b", interrupted["folder"].as_str().unwrap())).unwrap().count();
     let before = runs();
     let answer = call(&bench, &format!("{line} --resume")).expect(0).json();
-    assert_eq!([&answer["a"]["failed"], &answer["b"]["passed"]], [5, 20], "{answer}");
-    assert!((1..20).contains(&(runs() - before)), "the finished runs are not executed again");
+    assert_eq!([&answer["a"]["failed"], &answer["b"]["passed"]], [5, 25], "{answer}");
+    assert!((6..25).contains(&(runs() - before)), "the finished runs are not executed again");
     plant(&bench, "no lock");
     call(&bench, &format!("run --reproducer {}", answer["reproducer"].as_str().unwrap())).expect(1);
     shell(&bench, "sed -i '1i promises.persistent = false' t.toml");

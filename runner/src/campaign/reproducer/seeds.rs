@@ -12,6 +12,7 @@ use crate::campaign::executor::{End, Executor, Job, Strategy};
 use crate::console::exit::{Exit, usage};
 use crate::console::progress::print_error;
 use crate::console::run_options::format_duration;
+use crate::engine::plan::for_target::random_seed;
 use crate::engine::reproducer::rule::{Answer, HITS, Observation, Shown, Tally};
 use crate::engine::reproducer::{Measured, Reproducer};
 
@@ -140,6 +141,16 @@ impl<'a> Seeds<'a> {
         failing: &Measured,
     ) -> anyhow::Result<Answer> {
         self.confirm(executor, failing.passes_needed(), failing)
+    }
+
+    /// Requires a quarter more passes, with seeds that no journal has. A library may have changed since its runs.
+    pub(crate) fn test_again(
+        &mut self,
+        executor: &mut Executor,
+        failing: &Measured,
+    ) -> anyhow::Result<Answer> {
+        self.context.first_seed = self.context.first_seed.wrapping_add(random_seed());
+        self.confirm(executor, self.tally.passed + failing.passes_needed() / 4, failing)
     }
 
     fn pursue(&mut self, executor: &mut Executor, goal: Goal) -> anyhow::Result<()> {

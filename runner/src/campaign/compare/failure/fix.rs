@@ -76,6 +76,9 @@ fn compare(
             Err(why) => Answer::CannotTell(why),
         };
     }
+    if answer == Answer::Fixed && inquiry.arguments.resume {
+        answer = seeds.test_again(&mut inquiry.executor, &measured)?;
+    }
     if inquiry.end == End::Done {
         inquiry.end = seeds.end.clone();
     }
