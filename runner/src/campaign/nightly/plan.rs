@@ -303,7 +303,12 @@ impl CampaignPlan {
         spent: Duration,
         is_wanted: impl Fn(&str) -> bool,
     ) -> CampaignStep {
-        let has_room = |run: &CampaignRun| spent + self.estimated_time(run) <= self.time_budget;
+        let has_room = |run: &CampaignRun| {
+            // A reproducer's runs are not as long as its scenario's, and they end with the budget.
+            let is_committed = self.committed.iter().any(|it| it.scenario.name == run.scenario);
+            spent + if is_committed { RUN_OVERHEAD } else { self.estimated_time(run) }
+                <= self.time_budget
+        };
         let is_open = |(at, run): &(usize, &CampaignRun)| run.ended.is_none() && !busy.contains(at);
         let mut open = runs.iter().enumerate().filter(is_open).peekable();
         let is_left = open.peek().is_some();
@@ -450,6 +455,17 @@ mod tests {
             searches: false,
             committed: Vec::new(),
         }
+    }
+
+    #[test]
+    fn a_committed_reproducer_does_not_need_the_time_of_its_scenario() {
+        use crate::engine::reproducer::{Reproducer, tests::FILE};
+        let mut agenda = agenda((1, 1), Some(1));
+        let scenario = Scenario { name: "r.toml".into(), ..Scenario::default() }.with("time", "1h");
+        agenda.committed =
+            vec![Committed { scenario, reproducer: Reproducer::parse("r", FILE).unwrap() }];
+        let (runs, _) = done(&agenda, Duration::from_secs(1));
+        assert!(runs.iter().any(|it| it.scenario == "r.toml" && it.ended.is_some()));
     }
 
     fn failure() -> Failure {

@@ -7,7 +7,7 @@ pub(crate) mod rule;
 mod silence;
 pub(crate) mod symptoms;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::time::Duration;
 

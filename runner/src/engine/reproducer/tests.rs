@@ -115,7 +115,7 @@ fn only_a_build_that_was_tested_and_served_is_fixed() {
     }
 }
 
-const FILE: &str = r#"format = 1
+pub(crate) const FILE: &str = r#"format = 1
 signature = "a/b"
 target = "a \"b\".toml"
 deterministic = true
