@@ -79,6 +79,8 @@ pub(crate) struct Seeds<'a> {
     pub(crate) tally: Tally,
     /// The latest run with the failure, or if there is none, the latest run.
     pub(crate) evidence: RunResult,
+    /// The signature of the failure in that run.
+    pub(crate) found: Option<String>,
     /// Why the latest series ended.
     pub(crate) end: End,
     pub(crate) took: Duration,
@@ -101,6 +103,7 @@ impl<'a> Seeds<'a> {
             skips_others,
             tally,
             evidence,
+            found: None,
             end: End::Done,
             took,
         }
@@ -207,6 +210,7 @@ impl Strategy for Seeds<'_> {
         }
         if shown == Shown::Same || self.tally.failed == 0 {
             self.evidence = ended;
+            self.found = run.name_of(&self.reproducer.signature).cloned();
         }
         Ok(())
     }

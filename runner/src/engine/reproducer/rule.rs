@@ -90,6 +90,12 @@ impl Observation {
         }
     }
 
+    /// The signature that a failure has in this run. Marking the bug as known does not fix it.
+    pub(crate) fn name_of(&self, signature: &str) -> Option<&String> {
+        let mut all = self.violations.iter().chain(&self.known).chain(&self.aliases);
+        all.find(|it| is_same_failure(signature, it))
+    }
+
     pub(crate) fn shows(&self, signature: &str) -> Shown {
         let check = signature.split('/').next().unwrap_or_default();
         let is_service = check_level(check) == CheckLevel::Service;
@@ -98,16 +104,7 @@ impl Observation {
         let is_examined =
             self.exercised.contains(check) || self.known.iter().any(|it| is_covered(check, it));
         match (self.violations.first(), self.doubt.clone()) {
-            // Marking the bug as known does not fix it.
-            _ if self
-                .violations
-                .iter()
-                .chain(&self.known)
-                .chain(&self.aliases)
-                .any(|it| is_same_failure(signature, it)) =>
-            {
-                Shown::Same
-            }
+            _ if self.name_of(signature).is_some() => Shown::Same,
             (Some(other), _) => Shown::Other(other.clone()),
             (None, Some(why)) if self.undecided.iter().any(is_related) => Shown::Suspect(why),
             (None, Some(why)) => Shown::Undecided(why),

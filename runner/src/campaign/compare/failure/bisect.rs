@@ -231,7 +231,17 @@ impl Bisection<'_, '_> {
         let (count, Measured { failed, runs, .. }) = (suspects.len(), &self.reproducer.measured);
         let (outcome, reason) = match count {
             _ if !is_complete => {
-                (Outcome::CannotTell, format!("the search was stopped, with {count} commits left"))
+                let why = if self.inquiry.end == End::Budget {
+                    "the time ran out"
+                } else {
+                    "it was interrupted"
+                };
+                let left = if count == 1 {
+                    format!("before {bad:.8} was confirmed")
+                } else {
+                    format!("with {count} commits left")
+                };
+                (Outcome::CannotTell, format!("{why} {left}"))
             }
             0 => (
                 Outcome::CannotTell,

@@ -97,6 +97,9 @@ fn compare(
     let undecided = undecided.map(|it| format!(", and {it} were undecided")).unwrap_or_default();
     conclusion
         .line("B", format!("failed in {violations} of {} runs{undecided}: {}", tally.runs, b.name));
+    if let Some(found) = seeds.found.as_ref().filter(|it| **it != inquiry.signature) {
+        conclusion.line("note", format!("B has {found}, which counts as the same failure"));
+    }
     if conclusion.outcome == Outcome::Fixed && is_covered(CRASHES, &inquiry.signature) {
         conclusion.line(
             "note",

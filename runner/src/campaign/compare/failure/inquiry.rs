@@ -217,7 +217,8 @@ impl<'a> Inquiry<'a> {
             _ if failed >= HITS => Ok(()),
             End::Done => Err(format!("{count}. Pass a build that has the bug as --{flag}")),
             End::Errors(why) => Err(format!("cannot run {side}: {why}")),
-            End::Budget | End::Signal(_) => Err(count),
+            End::Budget => Err(format!("the time ran out: {count}")),
+            End::Signal(_) => Err(format!("it was interrupted while {side} was being measured")),
         };
         Ok((measured, result))
     }
