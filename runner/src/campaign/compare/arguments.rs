@@ -34,7 +34,8 @@ pub(crate) struct CompareArguments {
         help_heading = "Builds"
     )]
     pub(super) b: Option<String>,
-    /// Test only whether B fixes this failure: a run with a violation, or a reproducer
+    /// Test only whether B fixes this failure: a run with a violation, or a reproducer. That decides the
+    /// faults, the load and the number of runs, so their flags are refused
     #[arg(long, value_name = "RUN|FILE", conflicts_with_all = &PLAN_FLAGS[1..], conflicts_with_all = NOT_WITH_FAILURE, help_heading = "One failure")]
     pub(super) failure: Option<String>,
     /// The violation to test, if the run has several [default: the one that its report leads with]
