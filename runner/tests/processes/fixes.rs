@@ -59,9 +59,10 @@ fn only_the_real_fix_is_called_fixed() {
     assert_eq!([&answer["a"]["failed"], &answer["b"]["passed"]], [5, 25], "{answer}");
     assert!((6..25).contains(&(runs() - before)), "the finished runs are not executed again");
     plant(&bench, "no lock");
-    call(&bench, &format!("run --reproducer {}", answer["reproducer"].as_str().unwrap())).expect(1);
+    let regression = format!("run --reproducer {}", answer["reproducer"].as_str().unwrap());
+    call(&bench, &regression).expect(1);
     shell(&bench, "sed -i '1i promises.persistent = false' t.toml");
-    let weakened = call(&bench, line).expect(2);
+    let weakened = call(&bench, &regression).expect(2);
     assert!(format!("{weakened:?}").contains("no longer promises `persistent`"), "{weakened:?}");
 }
 
