@@ -35,7 +35,7 @@ static FATAL: LazyLock<Regex> = LazyLock::new(|| pattern(r"^F\d{8} |\[critical\]
 /// Further words that mark a line without a level as an error.
 static GIVES_UP: LazyLock<Regex> = LazyLock::new(|| {
     pattern(
-        r"(?i)\b(giving up|aborting|assert\w*|invariant|bug|bad|invalid|unexpected|mismatch|missing)\b",
+        r"(?i)\b(giving up|too many|aborting|assert\w*|invariant|bug|bad|invalid|unexpected|mismatch|missing)\b",
     )
 });
 static STARTS: LazyLock<Regex> =
