@@ -27,7 +27,7 @@ use crate::console::run_options::load_target;
 use crate::console::scratch::Scratch;
 use crate::engine::machine::self_test::{SelfTest, SelfTestError, SelfTestResult};
 use crate::engine::machine::tier::Tier;
-use crate::engine::machine::{environment, tracer};
+use crate::engine::machine::{environment, loopback, tracer};
 use crate::engine::nemesis::{
     FAMILIES, Family, REPLACE, Requirement, Targeting, replacement_omitted_reason,
     unsupported_reason,
@@ -81,15 +81,17 @@ pub(crate) fn run(arguments: &DoctorArguments) -> anyhow::Result<Exit> {
         print(&seen.map_err(SetupError::from)?);
         return Ok(Exit::Pass);
     }
+    let loopback = loopback::check(None);
+    let has_loopback = loopback.is_ok();
     let mut findings = vec![
         ("machine".to_owned(), None, machine()),
-        ("addresses".to_owned(), None, addresses()),
+        ("addresses".to_owned(), None, addresses(loopback)),
         ("files".to_owned(), None, files()),
         ("runs folder".to_owned(), None, runs_folder(arguments)),
     ];
     let folder = Scratch::new("doctor")?;
     let self_test = SelfTest::new(folder.path()).map_err(SetupError::from)?;
-    let tried = async { Ok((tiers(&self_test).await, families(&self_test).await)) };
+    let tried = async { Ok((tiers(&self_test).await, families(&self_test, has_loopback).await)) };
     let (tiers, families) = child_run::block_on(tried)?;
     findings.extend(tiers.map(|(tier, finding)| (format!("tier {tier}"), None, finding)));
     findings.extend(
@@ -168,7 +170,10 @@ fn machine() -> Diagnosis {
     Diagnosis::Works(text)
 }
 
-fn addresses() -> Diagnosis {
+fn addresses(tested: Result<(), loopback::LoopbackError>) -> Diagnosis {
+    if let Err(error) = tested {
+        return Diagnosis::Broken { problem: error.to_string(), fix: loopback::ADVICE.into() };
+    }
     let nodes = u32::try_from(NODES_MAX).expect("a small number");
     match Reservation::take(None, std::process::id(), Ports::same(PORT_DEFAULT), nodes) {
         Ok(reservation) => Diagnosis::Works(format!(
@@ -223,10 +228,10 @@ fn runs_folder(arguments: &DoctorArguments) -> Diagnosis {
     }
 }
 
-async fn families(self_test: &SelfTest<'_>) -> Vec<(&'static str, Diagnosis)> {
+async fn families(self_test: &SelfTest<'_>, has_loopback: bool) -> Vec<(&'static str, Diagnosis)> {
     let mut found = Vec::new();
     // One cluster serves all the families that send admin requests.
-    let mut cluster = TestCluster::start(self_test).await;
+    let mut cluster = if has_loopback { Some(TestCluster::start(self_test).await) } else { None };
     for family in FAMILIES {
         if let Some(seen) = test_optional(family.needs, self_test).await {
             // This family is optional, so a failure is only a limitation.
@@ -244,16 +249,18 @@ async fn families(self_test: &SelfTest<'_>) -> Vec<(&'static str, Diagnosis)> {
             (_, Scope::Disk) => untested("works if `kill` works and files are writable"),
             (_, Scope::ProcessDown) => diagnose(self_test.kill().await, needs),
             (_, Scope::ProcessPaused) => diagnose(self_test.pause().await, needs),
+            // The remaining tests would only time out, or pass on 127.0.0.1 alone.
+            (None, _) => Diagnosis::Limited("not tested, because `addresses` is broken".into()),
             (_, Scope::LinksCut) => diagnose(partition(EchoServer::open()).await, needs),
             (_, Scope::LinksDegraded) => diagnose(link().await, needs),
-            (Ok(cluster), Scope::Members) => diagnose(cluster.membership().await, needs),
-            (Ok(cluster), Scope::Leadership) => diagnose(cluster.transfer().await, needs),
-            (Err(error), _) => broken(error, needs),
+            (Some(Ok(cluster)), Scope::Members) => diagnose(cluster.membership().await, needs),
+            (Some(Ok(cluster)), Scope::Leadership) => diagnose(cluster.transfer().await, needs),
+            (Some(Err(error)), _) => broken(error, needs),
             _ => broken("there is no self-test for this family", needs),
         };
         found.push((family.name, diagnosis));
     }
-    if let Ok(cluster) = cluster {
+    if let Some(Ok(cluster)) = cluster {
         cluster.stop().await;
     }
     found
@@ -294,13 +301,17 @@ fn fix(needs: Requirement) -> &'static str {
         Requirement::Signals => "allow this user to start and signal processes, and mount /proc",
         Requirement::Messages => "nodes that use stdin and stdout still support this fault",
         Requirement::OtherBuild => "allow this user to start processes",
+        Requirement::Clocks if !cfg!(target_arch = "x86_64") => {
+            "test this fault on another machine"
+        }
         Requirement::Clocks => "allow this user to trace its own processes (ptrace)",
         Requirement::Proxies => "allow TCP connections between loopback addresses 127.x.y.z",
         Requirement::Syncs => "this fault has the same requirements as the `redirect` tier",
         Requirement::Disks => {
             "this fault needs access to /dev/fuse (`chmod 666 /dev/fuse` as root), and either \
              root or user namespaces (on Ubuntu, `sysctl -w \
-             kernel.apparmor_restrict_unprivileged_userns=0` as root)"
+             kernel.apparmor_restrict_unprivileged_userns=0` as root; for a container, see \
+             docs/laptops.md)"
         }
         Requirement::Requests => {
             "run `whitewater cluster --nodes 3` to see why a cluster does not start"

@@ -145,6 +145,7 @@ impl ExecNode {
         let calls = Calls { dials: self.redirects, syncs: self.answers_syncs };
         if calls.dials || calls.syncs {
             hand_over(io::stdin().as_fd(), calls)
+                .map_err(explain_busy_listener)
                 .context("let the parent intercept system calls")?;
             command.stdin(Stdio::null());
         }
@@ -154,6 +155,16 @@ impl ExecNode {
         whitewater_processes::internal::restore_file_limit(&mut command);
         let error = command.exec();
         Err(error).with_context(|| format!("start {}", program.display()))
+    }
+}
+
+/// Linux allows one seccomp listener for a process, and WSL 2's mirrored networking gives every process one.
+fn explain_busy_listener(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::ResourceBusy => io::Error::other(
+            "another program already intercepts them; on WSL 2, set networkingMode=nat in .wslconfig",
+        ),
+        _ => error,
     }
 }
 

@@ -18,10 +18,10 @@ use super::options::RunConfig;
 use super::progress::{Progress, ProgressSink, RunEvent};
 use crate::engine::cluster::hosts::Hosts;
 use crate::engine::cluster::{Cluster, FileCalls, mount_disks, trace_link};
-use crate::engine::machine::environment;
 use crate::engine::machine::self_test::SelfTest;
 use crate::engine::machine::starvation::{StarvationMonitor, host_detector};
 use crate::engine::machine::tier::{self, Tier};
+use crate::engine::machine::{environment, loopback};
 use crate::engine::nemesis::{
     FAMILIES, POWER_STRICT, RealBackend, Requirement, signal_only_argument,
 };
@@ -193,6 +193,10 @@ async fn tier(
         return Ok(Some((Tier::Auto, tier::HOSTS.into())));
     }
     let requested = config.options.tier;
+    // The tracer and the namespaces have networks of their own.
+    if interceptor == Interceptor::Kernel && requested != Tier::Namespaces {
+        loopback::check(config.options.address_block).map_err(SetupError::from)?;
+    }
     let tried = match requested {
         Tier::Proxy | Tier::Namespaces => None,
         Tier::Auto | Tier::Redirect if interceptor == Interceptor::Tracer => Some(Ok(())),
