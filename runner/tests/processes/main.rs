@@ -29,6 +29,7 @@ mod json_fields;
 mod keys;
 mod library;
 mod line_coverage;
+mod machines;
 mod maelstrom;
 mod misbehaviour;
 mod mutants;

@@ -17,7 +17,7 @@ use whitewater_checker::store::run_folder::{
 use whitewater_reports::Night;
 use whitewater_reports::internal::{share_failures, unexamined_failures};
 
-use super::{earlier, examination, lean, regressions};
+use super::{earlier, examination, lean, real_time, regressions};
 use crate::campaign::child_run::{RunRequest, RunResult};
 use crate::campaign::executor::{End, Executor, Job, Jobs, Strategy};
 use crate::campaign::nightly::coverage::CoverageByTarget;
@@ -224,6 +224,7 @@ impl Driver<'_> {
         };
         let mut seeds = Seeds::new("", build, reproducer, context);
         let answer = seeds.test(executor, &reproducer.measured)?;
+        let answer = real_time::qualify(answer, real_time::obstacle(reproducer));
         if let Some(exit) = seeds.end.signal() {
             return Ok(Some(exit));
         }

@@ -10,6 +10,7 @@ pub(crate) mod earlier;
 mod examination;
 mod lean;
 pub(crate) mod plan;
+mod real_time;
 mod regressions;
 pub(crate) mod shard;
 
@@ -117,11 +118,8 @@ pub(crate) fn run(typed_now: &NightlyArguments) -> anyhow::Result<Exit> {
     };
     let arguments = begun_by.as_ref().unwrap_or(typed_now);
     let (configuration, profile) = arguments.of.read()?;
-    let scenarios = scenarios(&configuration, &profile, arguments)?;
     let jobs = Jobs { jobs: arguments.jobs.jobs.or(profile.jobs) };
-    if !scenarios.iter().any(Scenario::is_deterministic) {
-        jobs.check_for_real_time(cores())?;
-    }
+    let scenarios = scenarios(&configuration, &profile, arguments, jobs)?;
     let _held = lock(store.root(), &name, this)?;
     // Read the record again, because the previous holder of the lock may have updated it.
     let stored = match stored {
@@ -198,12 +196,18 @@ fn scenarios(
     configuration: &Configuration,
     profile: &Profile,
     arguments: &NightlyArguments,
+    jobs: Jobs,
 ) -> anyhow::Result<Vec<Scenario>> {
     let time = arguments.time.map(|time| ("time", run::format_duration(time)));
     let server = arguments.server.as_ref().map(|server| ("server", server.display().to_string()));
     let flags = time.into_iter().chain(server).collect();
     let variable = |name: &str| std::env::var(name).ok();
     let mut scenarios = configuration.scenarios(profile, &flags, &variable)?;
+    // This comes before the fallback. Jobs that were meant for deterministic runs are reduced, not refused.
+    if !scenarios.iter().any(Scenario::is_deterministic) {
+        jobs.check_for_real_time(cores())?;
+    }
+    scenarios.iter_mut().for_each(real_time::adapt);
     let Some(like) = scenarios.iter().find(|scenario| scenario.expect().is_none()) else {
         return Err(usage(
             "every scenario expects a violation; add at least one scenario without `expect`",

@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use whitewater_checker::store::run_folder::night::{Campaign, ShardRecord};
 use whitewater_target::BUNDLED;
 
+use super::real_time;
 use crate::campaign::configuration::Scenario;
 use crate::campaign::reproducer::build::{Build, flags_of, is_passed_on, parse_flags};
 use crate::campaign::reproducer::file::{self, COMMITTED, SHRUNK_REPRODUCER};
@@ -74,7 +75,11 @@ pub(super) fn flags(scenario: &Scenario, reproducer: &Reproducer) -> anyhow::Res
     let is_measured = |key: &str| {
         key == "deterministic" || is_stored_flag(&format!("--{}", key.replace('_', "-")))
     };
-    Ok(flags_of(reproducer)?.overridden(&parse_flags(&scenario.run_args(true))?, |key| {
+    let mut flags = flags_of(reproducer)?;
+    if real_time::obstacle(reproducer).is_some() {
+        flags.set("deterministic", false);
+    }
+    Ok(flags.overridden(&parse_flags(&scenario.run_args(true))?, |key| {
         is_passed_on(key) && !is_measured(key)
     }))
 }
