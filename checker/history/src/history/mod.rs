@@ -55,6 +55,15 @@ pub struct Command {
     pub sequence: u64,
 }
 
+/// What the record of an update says about the key before it.
+#[derive(Clone, Debug)]
+pub(crate) struct Previous {
+    /// The line of the call, and its index among all rows.
+    pub(crate) call: (u32, u32),
+    pub(crate) existed: bool,
+    pub(crate) value: Option<Json>,
+}
+
 /// The operations of the clients and the events of the nemesis.
 ///
 /// - `operations` is ordered by invocation.
@@ -93,7 +102,7 @@ pub struct History {
     /// For a file that was read through a mapping.
     pub(crate) origins: Option<std::sync::Arc<read::formats::records::origins::Origins>>,
     /// In the order of the file.
-    pub(crate) previous: Vec<previous::Previous>,
+    pub(crate) previous: Vec<Previous>,
     /// The line of each position. Empty if positions are line numbers.
     lines: Vec<u32>,
     /// The lines of individual positions that were moved.

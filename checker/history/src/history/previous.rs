@@ -4,17 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 
-use super::{Function, History, Operation, Outcome, Value};
+use super::{Function, History, Operation, Outcome, Previous, Value};
 use crate::object::{self, ModelKind};
-
-/// What the record of an update says about the key before it.
-#[derive(Clone, Debug)]
-pub(crate) struct Previous {
-    /// The line of the call, and its index among all rows.
-    pub(crate) call: (u32, u32),
-    pub(crate) existed: bool,
-    pub(crate) value: Option<Json>,
-}
 
 impl History {
     /// What an imported update has returned, if it succeeded.

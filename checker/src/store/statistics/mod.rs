@@ -8,6 +8,7 @@ mod calls;
 pub(crate) mod client_errors;
 mod coverage;
 pub(crate) mod key_times;
+mod reader;
 mod recording;
 mod roles;
 pub(crate) mod stale_reads;

@@ -38,7 +38,7 @@ use rayon::prelude::*;
 
 use super::comments::after_comments;
 use super::detect::LineCounter;
-use crate::history::previous::Previous;
+use crate::history::Previous;
 use crate::history::read::entry::is_known;
 use crate::history::read::line::{Chunk, LineError};
 use crate::history::read::memory::{Memory, footprint};
