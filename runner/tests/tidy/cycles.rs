@@ -6,7 +6,8 @@
 //! macros, glob imports and tests are ignored.
 //!
 //! A module and its submodules may use each other (for example, a trait and its implementations),
-//! so there are no edges from a module to its submodules.
+//! so the search runs twice: without the edges from a module to its submodules, and without those in
+//! the other direction. Only a cycle that needs both kinds is allowed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -18,6 +19,8 @@ const REEXPORT_DEPTH_MAX: u32 = 8;
 
 /// The path of a module or item from the crate root.
 type Path = Vec<String>;
+/// A condition on the importing and the imported module.
+type EdgeFilter = fn(&Path, &Path) -> bool;
 
 /// A crate's files by module.
 pub(crate) struct Crate {
@@ -50,10 +53,15 @@ impl Crate {
 
     /// Returns the cycles, as sets of files that all reach each other.
     pub(crate) fn cycles(&self) -> BTreeSet<BTreeSet<String>> {
+        let upward = self.cycles_without(|from, to| to.starts_with(from));
+        &upward | &self.cycles_without(|from, to| from.starts_with(to))
+    }
+
+    fn cycles_without(&self, is_ignored: EdgeFilter) -> BTreeSet<BTreeSet<String>> {
         let arrows: BTreeMap<&str, BTreeSet<&str>> = self
             .files
             .iter()
-            .map(|(module, file)| (file.name.as_str(), self.arrows(module, file)))
+            .map(|(module, file)| (file.name.as_str(), self.arrows(module, file, is_ignored)))
             .collect();
         let reached: BTreeMap<&str, BTreeSet<&str>> =
             arrows.keys().map(|from| (*from, reached(&arrows, from))).collect();
@@ -65,7 +73,7 @@ impl Crate {
     }
 
     /// Returns the files that `file` depends on.
-    fn arrows(&self, module: &Path, file: &File) -> BTreeSet<&str> {
+    fn arrows(&self, module: &Path, file: &File, is_ignored: EdgeFilter) -> BTreeSet<&str> {
         // Importing a module is not a dependency; using an item from it is.
         let is_module =
             |path: &Path| self.module_of(module, path).is_some_and(|(_, rest)| rest.is_empty());
@@ -76,8 +84,7 @@ impl Crate {
         });
         let paths = imported.filter(|path| !is_module(path)).chain(named);
         let definers = paths.filter_map(|path| self.definer(module, &path, 0));
-        // Exclude the module itself and its submodules.
-        let others = definers.filter(|(other, _)| !other.starts_with(module));
+        let others = definers.filter(|(other, _)| !is_ignored(module, other));
         others.map(|(_, name)| name).collect()
     }
 
@@ -218,4 +225,19 @@ fn a_cycle_through_a_reexport_is_found() {
     assert!(house("pub struct Two;\n#[cfg(test)]\nmod tests {\n use crate::b::f;\n}\n").is_empty());
     let cycle: BTreeSet<String> = ["a/deep.rs", "b.rs"].map(str::to_owned).into();
     assert_eq!(house("pub struct Two;\nfn g() { crate::b::f(super::One) }\n"), [cycle].into());
+}
+
+#[test]
+fn a_cycle_that_leaves_a_submodule_and_returns_to_its_parent_is_found() {
+    let cycles = |availability: &'static str| {
+        let sources = [
+            ("lib.rs", ""),
+            ("liveness/mod.rs", "fn check() { elections::check() }\n"),
+            ("liveness/elections.rs", "use super::Outage;\nuse crate::strength::Weakness;\n"),
+            ("strength.rs", "use crate::availability::Share;\n"),
+            ("availability.rs", availability),
+        ];
+        Crate::new(sources.into_iter()).cycles().len()
+    };
+    assert_eq!([cycles(""), cycles("use crate::liveness::Outage;\n")], [0, 1]);
 }
