@@ -4,16 +4,24 @@ use serde::{Deserialize, Serialize};
 
 /// Defines [`EventKind`]. Each variant has a name, required fields and optional fields.
 macro_rules! kinds {
-    ($($(#[$about:meta])* $kind:ident $name:literal $required:literal $optional:literal,)*) => {
+    ($($(#[doc = $about:literal])* $kind:ident $name:literal $required:literal $optional:literal,)*) => {
         /// What happened on a node.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[non_exhaustive]
         pub enum EventKind {
-            $($(#[$about])* #[serde(rename = $name)] $kind,)*
+            $($(#[doc = $about])* #[serde(rename = $name)] $kind,)*
         }
 
         impl EventKind {
             pub(super) const ALL: &[EventKind] = &[$(EventKind::$kind,)*];
+
+            /// What the event means, for the reference of target files.
+            #[doc(hidden)]
+            pub fn description(self) -> &'static str {
+                match self {
+                    $(EventKind::$kind => concat!($($about),*),)*
+                }
+            }
 
             fn spec(self) -> [&'static str; 3] {
                 match self {

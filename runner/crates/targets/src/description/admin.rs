@@ -6,19 +6,15 @@ use toml::de::DeTable;
 
 use super::error::FileError;
 use super::exchange::PROTOCOL_KEYS;
+use super::keys::{Admin, AdminRequest, Fault, Members, Top};
 use super::notation::Arguments;
 use super::reader::{Reader, Value, optional};
 use super::request::{Exchange, Extractor};
 use super::status::StatusSource;
-use crate::faults::{CustomFault, CustomFaultNodes, Rejoin};
+use crate::faults::{CustomFault, Rejoin};
 use crate::profile::StatusFields;
 use crate::template::{AllowedNames, NODE_WORDS, split_offset};
 
-const REQUEST_KEYS: &str =
-    "get put post delete patch body headers port run resp shim call ok before";
-const MEMBERS_KEYS: &str = "get post body headers port run resp shim call voters learners outgoing node \
-                            id learner index committed omits_self";
-const AUTOMATIC: &str = "automatic";
 /// The name under which the `snapshot` request is listed as a custom fault.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
@@ -77,28 +73,36 @@ impl Reader<'_> {
         status: Option<&StatusSource>,
         fields: StatusFields,
     ) -> Result<AdminSection, FileError> {
-        let faults = optional(top, "faults", |faults| self.entries(faults))?.into_iter().flatten();
+        let faults =
+            optional(top, &Top::FAULTS, |faults| self.entries(faults))?.into_iter().flatten();
         let faults = faults.map(|(name, fault)| self.fault(name, fault));
         let mut faults: Vec<FaultRequests> = faults.collect::<Result<_, _>>()?;
-        let Some(value) = top.get("admin") else {
+        let Some(value) = top.get(Top::ADMIN.name) else {
             return Ok(AdminSection { faults, ..AdminSection::default() });
         };
-        let keys = "add promote demote remove transfer transfer_any snapshot members rejoin \
-                    rejoin_arguments removes_leader readdress readdress_port";
-        let table = self.table(value, keys)?;
-        let members = optional(table, "members", |members| self.members(members, status))?;
+        let table = self.table(value, Admin::SECTION)?;
+        let members = optional(table, &Admin::MEMBERS, |members| self.members(members, status))?;
         if let Some(request) = table.get(SNAPSHOT) {
             if faults.iter().any(|other| other.fault.name == SNAPSHOT) {
                 let error = self.error(request.span(), "[faults.snapshot] has the same name");
                 return Err(error.with_help("remove or rename one of them"));
             }
-            let start = self.any_exchange(SNAPSHOT, request, REQUEST_KEYS, &self.node_names())?;
+            let start =
+                self.any_exchange(SNAPSHOT, request, AdminRequest::SECTION, &self.node_names())?;
             let fault = CustomFault { disrupts: true, ..CustomFault::new(SNAPSHOT) };
             faults.push(FaultRequests { fault, start, stop: None });
         }
         let mut requests = BTreeMap::new();
-        for name in ["add", "promote", "demote", "remove", "transfer", "transfer_any", "readdress"]
-        {
+        let about_member = [
+            Admin::ADD,
+            Admin::PROMOTE,
+            Admin::DEMOTE,
+            Admin::REMOVE,
+            Admin::TRANSFER,
+            Admin::TRANSFER_ANY,
+            Admin::READDRESS,
+        ];
+        for name in about_member.map(|key| key.name) {
             let Some(request) = table.get(name) else { continue };
             let exchange = self.admin_request(name, request, members.is_some(), fields)?;
             requests.insert(name, exchange);
@@ -107,12 +111,7 @@ impl Reader<'_> {
             let error = self.error(demote.span(), "`demote` needs `promote`");
             return Err(error.with_help("add the request that makes a learner a voter again"));
         }
-        let rejoins = [
-            ("with-data", Rejoin::WithData),
-            ("start-empty-then-add", Rejoin::StartEmptyThenAdd),
-            ("add-then-start-empty", Rejoin::AddThenStartEmpty),
-            (AUTOMATIC, Rejoin::StartEmptyThenAdd),
-        ];
+        let (rejoin, joins_by_itself) = self.value(table, &Admin::REJOIN)?;
         let arguments = |arguments| self.arguments(arguments, &self.node_names());
         // A list without the leader cannot show its removal.
         let omits_self = members.as_ref().is_some_and(|it| it.omits_self);
@@ -120,18 +119,17 @@ impl Reader<'_> {
             requests,
             members,
             readdress_port: self.readdress_port(table)?,
-            keeps_leader: optional(table, "removes_leader", |it| self.boolean(it))? == Some(false)
-                || omits_self,
-            joins_by_itself: table.get("rejoin").and_then(|it| it.get_ref().as_str())
-                == Some(AUTOMATIC),
-            rejoin: optional(table, "rejoin", |it| self.choice(it, &rejoins))?.unwrap_or_default(),
-            rejoin_arguments: optional(table, "rejoin_arguments", arguments)?,
+            keeps_leader: !self.value(table, &Admin::REMOVES_LEADER)? || omits_self,
+            joins_by_itself,
+            rejoin,
+            rejoin_arguments: optional(table, &Admin::REJOIN_ARGUMENTS, arguments)?,
             faults,
         })
     }
 
     fn readdress_port(&self, admin: &DeTable<'_>) -> Result<Option<String>, FileError> {
-        let value = match (admin.get("readdress"), admin.get("readdress_port")) {
+        let value = match (admin.get(Admin::READDRESS.name), admin.get(Admin::READDRESS_PORT.name))
+        {
             (None, None) => return Ok(None),
             (Some(_), Some(port)) => port,
             (Some(request), None) => {
@@ -166,7 +164,7 @@ impl Reader<'_> {
     ) -> Result<Exchange, FileError> {
         let words = [&NODE_WORDS[..], &["member_id"]].concat();
         let known = AllowedNames { words: &words, member: true, ..self.node_names() };
-        let exchange = self.any_exchange(name, value, REQUEST_KEYS, &known)?;
+        let exchange = self.any_exchange(name, value, AdminRequest::SECTION, &known)?;
         let (message, help) = if !fields.leads {
             (
                 "needs a status that reports the leader",
@@ -185,13 +183,13 @@ impl Reader<'_> {
         value: &Value<'_>,
         status: Option<&StatusSource>,
     ) -> Result<MembersSource, FileError> {
-        let table = self.table(value, MEMBERS_KEYS)?;
+        let table = self.table(value, Members::SECTION)?;
         let known = self.node_names();
         let is_in_status = !PROTOCOL_KEYS.iter().any(|key| table.contains_key(*key));
         let status = status.and_then(StatusSource::request);
         let exchange = if is_in_status {
             let is_json = status.is_none_or(|status| status.request.answers_json());
-            let extractors = self.extractors(table, MEMBERS_KEYS, is_json, &known)?;
+            let extractors = self.extractors(table, Members::SECTION, is_json, &known)?;
             let Some(status) = status else {
                 let message =
                     "[admin.members] has no request, and there is no status response to read";
@@ -202,9 +200,9 @@ impl Reader<'_> {
             };
             Exchange { extractors, ..status.clone() }
         } else {
-            self.any_exchange("[admin.members]", value, MEMBERS_KEYS, &known)?
+            self.any_exchange("[admin.members]", value, Members::SECTION, &known)?
         };
-        self.required(table, "voters", value.span())?;
+        self.required(table, &Members::VOTERS, value.span())?;
         let is_text = matches!(exchange.extractors["voters"], Extractor::Pattern(_));
         if let Some(key) = ["node", "id", "learner"].iter().find_map(|key| table.get(*key))
             && is_text
@@ -212,7 +210,7 @@ impl Reader<'_> {
             let error = self.error(key.span(), "this key works only with a JSON response");
             return Err(error.with_help("use the groups (?<node>…) and (?<id>…) in `voters`"));
         }
-        let is_committed = optional(table, "committed", |it| self.boolean(it))?.unwrap_or(false);
+        let is_committed = self.value(table, &Members::COMMITTED)?;
         let reports = |field| status.is_some_and(|status| status.extractors.contains_key(field));
         let infers_index = !is_committed && !table.contains_key("index");
         if !(is_committed || reports("commit") && (!infers_index || reports("last_index"))) {
@@ -226,7 +224,7 @@ impl Reader<'_> {
         if is_committed {
             exchange.extractors.remove("index");
         }
-        let omits_self = optional(table, "omits_self", |it| self.boolean(it))? == Some(true);
+        let omits_self = self.value(table, &Members::OMITS_SELF)?;
         Ok(MembersSource { exchange, is_in_status, infers_index, is_committed, omits_self })
     }
 
@@ -242,24 +240,22 @@ impl Reader<'_> {
             let message = "invalid fault name: use up to 40 letters, digits, - and _";
             return Err(self.error(span, message));
         }
-        let table = self.table(value, "start stop nodes may_exit disrupts")?;
-        let request = |request| self.any_exchange(name, request, REQUEST_KEYS, &self.node_names());
-        let stop = optional(table, "stop", request)?;
-        let nodes = [
-            ("any", CustomFaultNodes::Any),
-            ("leader", CustomFaultNodes::Leader),
-            ("follower", CustomFaultNodes::Follower),
-        ];
-        let nodes = optional(table, "nodes", |it| self.choice(it, &nodes))?;
-        let flag = |key| optional(table, key, |it| self.boolean(it));
-        let may_exit = flag("may_exit")?.unwrap_or(false);
+        let table = self.table(value, Fault::SECTION)?;
+        let request =
+            |request| self.any_exchange(name, request, AdminRequest::SECTION, &self.node_names());
+        let stop = optional(table, &Fault::STOP, request)?;
+        let may_exit = self.value(table, &Fault::MAY_EXIT)?;
         let fault = CustomFault {
-            nodes: nodes.unwrap_or(CustomFaultNodes::Any),
+            nodes: self.value(table, &Fault::NODES)?,
             has_stop: stop.is_some(),
             may_exit,
-            disrupts: flag("disrupts")?.unwrap_or(true) || may_exit,
+            disrupts: self.value(table, &Fault::DISRUPTS)? || may_exit,
             ..CustomFault::new(name)
         };
-        Ok(FaultRequests { fault, start: request(self.required(table, "start", span)?)?, stop })
+        Ok(FaultRequests {
+            fault,
+            start: request(self.required(table, &Fault::START, span)?)?,
+            stop,
+        })
     }
 }

@@ -3,6 +3,7 @@
 use toml::de::{DeTable, DeValue};
 
 use super::error::FileError;
+use super::keys::Top;
 use super::reader::{Reader, Value, optional};
 use crate::choices::{Choices, built_in_range, is_within};
 use crate::template::{CHOICE, is_identifier};
@@ -11,7 +12,9 @@ impl Reader<'_> {
     /// Reads the choices, and declares their placeholders. Each has its first value until a run chooses one.
     pub(super) fn declare_choices(&mut self, top: &DeTable<'_>) -> Result<Choices, FileError> {
         let mut choices = Choices::new();
-        for (key, list) in optional(top, "choices", |it| self.entries(it))?.into_iter().flatten() {
+        for (key, list) in
+            optional(top, &Top::CHOICES, |it| self.entries(it))?.into_iter().flatten()
+        {
             let (name, placeholder) = (&**key.get_ref(), format!("{CHOICE}.{key}"));
             let values = self.list(list, |value| self.choice_value(name, value))?;
             if !is_identifier(name) {
@@ -56,7 +59,7 @@ impl Reader<'_> {
             Err(error
                 .with_help("list its values under [choices], with a name that is not built in"))
         };
-        Ok(optional(top, "per_node", |it| self.list(it, name))?.unwrap_or_default())
+        Ok(optional(top, &Top::PER_NODE, |it| self.list(it, name))?.unwrap_or_default())
     }
 
     pub(super) fn choice_value(&self, name: &str, value: &Value<'_>) -> Result<String, FileError> {

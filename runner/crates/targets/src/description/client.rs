@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use toml::de::DeValue;
-use whitewater_checker::internal::coordination::{LEASE, WATCH};
 
 use super::error::FileError;
+use super::keys::{
+    Client, EtcdReads, GrpcClient, GrpcRequest, HttpClient, HttpRequest, Operations, RunClient,
+    RunTable, Section, ShimClient,
+};
 use super::notation::Arguments;
-use super::reader::{Reader, Value, optional};
+use super::reader::{Reader, Value};
 use super::request::{Exchange, RequestTemplate};
 use crate::profile::{OperationKind, SupportedOperations};
 
@@ -74,39 +77,10 @@ fn operations() -> impl Iterator<Item = (&'static str, OperationKind)> {
         .chain([(DELETE, OperationKind::Write)])
 }
 
-/// The consistency of etcd reads.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum EtcdReads {
-    /// Reads are confirmed by the leader.
-    #[default]
-    Linearizable,
-    /// Reads come from the member's local state, which may be stale.
-    Serializable,
-}
-
-impl EtcdReads {
-    /// The names used in target files and on the command line.
-    pub const NAMES: [&str; 2] = [Self::ALL[0].0, Self::ALL[1].0];
-    const ALL: [(&str, Self); 2] =
-        [("linearizable", Self::Linearizable), ("serializable", Self::Serializable)];
-
-    /// Looks up a variant by name.
-    pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.iter().find(|(known, _)| *known == name).map(|(_, reads)| *reads)
-    }
-}
-
 const WORKLOADS_HELP: &str = "a client needs the operations of one workload: `read` with `write`, `append`, `add` or `increment`; \
                               `enqueue` and `dequeue`; `acquire` and `release`; or `txn`";
-/// What a shim can list in `operations` for watches and leases.
-const COORDINATION: [&str; 4] = [WATCH, "watch_prefix", "compact", LEASE];
-pub(crate) const KINDS: [&str; 7] = ["http", "grpc", "resp", "shim", "command", "etcd", "postgres"];
-const HTTP_KEYS: &str =
-    "get put post delete patch body headers value absent ok swapped previous existed before";
-const GRPC_KEYS: &str = "call body headers value absent ok swapped previous existed before";
 /// The placeholders for a server that detects duplicates. In other clients, a released file may use these names itself.
 pub(crate) const SESSION_WORDS: [&str; 2] = ["client_id", "sequence"];
-const COMMAND_KEYS: &str = "run value absent ok swapped previous existed before";
 
 /// The placeholders that are available in a request.
 fn placeholders_for(name: &str, kind: OperationKind) -> &'static [&'static str] {
@@ -137,18 +111,35 @@ impl Reader<'_> {
                         true => "`[client]` is empty",
                         false => "more than one client is defined; keep only one",
                     };
-                    let help = format!("the client kinds are {}", KINDS.join(", "));
+                    let help =
+                        format!("the client kinds are {}", Client::SECTION.names().join(", "));
                     return Err(self.error(value.span(), message).with_help(help));
                 }
             },
             _ => (self.string(value, "a table")?, value.span(), value),
         };
-        let to = [("any", false), ("leader", true)];
-        let to_leader = optional(own.get_ref().as_table(), "to", |value| self.choice(value, &to))?;
-        let run = |run| self.requests(own, Some(run), COMMAND_KEYS, has_mismatch_rule);
+        let to_leader = self.value(own.get_ref().as_table(), &HttpClient::TO)?;
+        let run = |run| {
+            self.requests(
+                own,
+                Some(run),
+                [RunClient::SECTION, RunTable::SECTION],
+                has_mismatch_rule,
+            )
+        };
         let (client, span) = match name {
-            "http" => self.requests(own, None, HTTP_KEYS, has_mismatch_rule)?,
-            "grpc" => self.requests(own, None, GRPC_KEYS, has_mismatch_rule)?,
+            "http" => self.requests(
+                own,
+                None,
+                [HttpClient::SECTION, HttpRequest::SECTION],
+                has_mismatch_rule,
+            )?,
+            "grpc" => self.requests(
+                own,
+                None,
+                [GrpcClient::SECTION, GrpcRequest::SECTION],
+                has_mismatch_rule,
+            )?,
             "resp" => run(RequestTemplate::Redis)?,
             "command" => run(RequestTemplate::Program)?,
             "shim" => self.shim_client(own)?,
@@ -158,10 +149,10 @@ impl Reader<'_> {
             }
             #[cfg(feature = "etcd")]
             "etcd" => {
-                let table = self.table(own, "reads previous")?;
-                let previous = optional(table, "previous", |it| self.boolean(it))?;
-                let reads = optional(table, "reads", |reads| self.choice(reads, &EtcdReads::ALL))?;
-                (ClientSection::Etcd(reads.unwrap_or_default(), previous == Some(true)), span)
+                use super::keys::EtcdClient;
+                let table = self.table(own, EtcdClient::SECTION)?;
+                let reads = self.value(table, &EtcdClient::READS)?;
+                (ClientSection::Etcd(reads, self.value(table, &EtcdClient::PREVIOUS)?), span)
             }
             #[cfg(not(feature = "postgres"))]
             "postgres" => {
@@ -175,11 +166,11 @@ impl Reader<'_> {
                     single_key.map(|(name, it)| (name, placeholders_for(name, it))).collect();
                 (ClientSection::Postgres(self.postgres(own, &all)?.into()), span)
             }
-            other => return Err(self.unknown_value(other, span, &KINDS)),
+            other => return Err(self.unknown_value(other, span, &Client::SECTION.names())),
         };
         if !client.has_workload() {
-            let missing = if client.has("read") { "write" } else { "read" };
-            let error = FileError::missing((self.file, self.text), Some(own.span()), missing);
+            let missing = if client.has("read") { Operations::WRITE } else { Operations::READ };
+            let error = self.missing(&missing, Some(own.span()));
             let example = error
                 .help
                 .clone()
@@ -188,13 +179,13 @@ impl Reader<'_> {
                 .unwrap_or_default();
             return Err(error.with_help(example + WORKLOADS_HELP));
         }
-        if to_leader == Some(true) && !leads {
+        if to_leader && !leads {
             let error =
                 self.error(span, "`to = \"leader\"` needs a status that reports the leader");
             let help = "add [status.http] or another status source, with `leads`";
             return Err(error.with_help(help));
         }
-        Ok((client, to_leader == Some(true)))
+        Ok((client, to_leader))
     }
 
     /// Parses `[client.shim]`. Also returns the span of its command.
@@ -202,15 +193,11 @@ impl Reader<'_> {
         &self,
         value: &Value<'_>,
     ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
-        let table = self.table(value, "to command operations only")?;
-        let names: Vec<_> = operations()
-            .map(|(name, _)| name)
-            .chain(COORDINATION)
-            .map(|name| (name, name))
-            .collect();
-        let list =
-            |key| optional(table, key, |all| self.list(all, |kind| self.choice(kind, &names)));
-        let operations = match (list("operations")?, list("only")?) {
+        let table = self.table(value, ShimClient::SECTION)?;
+        let operations = match (
+            self.get(table, &ShimClient::OPERATIONS)?,
+            self.get(table, &ShimClient::ONLY)?,
+        ) {
             (None, Some(only)) => only,
             // The default is read, write and cas, as in etcd and Maelstrom's lin-kv.
             (more, None) => [vec!["read", "write"], more.unwrap_or(vec!["cas"])].concat(),
@@ -221,7 +208,7 @@ impl Reader<'_> {
                 ));
             }
         };
-        let command = self.required(table, "command", value.span())?;
+        let command = self.required(table, &ShimClient::COMMAND, value.span())?;
         let words = self.arguments(command, &self.request_names(&["here"]))?;
         Ok((ClientSection::Shim(words, operations), command.span()))
     }
@@ -231,13 +218,11 @@ impl Reader<'_> {
         &self,
         value: &Value<'_>,
         run: Option<fn(Arguments) -> RequestTemplate>,
-        keys: &'static str,
+        [client, keys]: [&Section; 2],
         has_mismatch_rule: bool,
     ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
-        let names = operations().map(|(name, _)| name).collect::<Vec<_>>().join(" ");
-        let others = if run.is_none() { "to headers" } else { "to" };
-        let session = if keys == GRPC_KEYS { &SESSION_WORDS[..] } else { &[] };
-        let table = self.table(value, &format!("{others} {names}"))?;
+        let session = if client.id == GrpcClient::SECTION.id { &SESSION_WORDS[..] } else { &[] };
+        let table = self.table(value, client)?;
         let headers = self.headers(table, &self.request_names(&[&["here"], session].concat()))?;
         let reader = Reader { headers, ..self.clone() };
         let mut requests = BTreeMap::new();

@@ -8,15 +8,11 @@ use whitewater_checker::internal::coordination::{LEASE, WATCH};
 
 use super::client::ClientSection;
 use super::error::FileError;
+use super::keys::{self, CoordinationRequest, KeySpec, Lease, Reading, Top, Watch, WatchRequest};
 use super::notation::{TIME, time};
 use super::reader::{Reader, Value, optional};
 use super::request::{Before, Capture, Extractor};
 use crate::coordination::{Support, WatchSupport};
-
-/// The shortest time to live that etcd grants by default.
-const DEFAULT_TTL_MS: u32 = 2_000;
-const WRITE_KEYS: &str = "get put post delete patch body headers ok before capture refused";
-const WATCH_KEYS: &str = "get put post body headers";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CoordinationSection {
@@ -38,7 +34,7 @@ pub(crate) struct WatchResponse {
 }
 
 struct RequestSpec {
-    name: &'static str,
+    key: KeySpec,
     is_required: bool,
     /// The request must use one placeholder of each group.
     needs: &'static [&'static [&'static str]],
@@ -48,7 +44,7 @@ struct RequestSpec {
 
 const TTL: &[&str] = &["ttl_ms", "ttl_s"];
 const KEY: RequestSpec = RequestSpec {
-    name: "key",
+    key: Watch::KEY.spec(),
     is_required: true,
     needs: &[&["key"], &["from", "after"]],
     may_use: &["wait_ms"],
@@ -56,31 +52,36 @@ const KEY: RequestSpec = RequestSpec {
 };
 const WATCH_REQUESTS: [RequestSpec; 5] = [
     RequestSpec {
-        name: "put",
+        key: Watch::PUT.spec(),
         is_required: true,
         needs: &[&["key"], &["value"]],
         may_use: &[],
         captures: "revision",
     },
     RequestSpec {
-        name: "delete",
+        key: Watch::DELETE.spec(),
         is_required: false,
         needs: &[&["key"]],
         may_use: &[],
         captures: "revision",
     },
     RequestSpec {
-        name: "compact",
+        key: Watch::COMPACT.spec(),
         is_required: false,
         needs: &[&["revision"]],
         may_use: &[],
         captures: "",
     },
     KEY,
-    RequestSpec { name: "prefix", is_required: false, may_use: &["wait_ms", "range_end"], ..KEY },
+    RequestSpec {
+        key: Watch::PREFIX.spec(),
+        is_required: false,
+        may_use: &["wait_ms", "range_end"],
+        ..KEY
+    },
 ];
 const RENEW: RequestSpec = RequestSpec {
-    name: "renew",
+    key: Lease::RENEW.spec(),
     is_required: true,
     needs: &[&["lease_id", "holder"]],
     may_use: &["key", "ttl_ms", "ttl_s"],
@@ -88,14 +89,14 @@ const RENEW: RequestSpec = RequestSpec {
 };
 const LEASE_REQUESTS: [RequestSpec; 3] = [
     RequestSpec {
-        name: "acquire",
+        key: Lease::ACQUIRE.spec(),
         is_required: true,
         needs: &[&["key"], TTL],
         may_use: &["holder"],
         captures: "lease_id token granted_ms granted_s",
     },
     RENEW,
-    RequestSpec { name: "release", captures: "", ..RENEW },
+    RequestSpec { key: Lease::RELEASE.spec(), captures: "", ..RENEW },
 ];
 
 /// Reads a time to live from a response: a number of `unit`s, or a time with its own unit, such as Consul's `15s`.
@@ -131,7 +132,7 @@ impl Reader<'_> {
         });
         let support = Support {
             watches,
-            lease_ttl_ms: has(LEASE).then_some(DEFAULT_TTL_MS),
+            lease_ttl_ms: has(LEASE).then_some(self.default_ttl_ms()?),
             lock_delay_ms: None,
         };
         if let Some(name) =
@@ -150,8 +151,8 @@ impl Reader<'_> {
             self.headers(it, &self.request_names(&["here"]))
         })?;
         let reader = Reader { headers, ..self.clone() };
-        optional(top, WATCH, |it| reader.watch_section(it, &mut section))?;
-        optional(top, LEASE, |it| reader.lease_section(it, &mut section))?;
+        optional(top, &Top::WATCH, |it| reader.watch_section(it, &mut section))?;
+        optional(top, &Top::LEASE, |it| reader.lease_section(it, &mut section))?;
         Ok(section)
     }
 
@@ -160,10 +161,8 @@ impl Reader<'_> {
         value: &Value<'_>,
         section: &mut CoordinationSection,
     ) -> Result<(), FileError> {
-        let table = self.table(value, "delivers put delete compact key prefix response")?;
-        let every_change = optional(table, "delivers", |it| {
-            self.choice(it, &[("every-change", true), ("latest", false)])
-        })?;
+        let table = self.table(value, Watch::SECTION)?;
+        let every_change = self.get(table, &Watch::DELIVERS)?;
         if let Some((own, every_change)) =
             section.support.watches.as_mut().zip(every_change).filter(|_| table.len() == 1)
         {
@@ -171,15 +170,12 @@ impl Reader<'_> {
             return Ok(());
         }
         let every_change = every_change.unwrap_or(true);
-        section.response = optional(table, "response", |it| self.watch_response(it, every_change))?
-            .unwrap_or_default();
+        section.response =
+            optional(table, &Watch::RESPONSE, |it| self.watch_response(it, every_change))?
+                .unwrap_or_default();
         self.add_requests(value, &WATCH_REQUESTS, section)?;
-        self.required(table, "delivers", value.span()).map_err(|it| {
-            it.with_help(
-                "add delivers = \"every-change\", or \"latest\" if a watch may skip changes",
-            )
-        })?;
-        self.required(table, "response", value.span())?;
+        self.required(table, &Watch::DELIVERS, value.span())?;
+        self.required(table, &Watch::RESPONSE, value.span())?;
         // Without its revision, a delete that all watchers miss would go unnoticed.
         for name in ["put", "delete"].into_iter().filter(|it| every_change || *it == "put") {
             if let Some(write) = section.requests.get(name).filter(|it| !captures(it, "revision")) {
@@ -208,30 +204,23 @@ impl Reader<'_> {
         value: &Value<'_>,
         every_change: bool,
     ) -> Result<WatchResponse, FileError> {
-        let table = self.table(value, "streamed events key value revision progress oldest deleted absent compacted ignored ended")?;
+        use keys::WatchResponse as Keys;
+        let table = self.table(value, Keys::SECTION)?;
         let known = self.request_names(&[]);
-        let is_streamed = optional(table, "streamed", |it| self.boolean(it))?.unwrap_or(false);
+        let is_streamed = self.value(table, &Keys::STREAMED)?;
         let mut response = WatchResponse { is_streamed, ..WatchResponse::default() };
-        for name in ["events", "progress", "oldest"] {
-            response
-                .fields
-                .extend(optional(table, name, |it| Ok((name, self.capture(it, true, &known)?)))?);
+        for key in &[Keys::EVENTS, Keys::PROGRESS, Keys::OLDEST] {
+            let field = optional(table, key, |it| self.capture(it, true, &known))?;
+            response.fields.extend(field.map(|it| (key.name, it)));
         }
-        for name in ["deleted", "absent", "compacted", "ignored", "ended"] {
-            response.rules.extend(optional(table, name, |it| {
-                Ok((name, Extractor::Rule(self.rule(it, &known)?.into())))
-            })?);
+        for key in &[Keys::DELETED, Keys::ABSENT, Keys::COMPACTED, Keys::IGNORED, Keys::ENDED] {
+            let rule = optional(table, key, |it| self.rule(it, &known))?;
+            response.rules.extend(rule.map(|it| (key.name, Extractor::Rule(it.into()))));
         }
-        for name in ["key", "value", "revision"] {
-            response.fields.insert(
-                name,
-                Capture::Body(self.extractor(
-                    "value",
-                    self.required(table, name, value.span())?,
-                    true,
-                    &known,
-                )?),
-            );
+        for key in &[Keys::KEY, Keys::VALUE, Keys::REVISION] {
+            let field = self.required(table, key, value.span())?;
+            let field = self.extractor((key.name, Reading::ValueField), field, true, &known)?;
+            response.fields.insert(key.name, Capture::Body(field));
         }
         if !every_change && !table.contains_key("progress") {
             let error = self.error(
@@ -245,23 +234,32 @@ impl Reader<'_> {
         Ok(response)
     }
 
+    fn default_ttl_ms(&self) -> Result<u32, FileError> {
+        Ok(self.value(None, &Lease::TTL)?.as_millis() as u32)
+    }
+
     fn lease_section(
         &self,
         value: &Value<'_>,
         section: &mut CoordinationSection,
     ) -> Result<(), FileError> {
-        let table = self.table(value, "ttl lock_delay acquire renew release")?;
-        let ttl_ms = optional(table, "ttl", |it| match self.parsed(it, TIME, time)?.as_millis() {
-            ms @ 100..=60_000 => Ok(ms as u32),
-            _ => Err(self.error(it.span(), "`ttl` must be between 100ms and 60s")),
-        })?;
-        section.support.lock_delay_ms =
-            optional(table, "lock_delay", |it| match self.parsed(it, TIME, time)?.as_millis() {
+        let table = self.table(value, Lease::SECTION)?;
+        let ttl_ms =
+            optional(table, &Lease::TTL, |it| match self.parsed(it, TIME, time)?.as_millis() {
+                ms @ 100..=60_000 => Ok(ms as u32),
+                _ => Err(self.error(it.span(), "`ttl` must be between 100ms and 60s")),
+            })?;
+        section.support.lock_delay_ms = optional(table, &Lease::LOCK_DELAY, |it| {
+            match self.parsed(it, TIME, time)?.as_millis() {
                 ms @ ..=60_000 => Ok(ms as u32),
                 _ => Err(self.error(it.span(), "`lock_delay` must be at most 60s")),
-            })?;
-        let is_native =
-            section.support.lease_ttl_ms.replace(ttl_ms.unwrap_or(DEFAULT_TTL_MS)).is_some();
+            }
+        })?;
+        let is_native = section
+            .support
+            .lease_ttl_ms
+            .replace(ttl_ms.unwrap_or(self.default_ttl_ms()?))
+            .is_some();
         if is_native && table.len() == ttl_ms.iter().chain(&section.support.lock_delay_ms).count() {
             return Ok(());
         }
@@ -297,17 +295,22 @@ impl Reader<'_> {
         section: &mut CoordinationSection,
     ) -> Result<(), FileError> {
         let table = self.entries(parent)?;
-        for (spec, value) in specs.iter().filter_map(|it| Some((it, table.get(it.name)?))) {
+        for (spec, value) in specs.iter().filter_map(|it| Some((it, table.get(it.key.name)?))) {
             let words = [&spec.needs.concat(), spec.may_use, &["here"]].concat();
             let known = self.request_names(&words);
-            let keys = if spec.needs == KEY.needs { WATCH_KEYS } else { WRITE_KEYS };
-            let exchange = self.exchange((spec.name, value.span()), value, None, keys, &known)?;
+            let keys = if spec.needs == KEY.needs {
+                WatchRequest::SECTION
+            } else {
+                CoordinationRequest::SECTION
+            };
+            let exchange =
+                self.exchange((spec.key.name, value.span()), value, None, keys, &known)?;
             if let Some(unused) =
                 spec.needs.iter().find(|group| !group.iter().any(|it| exchange.uses(it)))
             {
                 let message = format!(
                     "`{}` does not use the placeholder {{{}}}",
-                    spec.name,
+                    spec.key.name,
                     unused.join("} or {")
                 );
                 return Err(self
@@ -315,21 +318,21 @@ impl Reader<'_> {
                     .with_help("add it to the path or the body"));
             }
             let own = value.get_ref().as_table();
-            optional(own, "capture", |it| match spec.captures {
+            optional(own, &CoordinationRequest::CAPTURE, |it| match spec.captures {
                 "" => Err(self.error(
                     it.span(),
-                    format!("`{}` has nothing to capture; remove `capture`", spec.name),
+                    format!("`{}` has nothing to capture; remove `capture`", spec.key.name),
                 )),
-                names => self.table(it, names),
+                names => self.has_only(self.entries(it)?, &Vec::from_iter(names.split(' '))),
             })?;
             section.requests.insert(
-                spec.name,
+                spec.key.name,
                 Before { exchange, captures: self.captures(own, true, &known, |_| false)? },
             );
         }
         specs
             .iter()
             .filter(|it| it.is_required)
-            .try_for_each(|it| self.required(table, it.name, parent.span()).map(drop))
+            .try_for_each(|it| self.required(table, &it.key, parent.span()).map(drop))
     }
 }

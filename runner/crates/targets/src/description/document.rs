@@ -17,7 +17,9 @@ use super::client::{ClientSection, TXN};
 use super::coordination::CoordinationSection;
 use super::error::FileError;
 use super::events::EventsSection;
-use super::notation::{Arguments, READINESS, SIGNAL, TIME, readiness, signal, time};
+use super::keys::{Build, Isolation, ListTable, Promises, Statuses, Times, Top};
+use super::notation::Arguments;
+use super::plain::Plain;
 use super::reader::{Reader, Value, optional};
 use super::request::{Before, ErrorClass, ErrorRule, Exchange, RequestTemplate};
 use super::setup::{ServiceSection, service_port};
@@ -32,9 +34,8 @@ use crate::template::{
 };
 use crate::tls::Tls;
 
-/// The JSON schema of target files, for editors. `tests/descriptions.rs` keeps it in sync with the
-/// parser.
-pub const SCHEMA: &str = include_str!("schema.json");
+/// The JSON schema of target files, for editors.
+pub const SCHEMA: &str = include_str!("schema.generated.json");
 
 /// Target files are short, so a larger file is probably the wrong one.
 const FILE_BYTES_MAX: usize = 256 << 10;
@@ -47,18 +48,12 @@ const RESERVED: [&str; 13] = [
     "id", "name", "host", "dir", "here", "key", "value", "old", "new", "first", "all", "others",
     "env",
 ];
-/// The default build timeout.
-const BUILT_WITHIN: Duration = Duration::from_secs(600);
 /// The default interval between status polls if each poll starts a program.
 const PROGRAM_EVERY: Duration = Duration::from_secs(1);
 /// Log lines that indicate a bug in any server. Exception tracebacks are not included, because a
 /// correct server may log one when a client disconnects.
 const PANICS: [&str; 4] =
     ["^panic: ", "^fatal error: ", "Assertion .*failed", "^thread '.*' .*panicked at "];
-
-const KEYS: &str = "kind ports command join order prepare prepare_first setup join_after setup_last after_start files \
-                    lists env stop stop_within ready panics client errors status state promises times build \
-                    events admin faults skip known sync_first_boot headers tls services watch lease choices per_node grpc hosts";
 
 /// A parsed target file: how to start a third-party server, how to talk to it, and which guarantees
 /// to check.
@@ -71,6 +66,8 @@ pub struct TargetFile {
     pub(crate) text: String,
     pub(crate) profile: Profile,
     pub(crate) command: Arguments,
+    /// Extra arguments for the first start of the first node.
+    pub(crate) bootstrap: Option<Arguments>,
     /// Extra arguments for the first start of every node except the first.
     pub(crate) join: Option<Arguments>,
     /// Commands to run before a node's first start: for the first node, and for the others.
@@ -143,7 +140,7 @@ impl TargetFile {
         let is_declared =
             self.lists.contains_key(word) || self.profile.ports.iter().any(|port| port == word);
         let steps = self.prepare.iter().chain(self.steps.values()).flatten();
-        let commands = steps.chain([&self.command]).chain(&self.join);
+        let commands = steps.chain([&self.command]).chain(&self.bootstrap).chain(&self.join);
         let words = commands.chain(&self.admin.rejoin_arguments).flat_map(|it| &it.words);
         let texts = self.files.iter().map(|(_, text)| text);
         let mut texts = texts.chain(self.env.iter().map(|(_, text)| text)).chain(words);
@@ -224,20 +221,15 @@ pub(super) fn read_table(
     environment: &dyn Fn(&str) -> Option<String>,
 ) -> Result<TargetFile, FileError> {
     let mut reader = Reader::new(file, text, environment);
-    reader.has_only(table, KEYS)?;
-    let kinds = [("server", false), ("maelstrom", true)];
-    let is_wired = optional(table, "kind", |kind| reader.choice(kind, &kinds))?.unwrap_or(false);
-    if !table.contains_key("command") {
-        return Err(FileError::missing((file, text), None, "command"));
+    reader.has_only(table, &Top::SECTION.names())?;
+    let is_wired = reader.value(table, &Top::KIND)?;
+    if !table.contains_key(Top::COMMAND.name) {
+        return Err(reader.missing(&Top::COMMAND, None));
     }
     [reader.ports, reader.lists] = reader.names(table)?;
     match is_wired {
         true => reader.reject_non_maelstrom_keys(table)?,
-        false if reader.ports.is_empty() => {
-            let help = "list the ports that a node listens on, client port first: ports = [\"http\", \
-                 \"raft\"]";
-            return Err(FileError::missing((file, text), None, "ports").with_help(help));
-        }
+        false if reader.ports.is_empty() => return Err(reader.missing(&Top::PORTS, None)),
         false => {}
     }
     reader.declare_cluster_variables(table)?;
@@ -271,7 +263,8 @@ impl Reader<'_> {
     /// and the lists.
     fn names(&self, table: &DeTable<'_>) -> Result<[Vec<String>; 2], FileError> {
         let port = |port| Ok((self.string(port, "a string")?, port.span()));
-        let ports = optional(table, "ports", |ports| self.list(ports, port))?.unwrap_or_default();
+        let ports =
+            optional(table, &Top::PORTS, |ports| self.list(ports, port))?.unwrap_or_default();
         let is_derived = |name: &str, ports: &[(&str, _)]| {
             split_offset(name).is_some_and(|(base, _)| ports.iter().any(|(port, _)| *port == base))
         };
@@ -282,7 +275,8 @@ impl Reader<'_> {
             declared.iter().map(|(name, _)| canonical(name)).collect();
         table.values().for_each(|value| collect_offset_names(value, &mut derived));
         derived.retain(|name| is_derived(name, &ports));
-        let lists = optional(table, "lists", |lists| self.entries(lists))?.into_iter().flatten();
+        let lists =
+            optional(table, &Top::LISTS, |lists| self.entries(lists))?.into_iter().flatten();
         let lists: Vec<_> = lists.map(|(name, _)| (&**name.get_ref(), name.span())).collect();
         let mut seen = BTreeSet::new();
         let all = ports.iter().map(|port| (port, "port"));
@@ -372,34 +366,34 @@ impl Reader<'_> {
             .into_iter()
             .any(|kind| client.is_some_and(|it| it.contains_key(kind)));
         let errors = |rules| self.list(rules, |rule| self.error_rule(rule, has_requests));
-        Ok(optional(table, "errors", errors)?.unwrap_or_default())
+        Ok(optional(table, &Top::ERRORS, errors)?.unwrap_or_default())
     }
 
     fn description(&self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
         let mut requests = self.for_requests(table)?;
         let errors = self.error_rules(table)?;
         let status =
-            optional(table, "status", |status| requests.status(status, is_wired))?.flatten();
+            optional(table, &Top::STATUS, |status| requests.status(status, is_wired))?.flatten();
         let (status, status_fields) =
             status.map(|(status, status_fields)| (Some(status), status_fields)).unwrap_or_default();
         let has_mismatch_rule = errors.iter().any(|rule| rule.means == ErrorClass::Mismatch);
         let client = |client| requests.client(client, status_fields.leads, has_mismatch_rule);
-        let (client, to_leader) = optional(table, "client", client)?.unzip();
+        let (client, to_leader) = optional(table, &Top::CLIENT, client)?.unzip();
         if let Some(ClientSection::Shim(command, _)) = &client {
             requests.shim = Some(command.clone());
         }
         let known = self.node_names();
-        let commands = |key: &str| optional(table, key, |it| self.commands(it, &known));
+        let commands = |key| optional(table, key, |it| self.commands(it, &known));
         let mut profile = self.profile(table, is_wired, client.as_ref(), status_fields)?;
         let services = self.services(table)?;
         let is_stale = profile.promised.reads == Reads::Stale;
         let consistency = self.consistency(table, client.as_ref(), is_stale)?;
         let state = |state| requests.state(state, status.is_some(), is_stale);
-        let state = optional(table, "state", state)?.flatten();
-        let others = commands("prepare")?.unwrap_or_default();
-        let first = commands("prepare_first")?.unwrap_or_else(|| others.clone());
+        let state = optional(table, &Top::STATE, state)?.flatten();
+        let others = commands(&Top::PREPARE)?.unwrap_or_default();
+        let first = commands(&Top::PREPARE_FIRST)?.unwrap_or_else(|| others.clone());
         let (steps, setup_requests) = requests.setup_steps(table)?;
-        let env = optional(table, "env", |env| self.entries(env))?.into_iter().flatten();
+        let env = optional(table, &Top::ENV, |env| self.entries(env))?.into_iter().flatten();
         let env = env.map(|(name, it)| Ok((name.get_ref().to_string(), self.text(it, &known)?)));
         let times = table.get("times").and_then(|times| times.get_ref().as_table());
         let admin = requests.admin(table, status.as_ref(), status_fields)?;
@@ -423,20 +417,21 @@ impl Reader<'_> {
             choices: Choices::new(),
             per_node: Vec::new(),
             known: self.known(table)?,
-            step_down: optional(times, "step_down", |limit| self.parsed(limit, TIME, time))?,
-            liveness: optional(times, "liveness", |limit| self.parsed(limit, TIME, time))?,
-            syncs_first_boot: optional(table, "sync_first_boot", |it| self.boolean(it))?
-                .unwrap_or(false),
+            step_down: self.get(times, &Times::STEP_DOWN)?,
+            liveness: self.get(times, &Times::LIVENESS)?,
+            syncs_first_boot: self.value(table, &Top::SYNC_FIRST_BOOT)?,
             file: self.file.to_owned(),
             text: self.text.to_owned(),
             lines: self.lines(table),
             profile,
-            command: self.arguments(&table["command"], &known)?,
-            join: optional(table, "join", |join| self.arguments(join, &known))?,
+            command: self.arguments(&table[Top::COMMAND.name], &known)?,
+            bootstrap: optional(table, &Top::BOOTSTRAP, |it| self.arguments(it, &known))?,
+            join: optional(table, &Top::JOIN, |join| self.arguments(join, &known))?,
             prepare: [first, others],
             steps,
             files: self.files(table)?,
-            lists: optional(table, "lists", |lists| self.parse_lists(lists))?.unwrap_or_default(),
+            lists: optional(table, &Top::LISTS, |lists| self.parse_lists(lists))?
+                .unwrap_or_default(),
             env: env.collect::<Result<_, _>>()?,
             client,
             consistency,
@@ -444,7 +439,7 @@ impl Reader<'_> {
             errors,
             status,
             state,
-            build: optional(table, "build", |build| self.build(build))?,
+            build: optional(table, &Top::BUILD, |build| self.build(build))?,
         })
     }
 
@@ -484,13 +479,13 @@ impl Reader<'_> {
         is_stale: bool,
     ) -> Result<Option<Level>, FileError> {
         let has_transactions = client.map(|client| client.has(TXN));
-        let declared = table.get("promises").and_then(|it| it.get_ref().get("consistency"));
+        let declared =
+            table.get("promises").and_then(|it| it.get_ref().get(Promises::CONSISTENCY.name));
         let Some(declared) = declared else {
             let default = if is_stale { Level::Serializable } else { Level::default() };
             return Ok((has_transactions == Some(true)).then_some(default));
         };
-        let levels: Vec<_> = Level::ALL.iter().map(|level| (level.name(), *level)).collect();
-        let level = self.choice(declared, &levels)?;
+        let level = Isolation::read(self, declared)?;
         if has_transactions == Some(false) {
             let message = "`consistency` is about transactions, but the client has none";
             let help = "add a `txn` request or a `begin` statement, or list \"txn\" in the shim's `operations`";
@@ -519,43 +514,27 @@ impl Reader<'_> {
         client: Option<&ClientSection>,
         status_fields: StatusFields,
     ) -> Result<Profile, FileError> {
-        let part = |key, keys| optional(table, key, |part| self.table(part, keys));
-        let (promises, times) = (
-            part(
-                "promises",
-                "reads persistent survives consistency only_voters_campaign ignores_removed_nodes \
-                 tolerates_one_way_faults durable_changes changes_only_on_request stops_in_time",
-            )?,
-            part("times", "election restart liveness step_down")?,
-        );
-        let duration = |table: Option<&DeTable<'_>>, key: &str, usual: Duration| {
-            let time = optional(table, key, |value| self.parsed(value, TIME, time));
-            time.map(|time| time.unwrap_or(usual))
+        let promises = optional(table, &Top::PROMISES, |it| self.table(it, Promises::SECTION))?;
+        let times = optional(table, &Top::TIMES, |it| self.table(it, Times::SECTION))?;
+        let every = if status_fields.source == "command" {
+            PROGRAM_EVERY
+        } else {
+            Lifecycle::default().poll_every
         };
-        let usual = Lifecycle::default();
-        let every =
-            if status_fields.source == "command" { PROGRAM_EVERY } else { usual.poll_every };
-        let orders = [("together", false), ("one-by-one", true)];
-        let ready = |ready| self.parsed(ready, READINESS, readiness);
-        let status = table.get("status").and_then(|status| status.get_ref().as_table());
+        let status = optional(table, &Top::STATUS, |it| self.entries(it))?;
         let lifecycle = Lifecycle {
             is_wired,
-            one_by_one: optional(table, "order", |order| self.choice(order, &orders))?
-                .unwrap_or(false),
-            ready: optional(table, "ready", ready)?.unwrap_or(Readiness::Listens),
-            ready_within: duration(times, "restart", Duration::from_secs(30))?,
-            stop: optional(table, "stop", |stop| self.parsed(stop, SIGNAL, signal))?
-                .unwrap_or(usual.stop),
-            stop_within: duration(Some(table), "stop_within", usual.stop_within)?,
-            election: duration(times, "election", Duration::from_secs(1))?,
-            poll_every: duration(status, "every", every)?,
+            one_by_one: self.value(table, &Top::ORDER)?,
+            ready: self.value(table, &Top::READY)?,
+            ready_within: self.value(times, &Times::RESTART)?,
+            stop: self.value(table, &Top::STOP)?,
+            stop_within: self.value(table, &Top::STOP_WITHIN)?,
+            election: self.value(times, &Times::ELECTION)?,
+            poll_every: self.get(status, &Statuses::EVERY)?.unwrap_or(every),
         };
-        let reads = [("linearizable", Reads::Linearizable), ("stale", Reads::Stale)];
-        let reads = optional(promises, "reads", |it| self.choice(it, &reads))?;
-        let persistent = optional(promises, "persistent", |truth| self.boolean(truth))?;
         let panic = |pattern| self.pattern(pattern, &self.global_names());
         let panics =
-            optional(table, "panics", |panics| self.list(panics, panic))?.unwrap_or_default();
+            optional(table, &Top::PANICS, |panics| self.list(panics, panic))?.unwrap_or_default();
         let panics = panics.iter().filter_map(|it| it.compile(&Scope::EMPTY).ok());
         let panics = panics.map(|pattern| pattern.as_str().to_owned());
         let is_lin_kv = promises.is_none_or(|promises| !promises.contains_key("consistency"));
@@ -570,8 +549,8 @@ impl Reader<'_> {
             tells: status_fields,
             // Maelstrom nodes are assumed to keep their state in memory only.
             promised: Guarantees {
-                reads: reads.unwrap_or(Reads::Linearizable),
-                persistent: persistent.unwrap_or(!is_wired),
+                reads: self.value(promises, &Promises::READS)?,
+                persistent: self.get(promises, &Promises::PERSISTENT)?.unwrap_or(!is_wired),
             },
             manner: lifecycle,
             traces: false,
@@ -591,9 +570,10 @@ impl Reader<'_> {
         let list = |value: &Value<'_>| {
             let (each, between) = match value.get_ref().is_table() {
                 true => {
-                    let table = self.table(value, "each between")?;
-                    let between = optional(table, "between", |it| self.string(it, "a string"))?;
-                    (self.required(table, "each", value.span())?, between)
+                    let table = self.table(value, ListTable::SECTION)?;
+                    let between =
+                        optional(table, &ListTable::BETWEEN, |it| self.string(it, "a string"))?;
+                    (self.required(table, &ListTable::EACH, value.span())?, between)
                 }
                 false => (value, None),
             };
@@ -610,7 +590,8 @@ impl Reader<'_> {
     /// Parses `[files]`.
     fn files(&self, table: &DeTable<'_>) -> Result<Vec<(Template, Template)>, FileError> {
         let known = self.node_names();
-        let files = optional(table, "files", |files| self.entries(files))?.into_iter().flatten();
+        let files =
+            optional(table, &Top::FILES, |files| self.entries(files))?.into_iter().flatten();
         let file = |(path, text): (&toml::Spanned<toml::de::DeString<'_>>, &Value<'_>)| {
             let name = path.get_ref();
             let span = path.span();
@@ -625,14 +606,13 @@ impl Reader<'_> {
     }
 
     fn build(&self, value: &Value<'_>) -> Result<BuildSection, FileError> {
-        let table = self.table(value, "command program timeout")?;
-        let command = self.required(table, "command", value.span())?;
-        let program = self.required(table, "program", value.span())?;
-        let within = optional(table, "timeout", |within| self.parsed(within, TIME, time))?;
+        let table = self.table(value, Build::SECTION)?;
+        let command = self.required(table, &Build::COMMAND, value.span())?;
+        let program = self.required(table, &Build::PROGRAM, value.span())?;
         Ok(BuildSection {
             command: self.arguments(command, &self.global_names())?,
             program: self.string(program, "a string")?.into(),
-            within: within.unwrap_or(BUILT_WITHIN),
+            within: self.value(table, &Build::TIMEOUT)?,
         })
     }
 

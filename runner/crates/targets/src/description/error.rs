@@ -83,13 +83,14 @@ impl FileError {
         (file, text): (&str, &str),
         span: Option<Range<usize>>,
         key: &str,
+        help: Option<&str>,
     ) -> Self {
         let message = format!("the key `{key}` is missing");
         let error = match span {
             Some(span) => Self::at(file, text, span, message),
             None => Self::whole(file, message, None),
         };
-        Self { help: missing(key).map(str::to_owned), ..error }
+        Self { help: help.map(str::to_owned), ..error }
     }
 
     /// Converts an error of the TOML parser.
@@ -99,7 +100,7 @@ impl FileError {
         let names: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
         let (message, help) = match names.split_first() {
             Some((name, _)) if message.starts_with("missing field") => {
-                return Self::missing((file, text), span.filter(|span| span.start > 0), name);
+                return Self::missing((file, text), span.filter(|span| span.start > 0), name, None);
             }
             Some((name, known)) if message.starts_with("unknown field") => {
                 (format!("unknown key `{name}`"), Some(suggest_names(name, known)))
@@ -134,34 +135,6 @@ pub fn suggest_names(name: &str, known: &[&str]) -> String {
         None if known.is_empty() => "no keys are allowed here".into(),
         None => format!("expected one of {list}"),
     }
-}
-
-/// The hint for a required key that is missing.
-fn missing(name: &str) -> Option<&'static str> {
-    Some(match name {
-        "command" => {
-            "add the command that starts a node: command = \"./server --listen {host}:{http}\""
-        }
-        "read" => {
-            "add the request that reads a key: read = { get = \"/kv/{key}\", value = \"/value\" }"
-        }
-        "write" => {
-            "add the request that sets a key: write = { put = \"/kv/{key}\", body = \"{value}\" }"
-        }
-        "means" => "set `means` to not-leader, refused, unknown, absent or mismatch",
-        "call" => "add the method to call: call = \"Service/Method\"",
-        "run" => "add the command to run: run = [\"program\", \"{host}\"]",
-        "signature" => {
-            "add the signature of the failure: signature = \"linearizability/stale-read\""
-        }
-        "reason" => "add why it is tolerated: reason = \"fixed in the next release\"",
-        "start" => "add the request that starts the fault: start = { post = \"/compact\" }",
-        "voters" => "add where the response lists the voters: voters = \"/voters\"",
-        "owner" => "add who is responsible for it: owner = \"storage team\"",
-        "link" => "add a link to the bug report: link = \"https://…\"",
-        "expires" => "add the date until which it is tolerated: expires = \"2027-01-31\"",
-        _ => return None,
-    })
 }
 
 impl fmt::Display for FileError {

@@ -4,16 +4,12 @@ use toml::de::{DeTable, DeValue};
 use whitewater_checker::recording::raft_event::{EventKind, Guarantee};
 
 use super::error::FileError;
+use super::keys::{self, Events, LogStatus, Preset, Top, Trace};
 use super::notation::Pattern;
+use super::plain::Plain;
 use super::reader::{Reader, Value, optional};
 use crate::template::Template;
 
-/// Each preset has the same form as the contents of `[events]`.
-const PRESETS: [(&str, &str); 3] = [
-    ("etcd-raft", include_str!("../../presets/etcd-raft.toml")),
-    ("raft-rs", include_str!("../../presets/raft-rs.toml")),
-    ("hashicorp-raft", include_str!("../../presets/hashicorp-raft.toml")),
-];
 /// The maximum number of patterns in `[events]`, including those of its preset.
 const PATTERNS_MAX: usize = 64;
 
@@ -51,9 +47,7 @@ pub(crate) struct LinePattern {
 
 impl Reader<'_> {
     fn events(&self, value: &Value<'_>) -> Result<EventsSection, FileError> {
-        let kinds: Vec<&str> = EventKind::of_servers().map(EventKind::name).collect();
-        let keys = format!("preset guarantees hex node_id ids trace {}", kinds.join(" "));
-        let section = self.events_table(self.table(value, &keys)?)?;
+        let section = self.events_table(self.table(value, Events::SECTION)?)?;
         if section.patterns.len() > PATTERNS_MAX {
             let message = format!("too many patterns: the limit is {PATTERNS_MAX}");
             return Err(self.error(self.header(value), message));
@@ -63,14 +57,14 @@ impl Reader<'_> {
 
     /// Polls of `[status.log]` miss a brief leader. If the file has no patterns for events, `leads` is therefore used as one.
     pub(super) fn events_of_file(&self, file: &DeTable<'_>) -> Result<EventsSection, FileError> {
-        let mut section = optional(file, "events", |it| self.events(it))?.unwrap_or_default();
+        let mut section = optional(file, &Top::EVENTS, |it| self.events(it))?.unwrap_or_default();
         let log = ["status", "log"]
             .into_iter()
             .try_fold(file, |table, key| table.get(key)?.get_ref().as_table());
         if let Some(log) = log.filter(|_| section.patterns.is_empty())
             && let Some(leads) = log.get("leads")
         {
-            let hex = self.hex_fields(log, &["term"])?;
+            let hex = self.get(log, &LogStatus::HEX)?.unwrap_or_default();
             // A pattern with other groups, or without a term, is still a valid status.
             let wins = self.line_pattern(("leads", Some(EventKind::Leader)), leads, &hex).ok();
             section.patterns.extend(wins.filter(|it| it.groups.iter().any(|name| name == "term")));
@@ -79,17 +73,12 @@ impl Reader<'_> {
     }
 
     fn events_table(&self, table: &DeTable<'_>) -> Result<EventsSection, FileError> {
-        let preset = optional(table, "preset", |name| self.preset(name))?;
+        let preset = optional(table, &Events::PRESET, |name| self.preset(name))?;
         let mut section = preset.unwrap_or_default();
         section.patterns.iter_mut().for_each(|pattern| pattern.is_of_preset = true);
-        let mut fields = vec!["id"];
-        fields.extend(EventKind::of_servers().flat_map(EventKind::fields));
-        fields.retain(|field| !["role", "cause", "hash", "state_hash"].contains(field));
-        fields.sort_unstable();
-        fields.dedup();
-        let hex = self.hex_fields(table, &fields)?;
+        let hex = self.get(table, &Events::HEX)?.unwrap_or_default();
         let kinds = EventKind::of_servers().map(|kind| (kind.name(), Some(kind)));
-        for (key, event) in [("ids", None)].into_iter().chain(kinds) {
+        for (key, event) in [(Events::IDS.name, None)].into_iter().chain(kinds) {
             let Some(value) = table.get(key) else { continue };
             let values = match value.get_ref() {
                 DeValue::Array(values) => &values[..],
@@ -100,32 +89,26 @@ impl Reader<'_> {
             }
         }
         section.patterns.sort_by_key(|pattern| pattern.event);
-        section.guarantees = self.guarantees(table)?.unwrap_or(section.guarantees);
-        section.node_id = optional(table, "node_id", |id| self.text(id, &self.node_names()))?;
+        section.guarantees = self.get(table, &Events::GUARANTEES)?.unwrap_or(section.guarantees);
+        section.node_id =
+            optional(table, &Events::NODE_ID, |id| self.text(id, &self.node_names()))?;
         // Without patterns, the id can only be meant for the trace.
         section.trace_node_id = section.node_id.clone().filter(|_| section.patterns.is_empty());
-        let trace = optional(table, "trace", |it| self.table(it, "guarantees events node_id"))?;
+        let trace = optional(table, &Events::TRACE, |it| self.table(it, Trace::SECTION))?;
         if let Some(trace) = trace {
-            let id = optional(trace, "node_id", |id| self.text(id, &self.node_names()))?;
+            let id = optional(trace, &Trace::NODE_ID, |id| self.text(id, &self.node_names()))?;
             section.trace_node_id = id.or(section.trace_node_id);
-            let kinds: Vec<_> = EventKind::of_servers().map(|kind| (kind.name(), kind)).collect();
-            let events = |events| self.list(events, |event| self.choice(event, &kinds));
-            section.trace_guarantees = self.guarantees(trace)?.unwrap_or_default();
-            section.trace_events = optional(trace, "events", events)?.unwrap_or_default();
+            section.trace_guarantees = self.get(trace, &Trace::GUARANTEES)?.unwrap_or_default();
+            section.trace_events = self.get(trace, &Trace::EVENTS)?.unwrap_or_default();
         }
         Ok(section)
     }
 
     fn preset(&self, value: &Value<'_>) -> Result<EventsSection, FileError> {
-        let text = self.choice(value, &PRESETS)?;
+        let text = Preset::read(self, value)?;
         let file = &format!("preset {}", self.string(value, "a string")?);
         let table = DeTable::parse(text).map_err(|it| FileError::from_toml(file, text, &it))?;
         Reader::new(file, text, self.environment).events_table(table.get_ref())
-    }
-
-    fn guarantees(&self, table: &DeTable<'_>) -> Result<Option<Vec<Guarantee>>, FileError> {
-        let names = [Guarantee::Complete, Guarantee::Durable].map(|it| (it.name(), it));
-        optional(table, "guarantees", |all| self.list(all, |it| self.choice(it, &names)))
     }
 
     /// Parses a regular expression, or a table with `match` and `after`.
@@ -138,10 +121,11 @@ impl Reader<'_> {
         let known = self.node_names();
         let (value, after) = match value.get_ref().is_table() {
             true => {
-                let table = self.table(value, "match after")?;
-                let after =
-                    optional(table, "after", |after| self.pattern_and_sample(after, &known))?;
-                (self.required(table, "match", value.span())?, after)
+                let table = self.table(value, keys::LinePattern::SECTION)?;
+                let after = optional(table, &keys::LinePattern::AFTER, |after| {
+                    self.pattern_and_sample(after, &known)
+                })?;
+                (self.required(table, &keys::LinePattern::MATCH, value.span())?, after)
             }
             false => (value, None),
         };

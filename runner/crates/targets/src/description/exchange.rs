@@ -7,7 +7,12 @@ use std::ops::Range;
 use toml::de::{DeTable, DeValue};
 
 use super::error::FileError;
+use super::keys::{
+    self, AdminRequest, ErrorMeaning, HttpBefore, HttpRequest, NUMBER_FIELDS, PolledFields,
+    Reading, ResponseRule, RunTable, Section, Shape, VIOLATION,
+};
 use super::notation::Arguments;
+use super::plain::Plain;
 use super::reader::{Reader, Value, optional};
 use super::request::{
     Before, Capture, ErrorClass, ErrorRule, Exchange, Extractor, GRPC_CODES, RequestTemplate, Rule,
@@ -19,45 +24,36 @@ const METHODS: [(&str, &str); 5] =
 /// The keys that choose the protocol of a request that may use any.
 pub(super) const PROTOCOL_KEYS: [&str; 9] =
     ["get", "put", "post", "delete", "patch", "run", "resp", "shim", "call"];
-/// The other keys that are not extractors.
-const OTHER_KEYS: [&str; 8] =
-    ["omits_self", "body", "headers", "port", "before", "capture", "committed", "hex"];
-/// The fields of a status or state response that hold numbers.
-pub(crate) const NUMBER_FIELDS: [&str; 7] =
-    ["term", "commit", "last_index", "last_term", "applied", "snapshot_index", "at"];
-/// The keys of `before`: for an HTTP client, for a command or Redis client, for admin requests, and for a gRPC client.
-const BEFORE_KEYS: [&str; 4] = [
-    "get put post delete patch body headers value absent ok capture",
-    "run value absent ok capture",
-    "get put post delete patch body headers port run resp shim call ok capture",
-    "call body headers value absent ok capture",
-];
 
-const MEANINGS: [(&str, ErrorClass); 6] = [
-    ("not-leader", ErrorClass::NotLeader),
-    ("refused", ErrorClass::Refused),
-    ("unknown", ErrorClass::Unknown),
-    ("absent", ErrorClass::Absent),
-    ("mismatch", ErrorClass::Mismatch),
-    (VIOLATION, ErrorClass::Unknown),
-];
-/// The meaning of an error that must never happen.
-const VIOLATION: &str = "violation";
-
-/// Whether the text of `key` is a regular expression, although it could be a JSON pointer. A mistyped
+/// Whether a text is a regular expression, although it could be a JSON pointer. A mistyped
 /// pointer, such as `is_leader` or `$.term`, must stay an error.
-fn is_pattern(key: &str, text: &str) -> bool {
-    match key {
+fn is_pattern(reading: Reading, text: &str) -> bool {
+    match reading {
         _ if text.starts_with(['/', '$']) || text.ends_with("|base64") => false,
-        "groups" | "learner" | "swapped" | "existed" => false,
-        "leads" => text.contains([' ', '^', '\\', ':', '=']),
+        Reading::Pointer | Reading::Truth => false,
+        Reading::Role => text.contains([' ', '^', '\\', ':', '=']),
         _ => text.contains('('),
     }
 }
 
+/// The error for a text that is neither a JSON pointer nor anything else that `key` can be.
+fn pointer_expected(key: &str, reading: Reading) -> String {
+    let (example, other) = match reading {
+        Reading::ValueField => (key, ", or \"text\" for the whole body"),
+        Reading::Truth => (key, ", or a rule"),
+        Reading::Role => ("is_leader", ", or a regular expression such as '^is_leader 1'"),
+        Reading::Capture => ("version", ", or { header = \"ETag\" }"),
+        Reading::Field => {
+            (key, &*format!(", or a regular expression with a group, such as '^{key} (\\w+)'"))
+        }
+        _ => (key, ""),
+    };
+    format!("`{key}` must be a JSON pointer such as \"/{example}\"{other}")
+}
+
 /// Whether a request with these keys can only be a gRPC call.
-fn is_grpc_only(keys: &str) -> bool {
-    keys.contains("call") && !keys.contains("get")
+fn is_grpc_only(keys: &Section) -> bool {
+    keys.key(AdminRequest::CALL.name).is_some_and(|call| call.is_required)
 }
 
 impl Reader<'_> {
@@ -68,7 +64,7 @@ impl Reader<'_> {
         (name, table_span): (&str, Range<usize>),
         value: &Value<'_>,
         run: Option<fn(Arguments) -> RequestTemplate>,
-        keys: &'static str,
+        keys: &Section,
         known: &AllowedNames<'_>,
     ) -> Result<Exchange, FileError> {
         if let (Some(run), false) = (run, value.get_ref().is_table()) {
@@ -80,18 +76,29 @@ impl Reader<'_> {
             return Ok(Exchange { tls: self.tls_for(None), ..exchange });
         }
         let table = self.table(value, keys)?;
-        let before = optional(table, "before", |it| self.before(name, it, run, keys, known))?;
+        let before = table.get(HttpRequest::BEFORE.name).zip(keys.inner(HttpRequest::BEFORE.name));
+        let before =
+            before.map(|(it, keys)| self.before(name, it, run, keys, known)).transpose()?;
         let captured = before.iter().flat_map(|before| &before.captures);
         let words = known.words.iter().copied().chain(captured.map(|(name, _)| name.as_str()));
         let words: Vec<&str> = words.collect();
         let known = &AllowedNames { words: &words, ..*known };
         let extractors = self.extractors(table, keys, run.is_none(), known)?;
-        let fields = NUMBER_FIELDS.into_iter().filter(|it| keys.split(' ').any(|key| key == *it));
-        let hex = self.hex_fields(table, &fields.collect::<Vec<_>>())?;
-        let port = optional(table, "port", |port| self.port(port))?;
+        let numbers = Vec::from_iter(
+            NUMBER_FIELDS.into_iter().filter_map(|it| Some((it, keys.key(it)?.name))),
+        );
+        let hex = optional(table, &PolledFields::HEX, |all| {
+            self.list(all, |it| self.choice(it, &numbers))
+        })?
+        .unwrap_or_default();
+        let port = optional(table, &AdminRequest::PORT, |port| self.port(port))?;
         let (request, span) = match (run, table.get("shim")) {
             (Some(run), _) => {
-                let key = if table.contains_key("resp") { "resp" } else { "run" };
+                let key = if table.contains_key(AdminRequest::RESP.name) {
+                    &AdminRequest::RESP
+                } else {
+                    &RunTable::RUN
+                };
                 let command = self.required(table, key, value.span())?;
                 (self.command_request(command, run, known)?, command.span())
             }
@@ -139,7 +146,7 @@ impl Reader<'_> {
         &self,
         name: &str,
         value: &Value<'_>,
-        keys: &'static str,
+        keys: &Section,
         known: &AllowedNames<'_>,
     ) -> Result<Exchange, FileError> {
         let table = value.get_ref().as_table();
@@ -165,14 +172,19 @@ impl Reader<'_> {
     pub(super) fn extractors(
         &self,
         table: &DeTable<'_>,
-        keys: &'static str,
+        keys: &Section,
         is_json: bool,
         known: &AllowedNames<'_>,
     ) -> Result<BTreeMap<&'static str, Extractor>, FileError> {
-        let keys = keys.split(' ');
-        let keys = keys.filter(|key| !PROTOCOL_KEYS.contains(key) && !OTHER_KEYS.contains(key));
-        let given = keys.filter_map(|key| Some((key, table.get(key)?)));
-        given.map(|(key, value)| Ok((key, self.extractor(key, value, is_json, known)?))).collect()
+        let mut all = BTreeMap::new();
+        for key in keys.keys() {
+            if let (Shape::Named { reading: Some(reading), .. }, Some(value)) =
+                (key.shape, table.get(key.name))
+            {
+                all.insert(key.name, self.extractor((key.name, reading), value, is_json, known)?);
+            }
+        }
+        Ok(all)
     }
 
     pub(super) fn port(&self, value: &Value<'_>) -> Result<String, FileError> {
@@ -186,23 +198,16 @@ impl Reader<'_> {
         Ok(name.to_owned())
     }
 
-    /// Parses `before`. `run` and `keys` are those of the main request.
+    /// Parses `before`. `run` is that of the main request.
     fn before(
         &self,
         name: &str,
         value: &Value<'_>,
         run: Option<fn(Arguments) -> RequestTemplate>,
-        keys: &str,
+        keys: &Section,
         known: &AllowedNames<'_>,
     ) -> Result<Before, FileError> {
-        let [http_keys, run_keys, any_keys, grpc_keys] = BEFORE_KEYS;
-        let is_any = keys.contains("shim");
-        let keys = match run {
-            _ if is_any => any_keys,
-            _ if is_grpc_only(keys) => grpc_keys,
-            Some(_) => run_keys,
-            None => http_keys,
-        };
+        let is_any = keys.key(AdminRequest::SHIM.name).is_some();
         let table = self.table(value, keys)?;
         let is_json = match is_any {
             true => !table.contains_key("run") && !table.contains_key("resp"),
@@ -228,7 +233,7 @@ impl Reader<'_> {
         known: &AllowedNames<'_>,
         is_taken: impl Fn(&str) -> bool,
     ) -> Result<Vec<(String, Capture)>, FileError> {
-        let given = optional(request, "capture", |captures| self.entries(captures))?;
+        let given = optional(request, &HttpBefore::CAPTURE, |captures| self.entries(captures))?;
         let mut captures = Vec::new();
         for (word, source) in given.into_iter().flatten() {
             if is_taken(word.get_ref()) || !is_identifier(word.get_ref()) {
@@ -248,9 +253,15 @@ impl Reader<'_> {
         known: &AllowedNames<'_>,
     ) -> Result<Capture, FileError> {
         if !(is_json && value.get_ref().is_table()) {
-            return self.extractor("capture", value, is_json, known).map(Capture::Body);
+            return self
+                .extractor(("capture", Reading::Capture), value, is_json, known)
+                .map(Capture::Body);
         }
-        let header = self.required(self.table(value, "header")?, "header", value.span())?;
+        let header = self.required(
+            self.table(value, keys::Capture::SECTION)?,
+            &keys::Capture::HEADER,
+            value.span(),
+        )?;
         Ok(Capture::Header(self.string(header, "a string")?.to_lowercase()))
     }
 
@@ -264,7 +275,7 @@ impl Reader<'_> {
             let error = self.error(operation.span(), "`shim` needs [client.shim]");
             return Err(error.with_help("use `run` to start a program for this request"));
         };
-        let body = optional(table, "body", |body| self.text(body, known))?;
+        let body = optional(table, &HttpRequest::BODY, |body| self.text(body, known))?;
         let operation = self.string(operation, "a string")?.to_owned();
         Ok(RequestTemplate::Shim { command, operation, body })
     }
@@ -306,7 +317,7 @@ impl Reader<'_> {
         }
         let span = path.span();
         let path = self.text(path, known)?;
-        let body = optional(table, "body", |body| self.text(body, known))?;
+        let body = optional(table, &HttpRequest::BODY, |body| self.text(body, known))?;
         let headers = self.headers(table, known)?;
         Ok((RequestTemplate::Http { method, path, body, headers }, span))
     }
@@ -317,7 +328,7 @@ impl Reader<'_> {
         table: &DeTable<'_>,
         known: &AllowedNames<'_>,
     ) -> Result<BTreeMap<String, Template>, FileError> {
-        let headers = optional(table, "headers", |headers| self.entries(headers))?;
+        let headers = optional(table, &HttpRequest::HEADERS, |headers| self.entries(headers))?;
         let mut all = self.headers.clone();
         for (name, value) in headers.into_iter().flatten() {
             all.insert(name.get_ref().to_lowercase(), self.text(value, known)?);
@@ -325,20 +336,19 @@ impl Reader<'_> {
         Ok(all)
     }
 
-    /// Parses an extractor. Depending on the key, a string is an exact text, a JSON pointer or a
+    /// Parses an extractor. Depending on its form, a string is an exact text, a JSON pointer or a
     /// regular expression.
     pub(super) fn extractor(
         &self,
-        key: &str,
+        (key, reading): (&str, Reading),
         value: &Value<'_>,
         is_json: bool,
         known: &AllowedNames<'_>,
     ) -> Result<Extractor, FileError> {
-        if key == "refused" {
-            return Ok(Extractor::Rule(Box::new(self.rule(value, known)?)));
-        }
-        let may_be_rule = matches!(key, "absent" | "ok" | "swapped" | "existed")
-            || matches!(key, "leads" | "learner") && is_json;
+        let may_be_rule = matches!(
+            reading,
+            Reading::Absence | Reading::Condition | Reading::Truth | Reading::Role
+        );
         if may_be_rule && value.get_ref().is_table() {
             return Ok(Extractor::Rule(Box::new(self.rule(value, known)?)));
         }
@@ -348,44 +358,28 @@ impl Reader<'_> {
         };
         let text = self.string(value, expected)?;
         let (location, is_base64) =
-            match text.strip_suffix("|base64").filter(|_| matches!(key, "value" | "previous")) {
+            match text.strip_suffix("|base64").filter(|_| reading == Reading::ValueField) {
                 Some(location) => (location, true),
                 None => (text, false),
             };
-        let message = match key {
-            "value" => {
-                "`value` must be a JSON pointer such as \"/value\", or \"text\" for the whole \
-                 body"
+        match reading {
+            Reading::Condition => {
+                let error =
+                    self.error(value.span(), format!("`{key}` must be a rule, not a string"));
+                Err(error.with_help(format!(
+                    "for example {key} = {{ status = 200 }}, or {key} = {{ body = \"^done\" }}"
+                )))
             }
-            "swapped" => "`swapped` must be a JSON pointer such as \"/swapped\", or a rule",
-            "hash" | "at" => "expected a JSON pointer, such as \"/hash\"",
-            "capture" => "expected a JSON pointer such as \"/version\", or { header = \"ETag\" }",
-            "voters" | "learners" | "outgoing" => "expected a JSON pointer, such as \"/members\"",
-            "leads" => {
-                "expected a JSON pointer such as \"/is_leader\", or a regular expression such as '^is_leader 1'"
-            }
-            "groups" | "learner" | "previous" | "existed" => {
-                "expected a JSON pointer, which starts with /"
-            }
-            _ => {
-                "expected a JSON pointer such as \"/term\", or a regular expression with a group, such as '^term (\\d+)'"
-            }
-        };
-        match key {
-            "ok" => {
-                let error = self.error(value.span(), "`ok` must be a rule, not a string");
-                Err(error
-                    .with_help("for example ok = { status = 200 }, or ok = { body = \"^done\" }"))
-            }
-            "absent" => self.text(value, known).map(Extractor::Text),
-            _ if !is_json || is_pattern(key, text) => {
+            Reading::Absence => self.text(value, known).map(Extractor::Text),
+            _ if !is_json || is_pattern(reading, text) => {
                 self.pattern(value, known).map(Extractor::Pattern)
             }
-            "value" | "previous" if location == "text" => {
+            Reading::ValueField if location == "text" => {
                 Ok(Extractor::Json { pointer: None, is_base64 })
             }
             _ => {
-                let pointer = self.pointed(location, value.span(), known, message)?;
+                let pointer =
+                    self.pointed(location, value.span(), known, &pointer_expected(key, reading))?;
                 Ok(Extractor::Json { pointer: Some(pointer), is_base64 })
             }
         }
@@ -396,7 +390,7 @@ impl Reader<'_> {
         value: &Value<'_>,
         known: &AllowedNames<'_>,
     ) -> Result<Rule, FileError> {
-        let table = self.table(value, "status body path equals present equal missing")?;
+        let table = self.table(value, ResponseRule::SECTION)?;
         if !["status", "body", "path", "equal"].iter().any(|key| table.contains_key(*key)) {
             let error = self.error(value.span(), "this rule has no condition");
             return Err(error.with_help("add status, body, path or equal"));
@@ -434,12 +428,12 @@ impl Reader<'_> {
         };
         Ok(Rule {
             status: self.codes(table)?,
-            body: optional(table, "body", |body| self.pattern(body, known))?,
-            path: optional(table, "path", |path| self.pointer(path, known, message))?,
-            equals: optional(table, "equals", texts)?.unwrap_or_default(),
-            present: optional(table, "present", |truth| self.boolean(truth))?,
-            equal: optional(table, "equal", pair)?,
-            missing: optional(table, "missing", |truth| self.boolean(truth))?,
+            body: optional(table, &ResponseRule::BODY, |body| self.pattern(body, known))?,
+            path: optional(table, &ResponseRule::PATH, |path| self.pointer(path, known, message))?,
+            equals: optional(table, &ResponseRule::EQUALS, texts)?.unwrap_or_default(),
+            present: self.get(table, &ResponseRule::PRESENT)?,
+            equal: optional(table, &ResponseRule::EQUAL, pair)?,
+            missing: self.get(table, &ResponseRule::MISSING)?,
         })
     }
 
@@ -453,7 +447,7 @@ impl Reader<'_> {
             let number = number.and_then(|it| i64::from_str_radix(it.as_str(), it.radix()).ok());
             number.ok_or_else(|| self.type_error(value, "a number, or an array of numbers"))
         };
-        match table.get("status") {
+        match table.get(ResponseRule::STATUS.name) {
             None => Ok(Vec::new()),
             Some(value) => match value.get_ref() {
                 DeValue::Array(none) if none.is_empty() => Err(self
@@ -469,25 +463,31 @@ impl Reader<'_> {
         value: &Value<'_>,
         has_requests: bool,
     ) -> Result<ErrorRule, FileError> {
-        let table = self.table(value, "status body path equals present leader means assumed")?;
-        let means = self.required(table, "means", value.span())?;
+        let table = self.table(value, keys::ErrorRule::SECTION)?;
+        let means = self.required(table, &keys::ErrorRule::MEANS, value.span())?;
         let (span, is_forbidden) = (means.span(), means.get_ref().as_str() == Some(VIOLATION));
-        let means = self.choice(means, &MEANINGS)?;
-        let body = optional(table, "body", |body| self.pattern(body, &AllowedNames::NONE))?;
+        let means = ErrorMeaning::read(self, means)?;
+        let body =
+            optional(table, &ResponseRule::BODY, |body| self.pattern(body, &AllowedNames::NONE))?;
         let body = body.and_then(|body| body.compile(&Scope::EMPTY).ok());
         let status = self.codes(table)?;
         let rule = self.conditions(table, &AllowedNames::NONE)?;
         // The rules apply to all requests, so a response may lack the field.
         let field = rule.path.is_some().then_some(Rule { missing: Some(false), ..rule });
-        let leader = optional(table, "leader", |it| {
-            self.extractor("leader", it, true, &AllowedNames::NONE)
+        let leader = optional(table, &keys::ErrorRule::LEADER, |it| {
+            self.extractor(
+                (keys::ErrorRule::LEADER.name, Reading::Field),
+                it,
+                true,
+                &AllowedNames::NONE,
+            )
         })?;
         if status.is_empty() && body.is_none() && field.is_none() {
             let error =
                 self.error(span, "this rule has no condition, so it would match every response");
             return Err(error.with_help("add status = 500, or body = \"a regular expression\""));
         }
-        let is_assumed = optional(table, "assumed", |it| self.boolean(it))?.unwrap_or(false);
+        let is_assumed = self.value(table, &keys::ErrorRule::ASSUMED)?;
         if is_assumed && !(has_requests && means == ErrorClass::NotLeader) {
             let says = "`assumed` needs means = \"not-leader\", and an HTTP, gRPC, Redis or command client";
             return Err(self

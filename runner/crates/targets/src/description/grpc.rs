@@ -7,6 +7,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::FileError;
+use super::keys::{AdminRequest, Grpc, GrpcRequest, Top};
 use super::reader::{Reader, Value, optional};
 use super::request::RequestTemplate;
 use crate::protobuf::{Api, Body, Call};
@@ -18,7 +19,7 @@ const NOT_POINTERS: [&str; 8] =
 
 impl Reader<'_> {
     pub(super) fn grpc_api(&self, top: &DeTable<'_>) -> Result<Api, FileError> {
-        let table = optional(top, "grpc", |it| self.table(it, "proto include"))?;
+        let table = optional(top, &Top::GRPC, |it| self.table(it, Grpc::SECTION))?;
         let known = AllowedNames { words: &["here"], ..AllowedNames::NONE };
         let paths = |key| {
             let path = |it: &Value<'_>| Ok(Spanned::new(it.span(), self.text(it, &known)?));
@@ -33,8 +34,8 @@ impl Reader<'_> {
         Ok(Api {
             file: self.file.to_owned(),
             text: self.text.to_owned(),
-            protos: paths("proto")?,
-            includes: paths("include")?.into_iter().map(Spanned::into_inner).collect(),
+            protos: paths(&Grpc::PROTO)?,
+            includes: paths(&Grpc::INCLUDE)?.into_iter().map(Spanned::into_inner).collect(),
             error_pointers: errors.map(pointers).unwrap_or_default(),
             ..Api::default()
         })
@@ -46,9 +47,9 @@ impl Reader<'_> {
         known: &AllowedNames<'_>,
     ) -> Result<(RequestTemplate, Range<usize>), FileError> {
         let table = self.entries(request)?;
-        let name = self.required(table, "call", request.span())?;
-        let body = optional(table, "body", |it| self.body(it, known))?;
-        let port = optional(table, "port", |it| self.port(it))?;
+        let name = self.required(table, &GrpcRequest::CALL, request.span())?;
+        let body = optional(table, &GrpcRequest::BODY, |it| self.body(it, known))?;
+        let port = optional(table, &AdminRequest::PORT, |it| self.port(it))?;
         let call = self.api.add(Call {
             name: Spanned::new(name.span(), self.string(name, "a string")?.to_owned()),
             body: body.unwrap_or_else(|| Spanned::new(name.span(), Body::Table(Vec::new()))),

@@ -6,23 +6,22 @@ use std::sync::Arc;
 use toml::de::{DeTable, DeValue};
 
 use super::error::FileError;
+use super::keys::{Host, Hosts, Top};
 use super::reader::{Reader, Value, optional};
 use crate::hosts::{HostEntry, HostsSection};
 use crate::template::{AllowedNames, CLUSTER_DIR, Escape, FIRST_DIR, Scope};
 
-/// Unlike /tmp, this is on a disk on most systems.
-const DIR: &str = "/var/tmp";
-
 impl Reader<'_> {
     pub(super) fn hosts(&self, top: &DeTable<'_>) -> Result<Option<Arc<HostsSection>>, FileError> {
-        let Some(section) = top.get("hosts") else { return Ok(None) };
-        let table = self.table(section, "command list dir agent nft copy")?;
+        let Some(section) = top.get(Top::HOSTS.name) else { return Ok(None) };
+        let table = self.table(section, Hosts::SECTION)?;
         self.reject_shared_parts(top)?;
 
-        let entries = self.required(table, "list", section.span())?;
+        let entries = self.required(table, &Hosts::LIST, section.span())?;
         let mut list = self.list(entries, |entry| self.host_entry(entry))?;
         let names = AllowedNames { words: &["host", "name"], ..AllowedNames::NONE };
-        let command = self.arguments(self.required(table, "command", section.span())?, &names)?;
+        let command =
+            self.arguments(self.required(table, &Hosts::COMMAND, section.span())?, &names)?;
         for entry in &mut list {
             let words = &[("host", entry.host.clone()), ("name", entry.name.clone())];
             entry.command = command.fill(&Scope { words, ..Scope::EMPTY });
@@ -30,17 +29,19 @@ impl Reader<'_> {
         if list.is_empty() {
             return Err(self.error(entries.span(), "the list is empty; add a host for each node"));
         }
-        let dir = optional(table, "dir", |dir| match self.plain_text(dir)? {
-            path if path.starts_with('/') => Ok(path),
-            _ => Err(self.error(dir.span(), "expected an absolute path on the hosts")),
-        })?;
-        let nft = optional(table, "nft", |it| self.arguments(it, &AllowedNames::NONE))?;
-        let copy = optional(table, "copy", |all| self.list(all, |it| self.plain_text(it)))?;
+        let folder = self.or_default(Some(table), &Hosts::DIR)?;
+        let dir = PathBuf::from(self.plain_text(&folder)?);
+        if !dir.is_absolute() {
+            return Err(self.error(folder.span(), "expected an absolute path on the hosts"));
+        }
+        let nft =
+            self.arguments(&self.or_default(Some(table), &Hosts::NFT)?, &AllowedNames::NONE)?;
+        let copy = optional(table, &Hosts::COPY, |all| self.list(all, |it| self.plain_text(it)))?;
         Ok(Some(Arc::new(HostsSection {
             list,
-            dir: dir.as_deref().unwrap_or(DIR).into(),
-            agent: optional(table, "agent", |it| self.plain_text(it))?,
-            nft: nft.map_or(vec!["nft".into()], |it| it.fill(&Scope::EMPTY)),
+            dir,
+            agent: optional(table, &Hosts::AGENT, |it| self.plain_text(it))?,
+            nft: nft.fill(&Scope::EMPTY),
             copy: copy.into_iter().flatten().map(PathBuf::from).collect(),
         })))
     }
@@ -48,9 +49,9 @@ impl Reader<'_> {
     fn host_entry(&self, entry: &Value<'_>) -> Result<HostEntry, FileError> {
         let (host, name) = match entry.get_ref().is_table() {
             true => {
-                let table = self.table(entry, "host name")?;
-                let host = self.required(table, "host", entry.span())?;
-                (host, table.get("name").unwrap_or(host))
+                let table = self.table(entry, Host::SECTION)?;
+                let host = self.required(table, &Host::HOST, entry.span())?;
+                (host, table.get(Host::NAME.name).unwrap_or(host))
             }
             false => (entry, entry),
         };

@@ -4,6 +4,7 @@ use toml::de::{DeTable, DeValue};
 use whitewater_checker::run::ranking::KnownFinding;
 
 use super::error::FileError;
+use super::keys::{Known, Top};
 use super::reader::{Reader, Value, optional};
 
 /// Parses the `[[known]]` entries of a TOML file, and ignores its other keys.
@@ -17,30 +18,29 @@ pub fn known_entries(file: &str, text: &str) -> Result<Vec<KnownFinding>, FileEr
 
 impl Reader<'_> {
     pub(super) fn known(&self, top: &DeTable<'_>) -> Result<Vec<KnownFinding>, FileError> {
-        let entries = optional(top, "known", |all| self.list(all, |it| self.known_entry(it)))?;
+        let entries = optional(top, &Top::KNOWN, |all| self.list(all, |it| self.known_entry(it)))?;
         Ok(entries.unwrap_or_default())
     }
 
     fn known_entry(&self, value: &Value<'_>) -> Result<KnownFinding, FileError> {
-        let table = self.table(value, "signature reason owner link expires")?;
-        let signature = self.required(table, "signature", value.span())?;
+        let table = self.table(value, Known::SECTION)?;
+        let signature = self.required(table, &Known::SIGNATURE, value.span())?;
         let text = self.string(signature, "a string")?;
         if text.is_empty() || text.contains(char::is_whitespace) {
             let error = self.error(signature.span(), "this is not the signature of a finding");
             return Err(error.with_help("copy it from the report: \"linearizability/stale-read\""));
         }
-        let reason = optional(table, "reason", |reason| self.reason(reason))?;
+        let reason = optional(table, &Known::REASON, |reason| self.reason(reason))?;
         let missing = ["owner", "link", "expires"].into_iter().find(|it| !table.contains_key(*it));
         if let Some(key) = missing.filter(|_| reason.is_none()) {
             let key = if table.len() == 1 { "reason" } else { key };
             let error = self.error(value.span(), format!("the key `{key}` is missing"));
             return Err(error.with_help("give a `reason`, or all of `owner`, `link` and `expires`"));
         }
-        let string =
-            |key| optional(table, key, |it| self.string(it, "a string").map(str::to_owned));
         let mut entry = KnownFinding::new(text, reason.unwrap_or_default());
-        (entry.owner, entry.link) = (string("owner")?, string("link")?);
-        entry.expires = optional(table, "expires", |day| self.day(day))?;
+        (entry.owner, entry.link) =
+            (self.get(table, &Known::OWNER)?, self.get(table, &Known::LINK)?);
+        entry.expires = optional(table, &Known::EXPIRES, |day| self.day(day))?;
         Ok(entry)
     }
 

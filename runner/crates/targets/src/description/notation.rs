@@ -168,6 +168,7 @@ pub(super) fn time(word: &str) -> Option<Result<Duration, NotationError>> {
         "ms" => 0.001,
         "s" => 1.0,
         "min" | "m" => 60.0,
+        "h" => 3_600.0,
         _ => return None,
     };
     let number: f64 = word[..end].parse().ok()?;
@@ -238,7 +239,8 @@ mod tests {
         assert_eq!(time("500ms"), Some(Ok(Duration::from_millis(500))));
         assert_eq!(time("1.5 s"), Some(Ok(Duration::from_millis(1_500))));
         assert_eq!(time("2min"), Some(Ok(Duration::from_secs(120))));
-        for wrong in ["5", "s", "-1s", "1h", "61min", "0s", "1e9s", "", "9999999999999999999999s"] {
+        assert_eq!(time("1h"), Some(Ok(TIME_MAX)));
+        for wrong in ["5", "s", "-1s", "2h", "61min", "0s", "1e9s", "", "9999999999999999999999s"] {
             assert!(!matches!(time(wrong), Some(Ok(_))), "{wrong}");
         }
     }

@@ -5,23 +5,11 @@ use whitewater_checker::internal::timeline::Promise;
 
 use super::admin::AdminSection;
 use super::error::FileError;
+use super::keys::{OptionalFault, Promises, Skip, Top};
+use super::plain::Plain;
 use super::reader::{Reader, Value, optional};
 use crate::choices::Chosen;
-use crate::faults::{FIRST_START, FaultPolicy, JOINING, POWER_STRICT, REPLACEMENT, Rejoin};
-
-/// The fault families, which are the keys of `[skip]`.
-const FAMILIES: &str =
-    "kill pause partition link loss membership transfer swap power disk io corruption clock custom";
-/// The faults that are injected by default only if the file claims to survive them.
-const CLAIMS: [(&str, &str); 7] = [
-    ("power", "power"),
-    (POWER_STRICT, POWER_STRICT),
-    ("clock", "clock"),
-    (REPLACEMENT, REPLACEMENT),
-    ("io", "io"),
-    (FIRST_START, FIRST_START),
-    (JOINING, JOINING),
-];
+use crate::faults::{FaultPolicy, POWER_STRICT, REPLACEMENT, Rejoin};
 
 impl Reader<'_> {
     /// Parses `[skip]` and the claims under `[promises]`.
@@ -32,11 +20,11 @@ impl Reader<'_> {
         admin: &AdminSection,
     ) -> Result<FaultPolicy, FileError> {
         let mut policy = FaultPolicy::default();
-        let skip = optional(top, "skip", |skip| self.table(skip, FAMILIES))?;
+        let skip = optional(top, &Top::SKIP, |skip| self.table(skip, Skip::SECTION))?;
         for (family, reason) in skip.into_iter().flatten() {
             policy.skipped.insert(family.get_ref().to_string(), self.reason(reason)?);
         }
-        let claim = |value| match self.choice(value, &CLAIMS)? {
+        let claim = |value| match OptionalFault::read(self, value)? {
             claim @ ("power" | POWER_STRICT) if !is_persistent => {
                 let message = "a server that is not persistent cannot survive a power loss";
                 let help = format!("remove \"{claim}\", or set persistent = true");
@@ -45,10 +33,13 @@ impl Reader<'_> {
             family => Ok(family.to_owned()),
         };
         let promises = top.get("promises").and_then(|promises| promises.get_ref().as_table());
-        let claims = optional(promises, "survives", |claims| self.list(claims, claim))?;
+        let claims = optional(promises, &Promises::SURVIVES, |claims| self.list(claims, claim))?;
         policy.claimed.extend(claims.into_iter().flatten());
         for (key, promise) in Promise::ALL {
-            let condition = optional(promises, key, |it| self.condition(it, top))?;
+            let condition = promises
+                .and_then(|it| it.get(*key))
+                .map(|it| self.condition(it, top))
+                .transpose()?;
             policy.promises.extend(condition.flatten().map(|it| (*promise, it)));
         }
         // A file that says how a wiped node rejoins expects nodes to be wiped.

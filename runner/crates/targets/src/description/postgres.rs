@@ -7,11 +7,9 @@ use std::collections::BTreeMap;
 use toml::de::DeTable;
 
 use super::error::FileError;
+use super::keys::{KeySpec, Operations, PostgresClient};
 use super::reader::{Reader, Value, optional};
 use crate::template::{AllowedNames, Template};
-
-/// The keys that are not operations.
-const KEYS: &str = "to user password database setup session begin";
 
 /// A parsed `[client.postgres]`.
 #[derive(Clone, Debug)]
@@ -49,26 +47,31 @@ impl Reader<'_> {
         value: &Value<'_>,
         operations: &[(&'static str, &[&str])],
     ) -> Result<PostgresSection, FileError> {
-        let names: Vec<&str> = operations.iter().map(|(name, _)| *name).collect();
-        let table = self.table(value, &format!("{KEYS} {}", names.join(" ")))?;
+        let table = self.table(value, PostgresClient::SECTION)?;
         let mut statements = BTreeMap::new();
         for (name, placeholders) in operations {
             // The server cannot use the target file's folder.
             let words: Vec<&str> =
                 placeholders.iter().copied().filter(|it| *it != "here").collect();
-            let statement = optional(table, name, |sql| self.statement(name, sql, &words))?;
+            let statement =
+                table.get(*name).map(|sql| self.statement(name, sql, &words)).transpose()?;
             statements.extend(statement.map(|statement| (*name, statement)));
         }
-        let (setup, session) =
-            (self.statements(table, "setup")?, self.statements(table, "session")?);
-        let begin = optional(table, "begin", |sql| self.statement("begin", sql, &[]))?;
+        let (setup, session) = (
+            self.statements(table, &PostgresClient::SETUP)?,
+            self.statements(table, &PostgresClient::SESSION)?,
+        );
+        let begin =
+            optional(table, &PostgresClient::BEGIN, |sql| self.statement("begin", sql, &[]))?;
         let text = |key| {
             optional(table, key, |it| Ok(self.sql_text(it, self.text(it, &AllowedNames::NONE)?)?.0))
         };
-        let user = text("user")?.unwrap_or_else(|| "postgres".to_owned());
-        let (password, database) = (text("password")?, text("database")?);
+        let user = text(&PostgresClient::USER)?.unwrap_or_else(|| "postgres".to_owned());
+        let (password, database) =
+            (text(&PostgresClient::PASSWORD)?, text(&PostgresClient::DATABASE)?);
         if table.contains_key("begin") {
-            self.required(table, "read", value.span())?;
+            self.required(table, &Operations::READ, value.span())
+                .map_err(|it| it.with_help("add the statement that reads {key}"))?;
         }
         if let Some(begin) = table.get("begin").filter(|_| !table.contains_key("append")) {
             let error = self.error(begin.span(), "transactions need an `append` statement");
@@ -88,12 +91,9 @@ impl Reader<'_> {
     }
 
     /// Parses an optional array of statements without placeholders.
-    fn statements(
-        &self,
-        table: &DeTable<'_>,
-        key: &'static str,
-    ) -> Result<Vec<Statement>, FileError> {
-        let all = optional(table, key, |all| self.list(all, |sql| self.statement(key, sql, &[])))?;
+    fn statements(&self, table: &DeTable<'_>, key: &KeySpec) -> Result<Vec<Statement>, FileError> {
+        let all =
+            optional(table, key, |all| self.list(all, |sql| self.statement(key.name, sql, &[])))?;
         Ok(all.unwrap_or_default())
     }
 

@@ -8,6 +8,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{FileError, quoted, suggest_names};
+use super::keys::{KeySpec, Section};
 use super::notation::{Arguments, NotationError, Pattern, split};
 use crate::node::NodeAddress;
 use crate::template::{
@@ -68,10 +69,10 @@ impl<'t> Reader<'t> {
 /// Applies `read` to the value of `key`, if the table and the key exist.
 pub(super) fn optional<'v, 't: 'v, T>(
     table: impl Into<Option<&'v DeTable<'t>>>,
-    key: &str,
+    key: &KeySpec,
     read: impl FnOnce(&'v Value<'t>) -> Result<T, FileError>,
 ) -> Result<Option<T>, FileError> {
-    table.into().and_then(|table| table.get(key)).map(read).transpose()
+    table.into().and_then(|table| table.get(key.name)).map(read).transpose()
 }
 
 impl Reader<'_> {
@@ -147,17 +148,6 @@ impl Reader<'_> {
         error.with_help(suggest_names(name, known))
     }
 
-    /// Parses `hex`, which lists the `fields` that the server reports in hexadecimal.
-    pub(super) fn hex_fields(
-        &self,
-        table: &DeTable<'_>,
-        fields: &[&'static str],
-    ) -> Result<Vec<&'static str>, FileError> {
-        let fields: Vec<_> = fields.iter().map(|field| (*field, *field)).collect();
-        let hex = optional(table, "hex", |hex| self.list(hex, |it| self.choice(it, &fields)))?;
-        Ok(hex.unwrap_or_default())
-    }
-
     pub(super) fn boolean(&self, value: &Value<'_>) -> Result<bool, FileError> {
         value.get_ref().as_bool().ok_or_else(|| self.type_error(value, "true or false"))
     }
@@ -179,32 +169,40 @@ impl Reader<'_> {
         value.get_ref().as_table().ok_or_else(|| self.type_error(value, "a table"))
     }
 
-    /// A table that may contain only the space-separated `keys`.
+    /// A table that may contain only the keys of `section`.
     pub(super) fn table<'v, 't>(
         &self,
         value: &'v Value<'t>,
-        keys: &str,
+        section: &Section,
     ) -> Result<&'v DeTable<'t>, FileError> {
         let table = self.entries(value)?;
-        self.has_only(table, keys).map(|()| table)
+        self.has_only(table, &section.names()).map(|()| table)
     }
 
-    pub(super) fn has_only(&self, table: &DeTable<'_>, keys: &str) -> Result<(), FileError> {
-        let is_unknown = |key: &&Spanned<_>| !keys.split(' ').any(|known| known == *key.get_ref());
-        let Some(key) = table.keys().find(is_unknown) else { return Ok(()) };
-        Err(FileError::unknown((self.file, self.text, key.span()), key.get_ref(), keys.split(' ')))
+    pub(super) fn has_only(&self, table: &DeTable<'_>, names: &[&str]) -> Result<(), FileError> {
+        let Some(key) = table.keys().find(|key| !names.contains(&&**key.get_ref())) else {
+            return Ok(());
+        };
+        Err(FileError::unknown(
+            (self.file, self.text, key.span()),
+            key.get_ref(),
+            names.iter().copied(),
+        ))
     }
 
     /// The value of a required key.
     pub(super) fn required<'v, 't>(
         &self,
         table: &'v DeTable<'t>,
-        key: &str,
+        key: &KeySpec,
         own_span: Range<usize>,
     ) -> Result<&'v Value<'t>, FileError> {
-        table
-            .get(key)
-            .ok_or_else(|| FileError::missing((self.file, self.text), Some(own_span), key))
+        table.get(key.name).ok_or_else(|| self.missing(key, Some(own_span)))
+    }
+
+    /// The span is that of the table that lacks the key, or `None` for the top level.
+    pub(super) fn missing(&self, key: &KeySpec, span: Option<Range<usize>>) -> FileError {
+        FileError::missing((self.file, self.text), span, key.name, key.help)
     }
 
     /// The placeholders that are available in a node's commands and files.

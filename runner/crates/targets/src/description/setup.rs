@@ -6,6 +6,7 @@ use std::sync::Arc;
 use toml::de::{DeTable, DeValue};
 
 use super::error::FileError;
+use super::keys::{self, AdminBefore, Top};
 use super::notation::Arguments;
 use super::reader::{Reader, Value, optional};
 use super::request::Before;
@@ -13,8 +14,6 @@ use crate::node::SetupStep;
 use crate::template::{AllowedNames, CAPTURED, CLUSTER_DIR, INCARNATION, is_identifier};
 use crate::tls::Tls;
 
-const REQUEST_KEYS: &str =
-    "get put post delete patch body headers port run resp shim call ok capture";
 /// The words that already have a meaning before the dot of a placeholder.
 const PREFIXES: [&str; 8] =
     ["first", "all", "others", "members", "member", "voters", "env", CAPTURED];
@@ -53,7 +52,8 @@ impl Reader<'_> {
             self.variables.declare(INCARNATION.to_owned());
             self.variables.set(INCARNATION, 1.to_string());
         }
-        for (name, _) in optional(top, "services", |it| self.entries(it))?.into_iter().flatten() {
+        for (name, _) in optional(top, &Top::SERVICES, |it| self.entries(it))?.into_iter().flatten()
+        {
             if !is_identifier(name.get_ref()) || PREFIXES.contains(&&**name.get_ref()) {
                 let error = self.error(name.span(), format!("`{name}` cannot name a service"));
                 return Err(error.with_help(
@@ -77,7 +77,7 @@ impl Reader<'_> {
         if top.contains_key("headers") {
             reader.headers = reader.headers(top, &self.request_names(&["here"]))?;
         }
-        reader.tls = optional(top, "tls", |tls| self.tls(tls))?.map(Arc::new);
+        reader.tls = optional(top, &Top::TLS, |tls| self.tls(tls))?.map(Arc::new);
         #[cfg(feature = "grpc")]
         {
             reader.api = Arc::new(self.grpc_api(top)?);
@@ -108,14 +108,14 @@ impl Reader<'_> {
         let table = value.get_ref().as_table();
         let is_json = table.is_some_and(|it| !it.contains_key("run") && !it.contains_key("resp"));
         let captures = self.captures(table, is_json, &known, |_| false)?;
-        let exchange = self.any_exchange(step.key(), value, REQUEST_KEYS, &known)?;
+        let exchange = self.any_exchange(step.key(), value, AdminBefore::SECTION, &known)?;
         Ok(Before { exchange, captures })
     }
 
     pub(super) fn services(&self, top: &DeTable<'_>) -> Result<Vec<ServiceSection>, FileError> {
         let mut services = Vec::new();
         for (name, command) in
-            optional(top, "services", |it| self.entries(it))?.into_iter().flatten()
+            optional(top, &Top::SERVICES, |it| self.entries(it))?.into_iter().flatten()
         {
             let command = self.arguments(command, &self.node_names())?;
             let port = format!("{{{}}}", service_port(name.get_ref()));
@@ -127,19 +127,22 @@ impl Reader<'_> {
     }
 
     fn tls(&self, value: &Value<'_>) -> Result<Tls, FileError> {
-        let table = self.table(value, "ca certificate key server_name ports")?;
+        let table = self.table(value, keys::Tls::SECTION)?;
         if !cfg!(feature = "tls") {
             return Err(self.error(value.span(), crate::missing_feature("[tls]", "tls")));
         }
         let known = AllowedNames { words: &["here", CLUSTER_DIR], ..AllowedNames::NONE };
         let path = |key| self.text(self.required(table, key, value.span())?, &known);
         let has_identity = table.contains_key("certificate") || table.contains_key("key");
-        let name = optional(table, "server_name", |it| self.string(it, "a string"))?;
-        let ports = optional(table, "ports", |all| self.list(all, |it| self.port(it)))?;
+        let ports = optional(table, &keys::Tls::PORTS, |all| self.list(all, |it| self.port(it)))?;
         Ok(Tls {
-            ca: path("ca")?,
-            identity: if has_identity { Some([path("certificate")?, path("key")?]) } else { None },
-            server_name: name.unwrap_or("localhost").to_owned(),
+            ca: path(&keys::Tls::CA)?,
+            identity: if has_identity {
+                Some([path(&keys::Tls::CERTIFICATE)?, path(&keys::Tls::KEY)?])
+            } else {
+                None
+            },
+            server_name: self.value(table, &keys::Tls::SERVER_NAME)?,
             ports: ports.unwrap_or_else(|| self.ports[..1].to_vec()),
             state: Default::default(),
         })

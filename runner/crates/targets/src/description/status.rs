@@ -6,6 +6,7 @@ use std::ops::Range;
 use toml::de::DeTable;
 
 use super::error::FileError;
+use super::keys::{self, HttpState, LogStatus, Reading, Section, States, Statuses};
 use super::notation::{Arguments, Pattern};
 use super::reader::{Reader, Value, optional};
 use super::request::{Exchange, Extractor, RequestTemplate};
@@ -47,27 +48,19 @@ pub(crate) struct WireStatus {
     pub(crate) leads: Option<Extractor>,
 }
 
-type Source = (&'static str, Option<fn(Arguments) -> RequestTemplate>, &'static str);
-const COMMAND_KEYS: &str =
-    "run port term leads leader commit vote last_index last_term applied snapshot_index hash hex";
-const HTTP_KEYS: &str = "port get post body headers groups term leads leader commit vote last_index \
-                         last_term applied snapshot_index hash hex";
-const GRPC_KEYS: &str = "port call body headers groups term leads leader commit vote last_index \
-                         last_term applied snapshot_index hash hex";
-/// The kinds of status and state source, each with its allowed keys.
-const STATUSES: [Source; 6] = [
-    ("http", None, HTTP_KEYS),
-    ("grpc", None, GRPC_KEYS),
-    ("command", Some(RequestTemplate::Program), COMMAND_KEYS),
-    ("log", None, "leads follows term hex"),
-    ("resp", Some(RequestTemplate::Redis), COMMAND_KEYS),
-    ("wire", None, "term leads"),
-];
-const STATES: [Source; 3] = [
-    ("grpc", None, "port call body headers hash at hex"),
-    ("http", None, "port get post body hash at hex"),
-    ("command", Some(RequestTemplate::Program), "run hash at hex"),
-];
+/// A kind of status or state source: its key, how it makes a request of a command, and its own keys.
+type Source = (&'static str, Option<fn(Arguments) -> RequestTemplate>, &'static Section);
+
+fn sources(section: &Section) -> impl Iterator<Item = Source> {
+    section.keys().filter_map(|key| {
+        let run: Option<fn(_) -> _> = match key.name {
+            "command" => Some(RequestTemplate::Program),
+            "resp" => Some(RequestTemplate::Redis),
+            _ => None,
+        };
+        Some((key.name, run, section.inner(key.name)?))
+    })
+}
 
 impl Reader<'_> {
     /// Returns the single source in a table, with its name and value, or `None` if the table has
@@ -76,18 +69,18 @@ impl Reader<'_> {
         &self,
         (section, purpose): (&str, &str),
         table: &'v DeTable<'t>,
-        sources: &[Source],
+        keys: &Section,
     ) -> Result<Option<(Source, String, &'v Value<'t>)>, FileError> {
-        let mut written = sources.iter().filter_map(|source| Some((source, table.get(source.0)?)));
+        let mut written = sources(keys).filter_map(|source| Some((source, table.get(source.0)?)));
         let Some((first, value)) = written.next() else { return Ok(None) };
-        let name = |source: &Source| format!("[{section}.{}]", source.0);
+        let name = |source: Source| format!("[{section}.{}]", source.0);
         if let Some((second, other)) = written.next() {
             let (one, two) = (name(first), name(second));
             let message =
                 format!("two sources {purpose}are defined, {one} and {two}; keep only one");
             return Err(self.error(other.span(), message));
         }
-        Ok(Some((*first, name(first), value)))
+        Ok(Some((first, name(first), value)))
     }
 
     /// Parses `[status]`. Also returns which fields the status contains.
@@ -96,9 +89,9 @@ impl Reader<'_> {
         value: &Value<'_>,
         is_wired: bool,
     ) -> Result<Option<(StatusSource, StatusFields)>, FileError> {
-        let table = self.table(value, "every http grpc command log resp wire")?;
+        let table = self.table(value, Statuses::SECTION)?;
         let Some(((source, run, keys), name, own)) =
-            self.source(("status", ""), table, &STATUSES)?
+            self.source(("status", ""), table, Statuses::SECTION)?
         else {
             if table.is_empty() {
                 return Ok(None);
@@ -114,11 +107,15 @@ impl Reader<'_> {
             "log" => self.log_status(self.table(own, keys)?, fields)?,
             "wire" => {
                 let table = self.table(own, keys)?;
-                let leads =
-                    optional(table, "leads", |it| self.extractor("leads", it, true, &known))?;
+                let leads = optional(table, &keys::WireStatus::LEADS, |it| {
+                    self.extractor(("leads", Reading::Role), it, true, &known)
+                })?;
                 let message = "expected a JSON pointer into the message body, such as \"/term\"";
-                let term =
-                    self.pointer(self.required(table, "term", own.span())?, &known, message)?;
+                let term = self.pointer(
+                    self.required(table, &keys::WireStatus::TERM, own.span())?,
+                    &known,
+                    message,
+                )?;
                 if !is_wired {
                     let error = self
                         .error(own.span(), "[status.wire] works only with `kind = \"maelstrom\"`");
@@ -172,15 +169,15 @@ impl Reader<'_> {
     ) -> Result<(StatusSource, StatusFields), FileError> {
         let known = self.node_names();
         let mut patterns = BTreeMap::new();
-        for key in ["leads", "follows", "term"] {
+        for key in &[LogStatus::LEADS, LogStatus::FOLLOWS, LogStatus::TERM] {
             let pattern = optional(table, key, |it| self.pattern(it, &known))?;
-            patterns.extend(pattern.map(|pattern| (key, pattern)));
+            patterns.extend(pattern.map(|pattern| (key.name, pattern)));
         }
         let leads_in = table.get("leads").and_then(|it| it.get_ref().as_str());
         let term =
             patterns.contains_key("term") || leads_in.is_some_and(|it| it.contains("<term>"));
         let leads = patterns.contains_key("leads");
-        let is_hex = !self.hex_fields(table, &["term"])?.is_empty();
+        let is_hex = self.get(table, &LogStatus::HEX)?.is_some_and(|it| !it.is_empty());
         Ok((
             StatusSource::Log { patterns, is_hex },
             StatusFields { leads, term, in_log: true, ..fields },
@@ -195,14 +192,14 @@ impl Reader<'_> {
         has_status: bool,
         is_stale: bool,
     ) -> Result<Option<Exchange>, FileError> {
-        let table = self.table(value, "http grpc command")?;
+        let table = self.table(value, States::SECTION)?;
         let Some(((_, run, keys), name, own)) =
-            self.source(("state", "for the state "), table, &STATES)?
+            self.source(("state", "for the state "), table, States::SECTION)?
         else {
             return Ok(None);
         };
         let exchange = self.exchange((&name, own.span()), own, run, keys, &self.node_names())?;
-        self.required(self.entries(own)?, "hash", own.span())?;
+        self.required(self.entries(own)?, &HttpState::HASH, own.span())?;
         if !has_status {
             let message =
                 "[state] needs [status], because only nodes that report a status are compared";

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::steps::Fixture;
-use crate::description::CLIENT_KINDS;
+use crate::description::keys::Client;
 
 /// The replies are in the form of the transcripts.
 struct Protocol {
@@ -162,7 +162,10 @@ async fn after_warm_up(
 
 #[test]
 fn every_kind_of_client_is_in_the_table() {
-    assert_eq!(PROTOCOLS.map(|it| it.0)[..], [&CLIENT_KINDS[..], &["maelstrom"]].concat());
+    assert_eq!(
+        PROTOCOLS.map(|it| it.0)[..],
+        [&Client::SECTION.names()[..], &["maelstrom"]].concat()
+    );
 }
 
 #[tokio::test]

@@ -19,6 +19,7 @@ mod awkward;
 mod mock;
 mod schema;
 mod steps;
+mod validator;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -32,26 +33,26 @@ use steps::Fixture;
 const HANDOVER: &str = "handover.txt";
 
 /// Keys that no case can test, by the test under `runner/` in which they change the outcome. A key is named by its
-/// definition in `schema.json`, or else by its path.
+/// section in `description/keys/`, unless it is at the top level.
 const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     (
         "a_skipped_family_is_left_out_with_its_reason",
-        "skip skip.kill skip.pause skip.partition skip.link skip.loss skip.membership skip.transfer skip.swap
-         skip.power skip.disk skip.io skip.corruption skip.clock skip.custom",
+        "skip Skip.kill Skip.pause Skip.partition Skip.link Skip.loss Skip.membership Skip.transfer Skip.swap
+         Skip.power Skip.disk Skip.io Skip.corruption Skip.clock Skip.custom",
     ),
     (
         "a_known_entry_of_the_target_file_covers_its_signature_until_it_expires",
-        "known known.signature known.reason known.owner known.link known.expires",
+        "known Known.signature Known.reason Known.owner Known.link Known.expires",
     ),
     ("the_times_of_the_target_file_set_the_liveness_bound", "Times.election Times.liveness"),
     ("the_build_runs_in_the_folder_of_the_target_file", "build Build.command Build.program"),
     ("a_failed_build_reports_its_output_or_the_missing_program", "Build.timeout"),
-    ("a_double_vote_is_found_once_the_ids_are_mapped", "Events.trace Events.trace.node_id"),
+    ("a_double_vote_is_found_once_the_ids_are_mapped", "Events.trace Trace.node_id"),
     ("unsupported_options_are_rejected_and_a_silent_node_is_reported", "times Times.restart"),
     ("the_shim_from_init_works_as_it_stands", "Promises.persistent"),
-    ("hosts_that_cannot_be_used_are_explained", "hosts.copy"),
-    ("try_names_each_mistake", "tls.server_name"),
-    ("certificates_without_extensions_are_accepted_or_explained", "tls.certificate tls.key"),
+    ("hosts_that_cannot_be_used_are_explained", "Hosts.copy"),
+    ("try_names_each_mistake", "Tls.server_name"),
+    ("certificates_without_extensions_are_accepted_or_explained", "Tls.certificate Tls.key"),
     (
         "neither_a_new_nor_a_stored_plan_replaces_a_node_unless_the_target_survives_that",
         "Promises.survives",
@@ -70,13 +71,13 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("a_logged_line_is_a_violation_only_if_it_is_listed", "panics"),
     ("an_unsynced_setup_file_survives_only_if_the_first_boot_is_synced", "sync_first_boot"),
     ("the_status_is_polled_at_its_interval", "Statuses.every"),
-    ("a_vote_without_a_campaign_is_found_only_in_a_complete_source", "Events.guarantees Events.trace.guarantees"),
-    ("a_declared_event_that_never_appears_is_reported", "Events.trace.events"),
+    ("a_vote_without_a_campaign_is_found_only_in_a_complete_source", "Events.guarantees Trace.guarantees"),
+    ("a_declared_event_that_never_appears_is_reported", "Trace.events"),
     ("reads_from_followers_pass_only_if_they_are_declared_stale", "Promises.reads"),
     ("only_a_custom_fault_that_may_exit_excuses_a_crash", "Fault.may_exit"),
     ("a_custom_fault_is_sent_to_the_kind_of_node_that_it_names", "Fault.nodes"),
-    ("the_declared_times_of_a_lease_decide_the_verdict", "lease.ttl lease.lock_delay"),
-    ("the_agent_the_folder_and_the_firewall_command_are_those_of_the_target_file", "hosts.agent hosts.dir hosts.nft"),
+    ("the_declared_times_of_a_lease_decide_the_verdict", "Lease.ttl Lease.lock_delay"),
+    ("the_agent_the_folder_and_the_firewall_command_are_those_of_the_target_file", "Hosts.agent Hosts.dir Hosts.nft"),
 ];
 
 const BETWEEN_CASES: &str = "====\n";

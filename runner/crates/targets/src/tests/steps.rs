@@ -132,6 +132,8 @@ impl Fixture {
 
     fn start(&self, verb: &str, rest: &str) -> Option<String> {
         let node = match rest {
+            "first wiped" => NodeSetup { joins: true, ..self.nodes[&1].clone() },
+            "first again" => NodeSetup { is_first_start: false, ..self.nodes[&1].clone() },
             "wiped" => NodeSetup { joins: true, ..self.nodes[&2].clone() },
             number => self.nodes[&number.parse().unwrap_or(1)].clone(),
         };
