@@ -48,6 +48,7 @@ pub struct JournalDivergence {
     pub lines: Vec<String>,
 }
 
+/// With `--journal`, every node's journal replays identically.
 const HEADING: Heading = Heading::new(
     "conformance",
     "every node behaves like the reference Raft core on the same inputs",

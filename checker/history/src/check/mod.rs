@@ -28,7 +28,8 @@ use crate::txn::Level;
 use guarantees::{Guarantees, Reads};
 use notes::{Checked, Checker};
 
-/// The name and title of the linearizability check.
+/// The clients' operations are linearizable under the workload's model. If the target declares stale reads, a read
+/// may return an old value, but never one that was not written.
 pub const HEADING: Heading = Heading::new(
     "linearizability",
     "every operation appears to take effect atomically between its start and its end",
@@ -177,6 +178,7 @@ fn refuse_custom_operations(name: &str, history: &History) -> Result<(), CheckEr
 /// pass would be meaningless.
 fn acknowledged(history: &History, observations: u64) -> Assessment {
     let operations = history.operations.len() as u64;
+    /// At least one operation observed a value. Otherwise every order is valid, and a pass would mean nothing.
     const HEADING: Heading =
         Heading::new("acknowledged", "at least one operation observed a value");
     let summary = format!("{} of {} operations", grouped(observations), grouped(operations));
@@ -368,6 +370,7 @@ fn summary(
 
 /// The positive control: a fake violation.
 pub fn canary() -> Assessment {
+    /// The fake violation that `--mutant canary` requests, as a positive control.
     const HEADING: Heading = Heading::new("canary", "no fake violation was requested");
     let headline = "The checker was asked to report a fake violation.";
     let explanation = "This is the positive control: it shows that a violation reaches the verdict, the report and the exit \

@@ -6,7 +6,8 @@ use crate::history::{History, Source};
 use crate::numbers::grouped;
 use crate::options::Options;
 
-/// The name and title of the check.
+/// An update returns the right previous value (`wrong-previous-value`), and no node gives an error that the target
+/// file forbids (`forbidden-error`). It is listed only if a run has such responses.
 pub const HEADING: Heading =
     Heading::new("responses", "no wrong previous value or forbidden error");
 /// Its anomaly.

@@ -10,6 +10,7 @@ use crate::history::{Function, History, Operation, Outcome, Value};
 use crate::linear::operation_words;
 use crate::numbers::grouped;
 
+/// Each update increases a key's version by one. Only for histories of Jepsen's etcd register.
 const HEADING: Heading = Heading::new("versions", "each update increases the key's version by one");
 
 /// How many violating keys are listed. The others are only counted.

@@ -20,6 +20,7 @@ use crate::options::{Options, Progress, ProgressSink};
 /// The name of the isolation check in an [`Analysis`](crate::analysis::Analysis).
 pub const CHECK_NAME: &str = "isolation";
 
+/// Transactions satisfy the isolation level that the target guarantees.
 const HEADING: Heading = Heading::new(CHECK_NAME, "transactions keep the required isolation level");
 
 /// The memory that the indices, the graph and the replay need together, rounded up.

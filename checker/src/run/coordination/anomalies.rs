@@ -7,16 +7,33 @@ use whitewater_history::internal::Heading;
 use super::calls::Line;
 use crate::recording::spans::Span;
 
+/// Every event comes from a write, and is about a watched key. All clients agree on the revision of each change,
+/// and a later write has a higher one. Findings: `invented-event`, `unwatched-key`, `conflicting-event`,
+/// `revision-went-back`.
 pub(super) const EVENTS: Heading = Heading::new("watch-events", "watch events match the writes");
+/// Events arrive in the order of their revisions, and only once. Findings: `out-of-order`, `repeated-event`.
 pub(super) const ORDER: Heading = Heading::new("watch-order", "watch events are in order, once");
+/// A watch skips no change that was acknowledged, or that another watcher received. Findings: `missing-event`,
+/// `wrong-state`.
 pub(super) const COMPLETE: Heading = Heading::new("watch-complete", "no watch event is missing");
+/// A watch delivers nothing from before its start, and a resumed one leaves no gap. Findings: `before-start`,
+/// `gap-after-resume`.
 pub(super) const RESUME: Heading = Heading::new("watch-resume", "a watch starts at its revision");
+/// A progress notification comes after all events up to its revision, and is not below a revision that the watch
+/// has reached. Findings: `progress-ahead`, `progress-went-back`.
 pub(super) const PROGRESS: Heading = Heading::new("watch-progress", "progress matches the events");
+/// After the last fault, every open watch reaches every acknowledged write. It may wait for an event for as long as
+/// the cluster may take to recover. Findings: `stalled-watch`.
 pub(super) const CATCH_UP: Heading = Heading::new("watch-catch-up", "every watcher catches up");
+/// A lock is not granted while another lease on it is certainly valid. Findings: `two-holders`.
 pub(super) const EXCLUSION: Heading =
     Heading::new("lease-exclusion", "a lock has one holder at a time");
+/// Each grant of a lock has a higher fencing token than the grants before it. Findings: `token-not-higher`.
 pub(super) const FENCING: Heading = Heading::new("lease-fencing", "fencing tokens increase");
+/// A lease that was reported as expired or released cannot be renewed. Findings: `lease-came-back`.
 pub(super) const EXPIRY: Heading = Heading::new("lease-expiry", "an expired lease stays expired");
+/// After the last fault, all leases are abandoned. Each lock must be free within twice the TTL, plus its
+/// `lock_delay` and the cluster's time to recover. Findings: `never-released`.
 pub(super) const RELEASE: Heading =
     Heading::new("lease-release", "an expired lease frees its lock");
 

@@ -12,6 +12,7 @@ use whitewater_history::internal::{Assessment, HEADING, Heading, numbered_calls}
 use crate::recording::legacy;
 use crate::store::run_folder::{HISTORY, SCHEMA_VERSION, TEST, read_optional, write_json};
 
+/// A Rust test ran its own checks on this history. It is listed only if their results are missing or outdated.
 const OWN_CHECKS: Heading = Heading::new("custom-checks", "the test's own checks ran");
 
 /// Reads the calls in the history of a run folder.

@@ -22,6 +22,8 @@ use record::ProblemRecord;
 pub use record::Severity;
 
 pub(crate) const CHECK_NAME: &str = "evidence";
+/// Everything that the servers gave was used, and every declared source gave something. It is listed only if there
+/// is something to say.
 const HEADING: Heading = Heading::new(CHECK_NAME, "all evidence from the servers was used");
 
 /// The problems of one class that are kept. It is enough for every kind of event.

@@ -22,7 +22,9 @@ pub(crate) const CUT_OFF: &str = "cut-off";
 /// The nemesis event of a run that lost its connection to a node's host.
 pub const HOST_LOST: &str = "host-lost";
 
+/// The plan was executed to the end.
 const RUN: Heading = Heading::new("run", "the run completed as planned");
+/// Every fault was undone. If that fails, it is tried once more after the last fault.
 const HEALING: Heading = Heading::new("healing", "every fault was healed");
 
 /// The facts about how a run ended.

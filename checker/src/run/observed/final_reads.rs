@@ -27,7 +27,10 @@ use whitewater_history::internal::{Assessment, Heading, grouped};
 use super::began_ns;
 use crate::store::run_folder::HISTORY;
 
+/// Every acknowledged write is still reflected at the end of the run.
 const DURABILITY: Heading = Heading::new("durability", "no acknowledged write lost");
+/// After all faults are healed and writes have stopped, each key reads the same through every node. Undecided if a
+/// voter served no such read, or failed for one key while it served most others.
 const AGREEMENT: Heading = Heading::new("agreement", "all nodes return the same values at the end");
 
 /// What the final reads of a run can show.

@@ -21,6 +21,7 @@ use crate::recording::node_set::{NodeSet, number};
 use crate::recording::observation::StatusPoll;
 use crate::store::run_folder::STATUS;
 
+/// All nodes end with the same state. Needs a state hash or a `read_local` request.
 const HEADING: Heading = Heading::new("final-state", "all nodes end in the same state");
 
 /// A longer gap between two poll responses suggests that the node was starved of CPU.

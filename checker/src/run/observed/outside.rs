@@ -13,6 +13,7 @@ use crate::recording::exit::Exit;
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::store::run_folder::PROCESSES;
 
+/// Nothing outside the run stopped or started a server, and the machine did not fail, for example with a full disk.
 const HEADING: Heading = Heading::new("outside", "no outside interference with the servers");
 const FULL: &str = "the disk is full";
 /// Lower-case log fragments that indicate a failure of the host, each with its cause. They are the

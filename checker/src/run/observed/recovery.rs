@@ -18,6 +18,8 @@ use crate::recording::fault::FaultRecord;
 use crate::recording::starvation::{Starvation, unproven};
 use crate::store::run_folder::HISTORY;
 
+/// After the last fault, the cluster serves reads and writes again in time. It also forms after faults in its first
+/// start.
 const HEADING: Heading = Heading::new("recovery", "recovers in time after the last fault");
 
 /// Checks the time after the faults. A run without faults does not exercise this check.

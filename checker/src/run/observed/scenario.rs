@@ -6,6 +6,7 @@ use whitewater_history::internal::{Assessment, Heading};
 
 /// The name of the check, and of the nemesis event that records how the script ended.
 pub const SCENARIO: &str = "scenario";
+/// The assertions of a scripted test hold. Other runs do not have this check.
 const HEADING: Heading = Heading::new(SCENARIO, "the scenario's assertions hold");
 
 /// `None` unless a script has returned or panicked.

@@ -19,6 +19,8 @@ use crate::store::run_folder::STATUS;
 use crate::timeline::state::ClusterState;
 
 pub(crate) const STEP_DOWN: &str = "step-down";
+/// A leader that hears from no majority gives up its role. It is listed only if the target file has `[times]
+/// step_down`.
 const HEADING: Heading = Heading::new(STEP_DOWN, "a leader without a majority steps down in time");
 
 type Poll = (u32, StatusPoll);

@@ -19,6 +19,10 @@ use crate::recording::target::TargetOutline;
 use crate::store::run_folder::STATUS;
 use crate::timeline::Timeline;
 
+/// A persistent node's term never decreases unless Whitewater wiped it, and a new leader has a new term. After a
+/// restart, term 0 counts as "still loading", and beyond the liveness bound it makes the run undecided
+/// (`term-not-loaded`). Undecided if a killed leader was replaced but no node ever reported another term. Needs
+/// `[status]`.
 const HEADING: Heading =
     Heading::new("terms", "terms never decrease, and a new leader has a new term");
 

@@ -10,9 +10,13 @@ use super::node::Line;
 use super::{Check, CheckSummary};
 use crate::recording::raft_event::{Assertion, AssertionKind, EventKind};
 
+/// None of the server's own assertions fails.
+const ASSERTIONS: Heading = Heading::new("assertions", "the server's own assertions hold");
+
 /// The number of distinct assertions that are tracked. Failures of further ones are still reported.
 const ASSERTIONS_MAX: usize = 10_000;
 
+/// Lists the server's assertions that should have held at least once but never did, as not tested.
 const COVERAGE: Heading = Heading::new(
     "assertion-coverage",
     "the run reaches the states that the server's assertions name",
@@ -59,7 +63,7 @@ impl Check for Assertions {
                 "{} of the first {} assertions could have failed; of further ones, only failures count"
             }
         };
-        CheckSummary::new("assertions", "the server's own assertions hold")
+        CheckSummary::new(ASSERTIONS)
             .exercised_if(counts[0] > 0, idle)
             .needing(Remedy::Assertions)
             .with_summary(summary, &counts)

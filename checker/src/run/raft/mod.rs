@@ -104,9 +104,9 @@ pub(crate) struct CheckSummary {
 }
 
 impl CheckSummary {
-    fn new(slug: &'static str, title: &'static str) -> CheckSummary {
+    fn new(heading: Heading) -> CheckSummary {
         CheckSummary {
-            heading: Heading::new(slug, title),
+            heading,
             summary: String::new(),
             not_exercised: None,
             remedy: Remedy::default(),

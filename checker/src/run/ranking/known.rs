@@ -226,7 +226,9 @@ impl Occurred {
             None => format!("{} is marked as known but {ABSENT}", it.signature),
         });
         let summary = occurred.chain(unused).collect::<Vec<_>>().join("; ");
-        let check = Heading::new(KNOWN, "known findings").holds(summary).listing(SHOWN_MAX);
+        /// Lists the known findings that occurred.
+        const HEADING: Heading = Heading::new(KNOWN, "known findings");
+        let check = HEADING.holds(summary).listing(SHOWN_MAX);
         Assessment { state: CheckState::NotExercised, findings: self.findings, ..check }
     }
 }

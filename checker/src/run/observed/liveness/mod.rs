@@ -40,6 +40,7 @@ use crate::store::run_folder::checked::RequiredProgress;
 use crate::store::run_folder::{HISTORY, PROCESSES};
 use crate::timeline::{READ_ONLY, STOPPED};
 
+/// A healthy majority makes progress, and every member works at the end.
 const HEADING: Heading =
     Heading::new("liveness", "a healthy majority elects a leader and serves in time");
 /// An interval without a success only counts as an outage if at least this many operations were

@@ -23,6 +23,8 @@ use crate::recording::spans::Span;
 use crate::store::run_folder::STATUS;
 
 pub(crate) const MEMBERSHIP: &str = "membership";
+/// Membership changes are answered and kept, and non-voters stay out of elections. It is listed only if a run has
+/// asked for a change.
 const HEADING: Heading = Heading::new(MEMBERSHIP, "membership changes work as the target promises");
 
 type Poll = (u32, StatusPoll);

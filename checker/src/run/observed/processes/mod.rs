@@ -19,6 +19,8 @@ use crate::store::run_folder::PROCESSES;
 pub(crate) use consequences::link_consequences;
 use life::{identity, lives};
 
+/// No server exits unexpectedly, panics, or logs a line that the target file lists in `panics`. An orderly stop
+/// neither crashes nor hangs.
 const HEADING: Heading = Heading::new(CRASHES, "no crash or panic");
 /// The anomaly classes in the order of their findings, with the noun that counts them.
 const KINDS: [(&[&str], &str); 3] = [

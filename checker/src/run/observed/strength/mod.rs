@@ -29,7 +29,10 @@ use crate::recording::stored_fault::StoredFault;
 use crate::store::run_folder::PLAN;
 use required_faults::shortfalls;
 
+/// The run met the pass criteria. With transactions, at least 20 committed ones of several steps must also overlap
+/// in time with another, on a key that one of the two writes.
 const HEADING: Heading = Heading::new("strength", "the run did enough for a meaningful pass");
+/// After a fault that took out the leader, another node became leader. Needs `[status]`.
 const FAILOVER: Heading = Heading::new("failover", "leaders hit by faults were replaced");
 /// The maximum number of skipped faults that a finding lists.
 const SKIPPED_SHOWN_MAX: usize = 5;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
-use whitewater_history::internal::Remedy;
+use whitewater_history::internal::{Heading, Remedy};
 
 use hashbrown::HashSet;
 use whitewater_raft::{Membership, NodeId, Term};
@@ -16,6 +16,12 @@ use crate::run::raft::status::Streak;
 use crate::run::raft::{Check, CheckSummary};
 
 use crate::recording::observation::{GroupPoll, StatusPoll};
+
+/// At most one node is leader in each term, so there is no split brain. Needs `[status]`.
+const LEADER_PER_TERM: Heading = Heading::new("leader-per-term", "one leader per term");
+/// A leader has votes from a majority (5.2). Without Raft events, a polled term must show that it could reach one.
+const ELECTION_QUORUM: Heading =
+    Heading::new("election-quorum", "leaders are elected by a majority");
 
 /// Evidence that a node leads a term, with a phrase such as `became leader`.
 type Claim = Logged<&'static str>;
@@ -96,7 +102,7 @@ impl Check for Elections {
             "a run that elects a leader, with traces or status polls",
         ];
         let seen = [self.leaders.len() as u64, self.lines, self.nodes, self.polls];
-        CheckSummary::new("leader-per-term", "one leader per term")
+        CheckSummary::new(LEADER_PER_TERM)
             .exercised_if(!self.leaders.is_empty(), idle)
             .needing(Remedy::Status)
             .with_summary(
@@ -208,7 +214,7 @@ impl Check for Quorums {
     }
 
     fn summary(&self) -> CheckSummary {
-        CheckSummary::new("election-quorum", "leaders are elected by a majority")
+        CheckSummary::new(ELECTION_QUORUM)
             .exercised_if(
                 self.elections > 0,
                 ["no election was won with known votes and voters", "a run that elects a leader"],

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use whitewater_history::internal::MILLISECOND;
+use whitewater_history::internal::{Heading, MILLISECOND};
 use whitewater_raft::NodeId;
 
 use crate::recording::bounds::VIOLATION_CHANCE;
@@ -16,6 +16,10 @@ use crate::recording::raft_event::EventKind;
 use crate::run::raft::finding::{Draft, Evidence, Findings};
 use crate::run::raft::node::{Line, Nodes};
 use crate::run::raft::{Check, CheckSummary};
+
+/// Election timeouts are randomized enough to avoid repeated split votes (5.2).
+const ELECTION_TIMEOUTS: Heading =
+    Heading::new("election-timeouts", "election timeouts are randomized");
 
 /// An upper bound on the probability of an early wait, allowing for coarse ticks and fast clocks.
 const EARLY: f64 = 0.4;
@@ -66,10 +70,9 @@ impl ElectionTimeouts {
 impl Check for ElectionTimeouts {
     fn summary(&self) -> CheckSummary {
         let all = u64::from(self.early + self.late);
-        let title = "election timeouts are randomized";
         let not_promised =
             ["the plan states no range of election timeouts", "a plan with timeouts_ms"];
-        CheckSummary::new("election-timeouts", title)
+        CheckSummary::new(ELECTION_TIMEOUTS)
             .exercised_if(self.early_ns.is_some(), not_promised)
             .exercised_if(
                 all > 0,

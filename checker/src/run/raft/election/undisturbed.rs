@@ -19,7 +19,7 @@
 use std::collections::BTreeMap;
 
 use whitewater_history::analysis::Finding;
-use whitewater_history::internal::MILLISECOND;
+use whitewater_history::internal::{Heading, MILLISECOND};
 use whitewater_raft::{Index, NodeId, Term};
 
 use super::leaders::is_quorum;
@@ -29,6 +29,12 @@ use crate::recording::starvation::{Starvation, unproven};
 use crate::run::raft::finding::{Evidence, EvidenceTexts, Findings};
 use crate::run::raft::node::Line;
 use crate::run::raft::{Check, CheckSummary};
+
+/// With pre-vote enabled, a rejoining node does not depose a leader that has a quorum (thesis 9.6).
+const UNDISTURBED_LEADER: Heading = Heading::new(
+    "undisturbed-leader",
+    "a returning node does not depose a leader that is in contact with a quorum",
+);
 
 #[derive(Debug, Default)]
 pub(crate) struct Undisturbed {
@@ -180,10 +186,9 @@ impl Undisturbed {
 
 impl Check for Undisturbed {
     fn summary(&self) -> CheckSummary {
-        let title = "a returning node does not depose a leader that is in contact with a quorum";
         let not_promised =
             ["the plan does not guarantee stable leaders", "a plan with undisturbed_ms"];
-        CheckSummary::new("undisturbed-leader", title)
+        CheckSummary::new(UNDISTURBED_LEADER)
             .exercised_if(self.promised_ns.is_some(), not_promised)
             .exercised_if(
                 self.elections > 0,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use hashbrown::{HashMap, HashSet};
+use whitewater_history::internal::Heading;
 use whitewater_raft::{HardState, NodeId, Position, Term};
 
 use super::leaders::is_trace_complete;
@@ -15,6 +16,15 @@ use crate::run::raft::finding::{Draft, Evidence, Findings};
 use crate::run::raft::needs::Need;
 use crate::run::raft::node::{FirstLogged, Line, Logged, Nodes};
 use crate::run::raft::{Check, CheckSummary};
+
+/// A node votes at most once in a term, even across restarts (5.2).
+const VOTE_ONCE: Heading = Heading::new("vote-once", "one vote per node and term");
+/// Votes only go to candidates in that term (5.2).
+const VOTE_FOR_CANDIDATE: Heading =
+    Heading::new("vote-for-candidate", "votes go to nodes that campaign in that term");
+/// A node does not vote for a candidate whose log is behind its own (5.4.1).
+const ELECTION_RESTRICTION: Heading =
+    Heading::new("election-restriction", "votes go only to candidates whose log is up to date");
 
 /// Each node votes at most once in a term, according to both the voters and the leaders that count
 /// the votes.
@@ -123,7 +133,7 @@ impl Check for VoteOnce {
     fn summary(&self) -> CheckSummary {
         let (given, _) = self.cast.counts();
         let seen = [given, self.counted.len() as u64, self.boots];
-        CheckSummary::new("vote-once", "one vote per node and term")
+        CheckSummary::new(VOTE_ONCE)
             .exercised_if(given + seen[1] > 0, ["no vote was cast", "a run that elects a leader"])
             .with_summary("{} votes cast, {} of them counted by a leader, across {} boots", &seen)
     }
@@ -223,7 +233,7 @@ impl Check for VoteForCandidate {
             "a run of several nodes that elects a leader, with the traces of all",
         ];
         let seen = [self.checked, self.votes.len() as u64];
-        CheckSummary::new("vote-for-candidate", "votes go to nodes that campaign in that term")
+        CheckSummary::new(VOTE_FOR_CANDIDATE)
             .exercised_if(self.checked > 0, idle)
             .with_summary("{} of {} votes for other nodes, compared with campaigns", &seen)
     }
@@ -305,12 +315,9 @@ impl Check for ElectionRestriction {
     }
 
     fn summary(&self) -> CheckSummary {
-        CheckSummary::new(
-            "election-restriction",
-            "votes go only to candidates whose log is up to date",
-        )
-        .exercised_if(self.votes > 0, ["no vote was cast", "a run that elects a leader"])
-        .with_summary("{} votes", &[self.votes])
+        CheckSummary::new(ELECTION_RESTRICTION)
+            .exercised_if(self.votes > 0, ["no vote was cast", "a run that elects a leader"])
+            .with_summary("{} votes", &[self.votes])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {

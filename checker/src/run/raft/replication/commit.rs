@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
+use whitewater_history::internal::Heading;
 use whitewater_raft::{Chain, Index, NodeId, Position, Term};
 
 use crate::run::raft::election::leaders::{is_quorum, lacking, voters};
@@ -14,6 +15,15 @@ use crate::recording::raft_event::Guarantee::Complete;
 use crate::run::raft::needs::Need;
 use crate::run::raft::node::{FirstLogged, Line, Logged, Nodes};
 use crate::run::raft::{Check, CheckSummary};
+
+/// A committed entry is never changed or removed (5.4.2).
+const COMMIT_IMMUTABLE: Heading =
+    Heading::new("commit-immutable", "committed entries are never replaced or removed");
+/// A leader only commits an entry of its own term that a majority has persisted (5.4.2).
+const COMMIT_RULE: Heading = Heading::new(
+    "commit-rule",
+    "leaders commit only entries of their own term that a majority has on disk",
+);
 
 /// Each committed index has the same entry on all nodes forever, and no node removes a committed
 /// entry.
@@ -62,12 +72,10 @@ impl Check for CommitImmutable {
     fn summary(&self) -> CheckSummary {
         let compared = self.known.counts().1 + self.truncations;
         let idle = ["no commit index was logged twice", "a run in which several nodes commit"];
-        CheckSummary::new("commit-immutable", "committed entries are never replaced or removed")
-            .exercised_if(compared > 0, idle)
-            .with_summary(
-                "committed up to index {}, {} commit indexes compared",
-                &[self.highest, compared],
-            )
+        CheckSummary::new(COMMIT_IMMUTABLE).exercised_if(compared > 0, idle).with_summary(
+            "committed up to index {}, {} commit indexes compared",
+            &[self.highest, compared],
+        )
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
@@ -206,12 +214,9 @@ impl Check for CommitRule {
         let idle =
             ["no leader committed an entry with a known quorum", "a run in which clients write"];
         let commits = self.commits + self.majority.compared;
-        CheckSummary::new(
-            "commit-rule",
-            "leaders commit only entries of their own term that a majority has on disk",
-        )
-        .exercised_if(commits > 0, idle)
-        .with_summary("{} commits by leaders", &[commits])
+        CheckSummary::new(COMMIT_RULE)
+            .exercised_if(commits > 0, idle)
+            .with_summary("{} commits by leaders", &[commits])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {

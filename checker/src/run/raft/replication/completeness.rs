@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use whitewater_history::internal::Heading;
 use whitewater_raft::{Index, NodeId, Term};
 
 use crate::recording::raft_event::Guarantee::Complete;
@@ -11,6 +12,12 @@ use crate::run::raft::log_terms::LogTerms;
 use crate::run::raft::needs::Need;
 use crate::run::raft::node::{Line, Logged, Nodes};
 use crate::run::raft::{Check, CheckSummary};
+
+/// A leader has every entry committed in earlier terms (5.4).
+const LEADER_COMPLETENESS: Heading = Heading::new(
+    "leader-completeness",
+    "a leader has every entry that was committed before its term",
+);
 
 /// A committed index, and the term of its entry if that is known.
 type Committed = (Index, Option<Term>);
@@ -157,12 +164,9 @@ impl Check for LeaderCompleteness {
             "a run that kills the leader",
         ];
         let seen = [self.leaders.len() as u64, self.compared];
-        CheckSummary::new(
-            "leader-completeness",
-            "a leader has every entry that was committed before its term",
-        )
-        .exercised_if(self.compared > 0, idle)
-        .with_summary("{} leaders, {} comparisons with commits of earlier terms", &seen)
+        CheckSummary::new(LEADER_COMPLETENESS)
+            .exercised_if(self.compared > 0, idle)
+            .with_summary("{} leaders, {} comparisons with commits of earlier terms", &seen)
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {

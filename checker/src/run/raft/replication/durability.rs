@@ -2,7 +2,7 @@
 //! keeps them across a crash, and a snapshot covers every entry that it purges.
 
 use std::collections::BTreeMap;
-use whitewater_history::internal::Setting;
+use whitewater_history::internal::{Heading, Setting};
 
 use whitewater_raft::{HardState, NodeId, Position, Term};
 
@@ -13,6 +13,16 @@ use crate::run::raft::finding::{Evidence, Findings};
 use crate::run::raft::needs::Need;
 use crate::run::raft::node::{Line, Logged, Node};
 use crate::run::raft::{Check, CheckSummary};
+
+/// Nothing is acknowledged or applied before it is persisted (thesis 3.8).
+const DURABLE_FIRST: Heading =
+    Heading::new("durable-first", "entries are on disk before they are acknowledged or applied");
+/// After a crash, a node recovers everything that it had persisted.
+const BOOT_EQUALS_DISK: Heading =
+    Heading::new("boot-equals-disk", "a restarted node has everything that was durable");
+/// A snapshot matches the applied state, never goes backward, and covers all compacted entries (7).
+const SNAPSHOT: Heading =
+    Heading::new("snapshot", "snapshots only move forward, and cover all purged entries");
 
 /// Entries are durable before they are acknowledged. The bundled server also waits before it
 /// applies them, which Raft does not require.
@@ -36,12 +46,9 @@ impl Check for DurableFirst {
 
     fn summary(&self) -> CheckSummary {
         let idle = ["nothing was acknowledged or applied", "a run in which clients write"];
-        CheckSummary::new(
-            "durable-first",
-            "entries are on disk before they are acknowledged or applied",
-        )
-        .exercised_if(self.acks + self.applies > 0, idle)
-        .with_summary("{} acknowledgements, {} applied batches", &[self.acks, self.applies])
+        CheckSummary::new(DURABLE_FIRST)
+            .exercised_if(self.acks + self.applies > 0, idle)
+            .with_summary("{} acknowledgements, {} applied batches", &[self.acks, self.applies])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
@@ -147,7 +154,7 @@ impl Check for BootEqualsDisk {
     }
 
     fn summary(&self) -> CheckSummary {
-        CheckSummary::new("boot-equals-disk", "a restarted node has everything that was durable")
+        CheckSummary::new(BOOT_EQUALS_DISK)
             .exercised_if(
                 self.restarts > 0,
                 ["no node with a known state on disk was restarted", "a run that kills nodes"],
@@ -295,7 +302,7 @@ impl Check for Snapshots {
 
     fn summary(&self) -> CheckSummary {
         let idle = ["no snapshot was written or installed", "a run with snapshots"];
-        CheckSummary::new("snapshot", "snapshots only move forward, and cover all purged entries")
+        CheckSummary::new(SNAPSHOT)
             .exercised_if(self.written + self.installed > 0, idle)
             .advising(Setting::SnapshotEntries.set_to(100))
             .exercised_if(

@@ -2,6 +2,7 @@
 //! copy their leader.
 
 use hashbrown::HashMap;
+use whitewater_history::internal::Heading;
 use whitewater_raft::{Chain, Index, NodeId, Position, Term};
 
 use crate::recording::raft_event::Guarantee::Complete;
@@ -10,6 +11,18 @@ use crate::run::raft::finding::{Evidence, Findings};
 use crate::run::raft::needs::Need;
 use crate::run::raft::node::{FirstLogged, Leadership, Line, Logged};
 use crate::run::raft::{Check, CheckSummary};
+
+/// If two logs share an entry, they are identical up to it (5.3).
+const LOG_MATCHING: Heading =
+    Heading::new("log-matching", "logs that share an entry are identical up to it");
+/// A leader never removes or overwrites its entries (5.3).
+const LEADER_APPEND_ONLY: Heading =
+    Heading::new("leader-append-only", "leaders only append, and only entries of their own term");
+/// A follower only removes conflicting entries, and only commits entries that its leader sent (Figure 2).
+const APPEND_ENTRIES: Heading = Heading::new(
+    "append-entries",
+    "followers remove and commit entries according to their leader's log",
+);
 
 /// The anomaly of a follower that treats its log as matching the leader's when it does not.
 const UNMATCHED: &str = "unmatched-entry";
@@ -176,7 +189,7 @@ impl Check for LogMatching {
             }
             _ => "{} entries, {} comparisons between their copies",
         };
-        CheckSummary::new("log-matching", "logs that share an entry are identical up to it")
+        CheckSummary::new(LOG_MATCHING)
             .exercised_if(again > 0, idle)
             .with_summary(summary, &[named, again, self.acks])
     }
@@ -249,12 +262,9 @@ impl Check for LeaderAppendOnly {
 
     fn summary(&self) -> CheckSummary {
         let idle = ["no leader appended an entry", "a run in which clients write"];
-        CheckSummary::new(
-            "leader-append-only",
-            "leaders only append, and only entries of their own term",
-        )
-        .exercised_if(self.appends > 0, idle)
-        .with_summary("{} batches appended by leaders", &[self.appends])
+        CheckSummary::new(LEADER_APPEND_ONLY)
+            .exercised_if(self.appends > 0, idle)
+            .with_summary("{} batches appended by leaders", &[self.appends])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
@@ -402,13 +412,12 @@ impl AppendEntries {
 
 impl Check for AppendEntries {
     fn summary(&self) -> CheckSummary {
-        let title = "followers remove and commit entries according to their leader's log";
         let idle = [
             "no follower's commit or removal could be compared with its leader's log",
             "a run in which clients write, with traces of all nodes",
         ];
         let summary = "{} commits and {} removals by followers, compared with the leader's log";
-        CheckSummary::new("append-entries", title)
+        CheckSummary::new(APPEND_ENTRIES)
             .exercised_if(self.removals + self.commits > 0, idle)
             .with_summary(summary, &[self.commits, self.removals])
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use hashbrown::HashSet;
+use whitewater_history::internal::Heading;
 use whitewater_raft::{Index, Membership, NodeId};
 
 use super::members_followed::FollowedMembers;
@@ -14,6 +15,10 @@ use crate::run::raft::finding::{Draft, Evidence, Findings, LineLocation, name};
 use crate::run::raft::needs::Need;
 use crate::run::raft::node::{Line, Nodes};
 use crate::run::raft::{Check, CheckSummary};
+
+/// All nodes have the same membership at a committed index, and a restart does not roll it back (6).
+const MEMBERS_AGREE: Heading =
+    Heading::new("members-agree", "all nodes have the same membership at each index");
 
 /// A membership, the index from which it applies, and the line that logged it.
 #[derive(Clone, Debug)]
@@ -111,9 +116,8 @@ impl Check for MembersAgree {
             "a run in which several nodes commit, and give their members in a trace, or in a status with `applied`",
         ];
         let restarts = self.polled.restarts + self.boots.restarts;
-        let spec =
-            CheckSummary::new("members-agree", "all nodes have the same membership at each index")
-                .exercised_if(self.compared + self.followed.compared + restarts > 0, idle);
+        let spec = CheckSummary::new(MEMBERS_AGREE)
+            .exercised_if(self.compared + self.followed.compared + restarts > 0, idle);
         match self.known.len() as u64 {
             0 => spec.with_summary(
                 "the voters in {} polls of followers, and before and after {} restarts",

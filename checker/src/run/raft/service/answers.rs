@@ -1,12 +1,24 @@
 //! Compares the responses that clients received with the fate of their commands in the traces.
 
 use whitewater_history::history::Function;
+use whitewater_history::internal::Heading;
 use whitewater_raft::Index;
 
 use crate::recording::raft_event::EventKind;
 use crate::run::raft::finding::{CommandId, Draft, Evidence, Findings};
 use crate::run::raft::node::{Line, Logged, Nodes};
 use crate::run::raft::{Check, CheckSummary};
+
+/// An acknowledged command is applied once, and a command reported as failed is never applied (thesis 6.3).
+const EXACTLY_ONCE: Heading = Heading::new(
+    "exactly-once",
+    "acknowledged commands take effect, failed ones do not, and none takes effect twice",
+);
+/// A client gets its response only after the command is committed (5.3).
+const ANSWERED_AFTER_COMMIT: Heading = Heading::new(
+    "answered-after-commit",
+    "commands are acknowledged only after they are committed",
+);
 
 /// A command whose outcome was reported to its client.
 #[derive(Clone, Copy, Debug)]
@@ -48,15 +60,13 @@ impl ExactlyOnce {
 
 impl Check for ExactlyOnce {
     fn summary(&self) -> CheckSummary {
-        let title =
-            "acknowledged commands take effect, failed ones do not, and none takes effect twice";
         let idle = ["no trace shows a command taking effect", "a run in which clients write"];
         let answers = match self.has_history {
             true => "{} acknowledged to clients, {} reported as failed",
             false => "no client history to compare with",
         };
         let summary = format!("{{}} commands took effect, {{}} duplicates ignored, {answers}");
-        CheckSummary::new("exactly-once", title)
+        CheckSummary::new(EXACTLY_ONCE)
             .exercised_if(self.applied > 0, idle)
             .with_summary(&summary, &[self.applied, self.repeats, self.done, self.failed])
     }
@@ -153,7 +163,6 @@ pub(crate) struct AnsweredAfterCommit {
 
 impl Check for AnsweredAfterCommit {
     fn summary(&self) -> CheckSummary {
-        let title = "commands are acknowledged only after they are committed";
         let no_answers = [
             "no command with a session was acknowledged",
             "a run in which clients write, and the history records the command of each write",
@@ -163,7 +172,7 @@ impl Check for AnsweredAfterCommit {
             "traces of all nodes that answer clients, with timestamps from the history's clock",
         ];
         let summary = "{} of {} acknowledged commands compared with commits";
-        CheckSummary::new("answered-after-commit", title)
+        CheckSummary::new(ANSWERED_AFTER_COMMIT)
             .exercised_if(self.answers > 0, no_answers)
             .exercised_if(self.checked > 0, none_checked)
             .with_summary(summary, &[self.checked, self.answers])

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hashbrown::HashMap;
+use whitewater_history::internal::Heading;
 use whitewater_raft::{Index, NodeId, Position, Term};
 
 use crate::recording::raft_event::EventKind;
@@ -18,6 +19,11 @@ use crate::run::raft::election::leaders::{is_quorum, list, voters};
 use crate::run::raft::finding::{Draft, Evidence, Findings};
 use crate::run::raft::node::{Line, Logged};
 use crate::run::raft::{Check, CheckSummary};
+
+/// A read is confirmed by a majority. Its index is applied, was committed in the leader's term, and is not behind
+/// an earlier commit (thesis 6.4).
+const READ_INDEX: Heading =
+    Heading::new("read-index", "reads are confirmed by a majority and served at a committed index");
 
 /// How many pending rounds are tracked for each node. Older ones are forgotten.
 const ROUNDS_MAX: usize = 64;
@@ -104,12 +110,9 @@ impl Reads {
 
 impl Check for ReadIndex {
     fn summary(&self) -> CheckSummary {
-        CheckSummary::new(
-            "read-index",
-            "reads are confirmed by a majority and served at a committed index",
-        )
-        .exercised_if(self.reads > 0, ["no read was served", "a run in which clients read"])
-        .with_summary("{} batches of reads", &[self.reads])
+        CheckSummary::new(READ_INDEX)
+            .exercised_if(self.reads > 0, ["no read was served", "a run in which clients read"])
+            .with_summary("{} batches of reads", &[self.reads])
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {

@@ -1,6 +1,7 @@
 //! State machine invariants: all nodes apply the same entries and reach the same state, and terms
 //! and indexes never decrease.
 
+use whitewater_history::internal::Heading;
 use whitewater_raft::{Chain, Index, Term};
 
 use crate::recording::raft_event::{EventKind, RaftEvent, Source};
@@ -8,6 +9,15 @@ use crate::run::raft::finding::{Draft, Evidence, Findings};
 use crate::run::raft::needs::Need;
 use crate::run::raft::node::{FirstLogged, Line, Node};
 use crate::run::raft::{Check, CheckSummary};
+
+/// All nodes apply the same entries and reach the same state (5.4.3).
+const STATE_MACHINE_SAFETY: Heading = Heading::new(
+    "state-machine-safety",
+    "every node applies the same entries and reaches the same state",
+);
+/// Terms never decrease. The commit and applied indexes never decrease between restarts.
+const MONOTONIC: Heading =
+    Heading::new("monotonic", "terms, commit indexes and applied indexes never decrease");
 
 /// A node's state after it applied an index.
 #[derive(Clone, Copy, Debug)]
@@ -38,10 +48,9 @@ impl Check for StateMachineSafety {
 
     fn summary(&self) -> CheckSummary {
         let (applied, again) = self.states.counts();
-        let title = "every node applies the same entries and reaches the same state";
         let idle =
             ["no applied index was logged twice", "a run in which several nodes apply entries"];
-        CheckSummary::new("state-machine-safety", title)
+        CheckSummary::new(STATE_MACHINE_SAFETY)
             .exercised_if(again > 0, idle)
             .with_summary("{} applied indexes, {} of them compared", &[applied, again])
     }
@@ -231,7 +240,7 @@ impl Check for Monotonic {
             0 => "{} trace lines checked",
             _ => "{} events and {} status polls checked",
         };
-        CheckSummary::new("monotonic", "terms, commit indexes and applied indexes never decrease")
+        CheckSummary::new(MONOTONIC)
             .exercised_if(self.lines + self.polls > 0, idle)
             .with_summary(summary, &[self.lines, self.polls])
     }
