@@ -9,23 +9,27 @@ use crate::engine::rng::SeededRng;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Role {
+    /// The leader when the sequence began, or a random node if the target does not report it.
     Leader,
     /// One follower.
     Chosen,
-    /// The largest minority of the other followers. The rest is a bare majority.
+    /// The largest minority of the other followers.
     Minority,
-    /// The followers that form an equally large minority with the leader, or with the chosen one.
+    /// The followers that form such a minority with `leader`, or with `chosen`.
     Others,
-    /// The follower that has none of those roles. Only a cluster of an even size has one.
+    /// The follower with none of those roles, if the number of nodes is even. Two bare majorities then share
+    /// `chosen+spare`.
     Spare,
-    /// All nodes except the leader.
+    /// Every voter except `leader`.
     Followers,
+    /// Every voter.
     All,
-    /// The latest known leader at the time of the fault.
+    /// The latest known leader.
     CurrentLeader,
-    /// The first node that the previous fault hit, or the node of the event that the previous wait saw.
+    /// The first node of the previous fault (of a transfer, the old leader), or the node that a `wait` names or
+    /// whose event it saw.
     Previous,
-    /// The learners and the removed nodes at the time of the fault.
+    /// The learners and the removed nodes, when the statement begins.
     NonVoters,
 }
 

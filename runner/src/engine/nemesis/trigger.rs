@@ -30,45 +30,51 @@ pub(crate) struct Trigger {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum TriggerKind {
-    /// A node becomes leader.
+    /// A node becomes leader. Source: Raft events or status polls.
     NewLeader,
-    /// A snapshot is being sent to a follower.
+    /// A leader starts sending a snapshot, or a follower has installed one. Source: Raft events.
     SnapshotSent,
-    /// A follower lags behind the leader.
+    /// With `behind N`, a follower is N entries behind its leader. Source: Raft events or the polled commit index.
     Behind,
-    /// A leader appends entries to its log.
+    /// A leader appends entries. Source: Raft events or the polled commit index.
     Append,
-    /// A node starts an election or loses its leader.
+    /// A node becomes a candidate or loses its leader. Source: Raft events or status polls.
     Election,
-    /// A node votes, for itself or another node.
+    /// A node votes. Source: Raft events.
     Vote,
-    /// A node is restarting at the end of another fault, and is not serving yet. That fault must
-    /// overlap this one.
+    /// A node is restarting at the end of another fault, and is not serving yet. That fault must overlap this one.
     Restart,
-    /// A node receives a burst of traffic: missed entries or a snapshot.
+    /// A node receives a burst of eight times its usual traffic, and at least 4 KiB. Source: proxies.
     CatchUp,
-    /// The first client operation succeeds after another fault ends. That fault must overlap this
-    /// one.
+    /// The first operation succeeds after another fault. That fault must overlap this one.
     ServedAgain,
-    /// A node creates a file, such as a log segment, a snapshot or a temporary file.
+    /// A node creates a file in its data folder. Source: inotify.
     NewFile,
-    /// A node renames a file, typically to commit a write.
+    /// A node renames a file in its data folder. Source: inotify.
     RenamedFile,
-    /// A node removes a file, typically after a snapshot.
+    /// A node removes a file in its data folder. Source: inotify.
     RemovedFile,
-    /// A node reaches a [durability step](crate::engine::cluster::durability), and is halted there.
+    /// A node reaches a durability step, the rarest first, and is halted there for up to a second. To name a step
+    /// from the report's coverage table, write `step just-before CALL FILE [at-boot]`, or `just-after`. Source:
+    /// seccomp.
     Step,
-    /// The same for the first rare step after a node's boot at which the sequence has not halted one yet.
+    /// A node that has booted takes a rare step at which this sequence has not halted one yet, and is halted after
+    /// it. Source: seccomp.
     NextStep,
-    /// A node is about to sync a file, and that call is halted.
+    /// A node is about to sync a file. The call is held for up to a second. Source: seccomp.
     Sync,
-    /// A node reaches a rare step at which the run has not crashed one yet, and is halted there.
+    /// A node reaches a rare step at which the run has not crashed one yet. The steps of a boot count after a
+    /// quarter of the wait. Source: seccomp.
     NewStep,
-    /// No fault is active, and no member has committed less than a majority has.
+    /// No fault is active, and no member has committed less than a majority. With `load stopped`, a lagging member
+    /// is awaited up to the liveness bound. If the status has no commit index, a `wait` with `anyway` ends at once.
+    /// Source: the polled commit index.
     CaughtUp,
     /// The cluster is started for the first time. The whole sequence runs then, before the warm-up.
     FirstStart,
-    /// A fault asks the leader to add, promote, demote or remove a node. Retries do not count.
+    /// The leader is asked to add, promote, demote or remove a node, which is the node of the event. Retries and
+    /// impatient requests do not count. Source: a `remove`, `demote` or `replace` that begins or ends during the
+    /// wait.
     Change,
 }
 

@@ -36,15 +36,18 @@ pub(crate) struct SharedWorkload {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Load {
+    /// Clients follow `--rate`.
     #[default]
     Usual,
-    /// The burst clients write too, so that logs are compacted and backlogs form within one term.
+    /// Up to eight more clients add three times `--rate` in writes, so that logs are compacted and an absent node
+    /// needs a snapshot.
     Heavy,
-    /// The flood clients join them, so that thousands of writes take only seconds and arrive in large batches.
+    /// Up to 24 further clients add 20 times `--rate`. If the client is a shim or the workload has no registers,
+    /// the eight write as fast as they can instead.
     Flood,
-    /// No new entry can repair a node or advance its commit index. A workload without reads ignores it.
+    /// Clients start no write, so that no new entry repairs a node. A workload without reads ignores it.
     ReadOnly,
-    /// No client starts an operation. Some servers append an entry or send a heartbeat even for a read.
+    /// Clients start no operation. Some servers append an entry or send a heartbeat even for a read.
     Stopped,
 }
 

@@ -24,6 +24,8 @@ pub(crate) const CUSTOM_RANDOM: &str = "custom-random";
 
 /// Membership changes, as when a machine is repaired or replaced. Every fault restores the original
 /// membership: the removed node is added as a learner and then promoted.
+///
+/// It needs `[admin]`. Evidence of its effect: the committed membership.
 pub(crate) static MEMBERSHIP: Family = Family {
     name: "membership",
     is_default: false,
@@ -113,6 +115,8 @@ const REMOVED: Effect = each(3, "remove {}, and add it again", |node| {
 /// A successful transfer changes the leader of a healthy cluster while requests are in flight. The
 /// other transfers must fail, because the new leader is isolated or paused. The old leader must
 /// then give up and serve again, and the chosen node may act on the transfer much later.
+///
+/// It needs `[admin]`. Evidence of its effect: a leader in a later term.
 pub(crate) static TRANSFER: Family = Family {
     name: "transfer",
     is_default: false,
@@ -193,8 +197,9 @@ fn failing_transfer(roster: &Roster, to: u32, keeps: Act) -> ResolvedFault {
     transfer(roster, vec![to], &format!("n{to}"), acts)
 }
 
-/// The faults that the target file defines, such as failpoints and compaction. The planned fault
-/// names which one.
+/// The faults that the target file defines, such as failpoints and compaction.
+///
+/// Evidence of its effect: the server's response.
 pub(crate) static CUSTOM: Family = Family {
     name: "custom",
     is_default: false,

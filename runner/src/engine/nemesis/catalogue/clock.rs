@@ -8,6 +8,8 @@ use super::*;
 /// time server or a VM migration. Raft is unaffected, but a server that measures time with the wall
 /// clock can lose its guarantees. Only clock readings change; timers and sleeps keep their real
 /// length.
+///
+/// Evidence of its effect: the time that the node reads.
 pub(super) static CLOCK: Family = Family {
     name: "clock",
     is_default: false,

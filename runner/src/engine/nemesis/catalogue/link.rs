@@ -6,6 +6,8 @@ use super::*;
 
 /// Degraded connections between servers. Client links are left alone, because a slow client sees
 /// fewer anomalies.
+///
+/// Evidence of its effect: the proxies' counters.
 pub(crate) static LINK: Family = Family {
     name: "link",
     is_default: false,
@@ -47,6 +49,9 @@ const STALLED: Effect = whole(2, "stall large transfers to and from {}", |roster
 /// Loses, duplicates and reorders messages between servers. This needs individual messages or
 /// packets: nodes on stdin and stdout, the simulator, or network namespaces. For TCP, the kernel
 /// retransmits lost packets.
+///
+/// A fifth of the packets is lost, and a fifth is duplicated. Evidence of its effect: dropped and duplicated
+/// packets.
 pub(super) static LOSS: Family = Family {
     name: "loss",
     is_default: false,

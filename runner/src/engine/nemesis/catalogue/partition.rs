@@ -6,6 +6,8 @@ use crate::engine::workload::Routing;
 
 /// Network partitions. Unless a fault says otherwise, clients can still reach every node, because
 /// clients on both sides are what reveals stale reads.
+///
+/// Evidence of its effect: blocked or held bytes, and blocked connections.
 pub(crate) static PARTITION: Family = Family {
     name: "partition",
     is_default: true,

@@ -3,6 +3,8 @@
 use super::*;
 
 /// SIGKILL, then a restart with the same disk when the fault ends.
+///
+/// Evidence of its effect: the exit, and the restarted node responding.
 pub(crate) static KILL: Family = Family {
     name: "kill",
     is_default: true,
@@ -32,6 +34,8 @@ const KILLED: Effect = each(1, "kill -9 {}", Act::Kill);
 /// SIGSTOP, then SIGCONT when the fault ends. The process does not know that time has passed, so a
 /// deposed leader may still act as leader. This models a long GC pause, a stalled disk or a VM
 /// migration.
+///
+/// Evidence of its effect: every process of the node is stopped.
 pub(super) static PAUSE: Family = Family {
     name: "pause",
     is_default: true,
@@ -52,6 +56,8 @@ const PAUSED: Effect = each(1, "SIGSTOP {}", Act::Pause);
 
 /// Restarts nodes with a second server build, so that two versions run side by side as in a rolling
 /// upgrade. A node that is hit again returns to the first build.
+///
+/// It needs `--other-server`. Evidence of its effect: the binary that is running.
 pub(crate) static SWAP: Family = Family {
     name: "swap",
     is_default: false,

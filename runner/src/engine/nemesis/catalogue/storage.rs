@@ -8,6 +8,8 @@ use crate::engine::cluster::DiskFault;
 
 /// Power loss: a kill that also discards unsynced writes. This is the only fault that shows whether
 /// a server waits for fsync.
+///
+/// Evidence of its effect: as for `kill`, plus the unsynced data lost from each file.
 pub(super) static POWER: Family = Family {
     name: "power",
     is_default: false,
@@ -58,6 +60,8 @@ const WITHOUT_POWER: Effect = whole(1, "power loss of {}", |roster, nodes, rng| 
 
 /// Disk faults that every correct server survives: either the lost data was never acknowledged, or
 /// the server got an error.
+///
+/// Evidence of its effect: the affected calls and the surviving sectors.
 pub(crate) static DISK: Family = Family {
     name: "disk",
     is_default: false,
@@ -101,6 +105,8 @@ const FULL: Effect = each(1, "fail fsync on {} with ENOSPC", |node| {
 const SLOW: Effect = each(1, "slow down fsync on {}", |node| Act::Disk(node, DiskFault::Slow));
 
 /// Errors that pass: one call fails, and the node keeps running. Some correct servers then wait for their operator.
+///
+/// Evidence of its effect: the call and its file.
 pub(super) static IO: Family = Family {
     name: "io",
     is_default: false,
@@ -140,6 +146,8 @@ fn fail_once(node: u32, call: FailingCall) -> Act {
 /// Silent corruption of synced data while a node is down. A correct server refuses to use the data.
 /// Truncation is different: a node cannot detect that the end of its log is gone, and Raft itself
 /// can then lose entries.
+///
+/// Evidence of its effect: the server's reaction.
 pub(super) static CORRUPTION: Family = Family {
     name: "corruption",
     is_default: false,
