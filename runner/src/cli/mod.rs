@@ -12,6 +12,8 @@ mod check;
 mod dispatch;
 mod doctor;
 mod init;
+#[cfg(test)]
+mod generated;
 mod run;
 mod stored;
 mod try_target;

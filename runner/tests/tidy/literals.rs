@@ -4,7 +4,9 @@ use std::path::Path;
 
 /// Returns each string literal outside tests with its line number. Escapes are not decoded.
 pub(crate) fn of(path: &Path, text: &str) -> Vec<(usize, String)> {
-    let is_test = path.components().any(|part| part.as_os_str() == "tests");
+    let is_test = path
+        .components()
+        .any(|part| ["tests", "generated"].iter().any(|it| part.as_os_str() == *it));
     if is_test || path.file_name().is_some_and(|name| name == "tests.rs") {
         return Vec::new();
     }

@@ -69,7 +69,7 @@ pub(crate) struct MutationTestArguments {
 /// The output format. The default is plain text.
 #[derive(Clone, Copy, Debug, Args)]
 struct OutputFormat {
-    /// Print a Markdown table, as in docs/mutants.md
+    /// Print a Markdown table
     #[arg(long, help_heading = "Output")]
     markdown: bool,
     /// Print one JSON object per line

@@ -153,16 +153,6 @@ fn rows_show_rate_time_and_runs_needed() {
 }
 
 #[test]
-fn the_page_names_every_mutant() {
-    let page = include_str!("../../../../docs/mutants.md");
-    for mutant in AnyMutant::all() {
-        let cell = format!("| `{mutant}` | {} |", mutant.broken());
-        let hint = "run: whitewater mutation-test --mutants NAME --layer both --markdown";
-        assert!(page.contains(&cell), "{mutant} is not in docs/mutants.md; {hint}");
-    }
-}
-
-#[test]
 fn every_mutant_names_a_valid_workload_and_faults() {
     for spec in &whitewater_server::mutants::CATALOGUE {
         let real = spec.real;

@@ -192,27 +192,12 @@ fn every_effect_is_in_the_catalogue_and_takes_a_node() {
 }
 
 #[test]
-fn the_manual_has_valid_examples_and_every_word() {
+fn the_manual_has_valid_examples_and_every_effect() {
     let manual = include_str!("../../../../docs/programs.md");
     let examples =
         manual.split("```faults").skip(1).map(|it| read(it.split("```").next().unwrap()).unwrap());
     assert!(examples.count() >= 2);
     let mut all: Vec<String> = effects::EFFECTS.iter().map(|it| it.word.into()).collect();
-    all.extend(Role::ALL.iter().map(words::word_for).chain(Load::ALL.iter().map(words::word_for)));
-    all.extend(crate::engine::nemesis::TriggerKind::ALL.iter().map(words::word_for));
-    all.retain(|word| {
-        !manual.contains(&format!("`{word}`")) && !manual.contains(&format!("`{word} N`"))
-    });
+    all.retain(|word| !manual.contains(&format!("`{word}`")));
     assert_eq!(all, [""; 0]);
-}
-
-#[test]
-fn the_manual_explains_every_sequence() {
-    let manual = include_str!("../../../../docs/sequences.md");
-    let environment =
-        Environment { election_ms: 500, unusable_reason: &|_| None, is_strict: true, library: &[] };
-    let all = library::all(environment, &mut SeededRng::new(1, 0))
-        .into_iter()
-        .filter_map(|it| it.name().map(str::to_owned));
-    assert_eq!(Vec::from_iter(all.filter(|it| !manual.contains(&format!("`{it}`")))), [""; 0]);
 }
