@@ -2,7 +2,8 @@
 //! early.
 //!
 //! The clients' events so far are a prefix of the history. If a prefix is not linearizable, neither
-//! is the whole history, so such a finding is certain at once.
+//! is the whole history, so such a finding is certain at once. Only a lost write waits for the next
+//! look: a later read may still show the write, which makes it a stale read with another signature.
 //!
 //! Server traces are read one by one while they are being written. One may be a few milliseconds
 //! ahead of another, and the missing events can look like a broken invariant. A finding from traces
@@ -77,8 +78,14 @@ impl Certainty {
             .flat_map(|check| check.findings.iter().map(|finding| mark(&check.name, finding)));
         let seen = std::mem::replace(&mut self.seen, marks.collect());
         let Some((check, finding)) = leading(&broken) else { return Look::Nothing };
-        let is_certain = check_level(&check.name) == CheckLevel::Clients
-            || seen.contains(&mark(&check.name, finding));
+        let is_certain = match check_level(&check.name) {
+            // Its witness may change as the history grows.
+            CheckLevel::Clients if finding.anomaly == "lost-write" => {
+                seen.iter().any(|it| it.1 == finding.anomaly)
+            }
+            CheckLevel::Clients => true,
+            _ => seen.contains(&mark(&check.name, finding)),
+        };
         match signature(&broken).filter(|_| is_certain) {
             Some(signature) => Look::Certain(signature),
             None => Look::Perhaps,
@@ -108,6 +115,19 @@ mod tests {
             ..CheckResult::default()
         };
         Analysis::from_checks(checks.iter().map(result).collect())
+    }
+
+    #[test]
+    fn a_lost_write_waits_for_one_more_look() {
+        for later in ["lost-write", "stale-read"] {
+            let mut certainty = Certainty::default();
+            assert_eq!(
+                certainty.look(&broken(&[("linearizability", "lost-write", 7)])),
+                Look::Perhaps
+            );
+            let look = certainty.look(&broken(&[("linearizability", later, 9)]));
+            assert_eq!(look, Look::Certain(format!("linearizability/{later}")));
+        }
     }
 
     #[test]
