@@ -303,7 +303,7 @@ impl ChaosTest {
     /// | `custom` | Your own faults | With [`fault`](Self::fault) |
     ///
     /// A server makes that claim with [`Server::survives`].
-    /// `docs/faults.md` in Whitewater's repository describes every fault.
+    /// `docs/reference/faults.md` in Whitewater's repository describes every fault.
     pub fn faults<'a>(mut self, families: impl IntoIterator<Item = &'a str>) -> Self {
         self.0.plan.faults = families.into_iter().map(Into::into).collect();
         self

@@ -164,7 +164,7 @@ impl Server {
     }
 
     /// Adds TOML with any other keys of a target file, such as `[files]`, `[status.log]` or
-    /// `[promises]`. `docs/targets.md` in Whitewater's repository lists them. Only for [`Server::new`].
+    /// `[promises]`. `docs/reference/target-file.md` in Whitewater's repository lists them. Only for [`Server::new`].
     ///
     /// Repeated calls are merged. A later value replaces an earlier one, except that `survives`, `panics`,
     /// `[[errors]]` and `[[known]]` add up.

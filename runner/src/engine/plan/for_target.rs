@@ -474,7 +474,7 @@ pub(crate) fn restrict_workload(mut plan: Plan, target: &dyn Target) -> Result<P
     if plan.workload.is_transactional() && plan.workload.consistency.is_none() {
         return Err(SetupError::Usage(format!(
             "the workload `txn` needs a target with transactions, but `{}` has none; define them in \
-             its target file (see \"Transactions\" in docs/clients.md), or use the workload `register`",
+             its target file (see docs/transactions.md), or use the workload `register`",
             target.name()
         )));
     }

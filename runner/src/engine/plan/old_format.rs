@@ -9,20 +9,28 @@ use super::Plan;
 use crate::engine::nemesis::{Role, Step};
 use crate::engine::workload::Load;
 
-/// docs/compatibility.md explains the fields.
+/// A fault's place in its sequence.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stage {
+    /// Sequences run one at a time, in this order, each after the cluster has recovered.
     sequence: u32,
+    /// The sequence's name, for coverage.
     name: Option<String>,
+    /// A stage begins when the faults of the previous one have lasted their time.
     number: u32,
+    /// The pause before this fault.
     #[serde(default)]
     after_ms: u64,
+    /// The pause between its end and the next stage.
     #[serde(default)]
     wait_ms: u64,
+    /// Keep the fault until this later stage is in effect. Without such a stage, it is kept until the earlier ones are over.
     until: Option<u32>,
+    /// The nodes to hit.
     #[serde(default)]
     roles: Vec<Role>,
+    /// The load from the start of this stage, until a later one changes it or the sequence ends.
     load: Option<Load>,
 }
 

@@ -1,5 +1,6 @@
 //! Tests the small plans in `runner/plans`. Each one exposes the mutant that it is named after.
-//! Most were found with `whitewater shrink`; docs/replay.md explains how to add one.
+//! Most were found with `whitewater sim --calm` and `whitewater shrink --min-hits 3/4`, which gives plans that survive
+//! changes of the server. To add one, save it as `MUTANT.json`, and list it below with its signature.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -47,6 +47,7 @@ impl Digest {
         writeln!(log, "{time} {label} {} {number} {first:x} {second:x} {third:x}", thread.id)
     }
 
+    /// Writes a line of `stalls.jsonl`. Its `thread` is null if the whole process stalled.
     pub(super) fn add_stall(
         &mut self,
         thread: &Thread,

@@ -51,6 +51,7 @@ const CRASHING: Style = Style {
 const LEAN: Style =
     Style { shares: [38, 6, 4, 50, 20], core_weight: 8, armed_crashes: [0, 4], has_noise: false };
 const LEAN_WALKS: Style = Style { shares: [38, 6, 4, 50, 400], ..LEAN };
+/// Five seeds in eight have time for most of the library's core. The others specialize.
 const STYLES: [Style; 8] = [BROAD, BROAD, BROAD, BROAD, BROAD, NEIGHBOURS, RECOVERIES, CRASHING];
 
 /// Whether a lean run with this seed spends most of its time on walks, if the target supports them.
