@@ -20,6 +20,7 @@ mod evidence;
 mod fixes;
 mod grid;
 mod grpc;
+mod guide;
 mod harness;
 mod hosts;
 mod interception;

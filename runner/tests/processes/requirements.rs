@@ -184,7 +184,7 @@ fn a_status_command_sees_the_emulated_disk_under_power_faults() {
 }
 
 #[test]
-fn the_tutorial_server_passes_try() {
+fn the_minimal_server_passes_try() {
     if has_python() {
         let (_slots, bench) = (small_cluster(), Bench::new());
         let output = bench.call("try minimal").expect(0).stdout;

@@ -401,11 +401,16 @@ fn only_the_run_folder_names_its_files() {
     assert_none("a file of the run folder is named outside the module that owns it", offenders);
 }
 
-/// The README and the pages under docs/.
+/// The Markdown files of the manual, including the generated ones.
+fn pages() -> impl Iterator<Item = PathBuf> {
+    let folders = ["docs", "docs/reference"].map(|it| fs::read_dir(root().join(it)).unwrap());
+    let files = folders.into_iter().flatten().map(|entry| entry.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+}
+
+/// The manual and the Markdown files beside it, each with its text.
 fn documents() -> Vec<(PathBuf, String)> {
-    let pages = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let pages = pages.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    let all = pages.chain([root().join("README.md")]);
+    let all = pages().chain(["README.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
     all.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
 }
 
@@ -461,6 +466,24 @@ fn links_between_the_documents_resolve() {
         }
     }
     assert_none("broken links", offenders);
+}
+
+#[test]
+fn the_table_of_contents_lists_every_page() {
+    let docs = root().join("docs");
+    let contents = fs::read_to_string(docs.join("SUMMARY.md")).unwrap();
+    let names = pages().map(|path| path.strip_prefix(&docs).unwrap().display().to_string());
+    let missing = names.filter(|it| it != "SUMMARY.md" && !contents.contains(&format!("]({it})")));
+    assert_none("pages that docs/SUMMARY.md does not list", missing.collect());
+}
+
+#[test]
+fn pages_that_the_code_names_exist() {
+    assert_no_source("a page that does not exist is named in", |_, text| {
+        let words = text.split(|c: char| !c.is_alphanumeric() && !"/_.-".contains(c));
+        let mut words = words.map(|word| word.trim_end_matches('.'));
+        words.any(|it| it.starts_with("docs/") && it.ends_with(".md") && !root().join(it).exists())
+    });
 }
 
 #[test]
