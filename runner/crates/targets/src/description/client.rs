@@ -95,7 +95,7 @@ fn placeholders_for(name: &str, kind: OperationKind) -> &'static [&'static str] 
 
 impl Reader<'_> {
     /// Returns the client, and whether it sends requests only to the leader. `leads` says whether
-    /// the status reports the leader. `tells_misses` says whether an `[[errors]]` rule identifies a
+    /// the status reports the leader. `has_mismatch_rule` says whether an `[[errors]]` rule identifies a
     /// cas mismatch.
     pub(super) fn client(
         &self,
@@ -119,27 +119,11 @@ impl Reader<'_> {
             _ => (self.string(value, "a table")?, value.span(), value),
         };
         let to_leader = self.value(own.get_ref().as_table(), &HttpClient::TO)?;
-        let run = |run| {
-            self.requests(
-                own,
-                Some(run),
-                [RunClient::SECTION, RunTable::SECTION],
-                has_mismatch_rule,
-            )
-        };
+        let requests = |run, keys| self.requests(own, run, keys, has_mismatch_rule);
+        let run = |run| requests(Some(run), [RunClient::SECTION, RunTable::SECTION]);
         let (client, span) = match name {
-            "http" => self.requests(
-                own,
-                None,
-                [HttpClient::SECTION, HttpRequest::SECTION],
-                has_mismatch_rule,
-            )?,
-            "grpc" => self.requests(
-                own,
-                None,
-                [GrpcClient::SECTION, GrpcRequest::SECTION],
-                has_mismatch_rule,
-            )?,
+            "http" => requests(None, [HttpClient::SECTION, HttpRequest::SECTION])?,
+            "grpc" => requests(None, [GrpcClient::SECTION, GrpcRequest::SECTION])?,
             "resp" => run(RequestTemplate::Redis)?,
             "command" => run(RequestTemplate::Program)?,
             "shim" => self.shim_client(own)?,
@@ -171,13 +155,8 @@ impl Reader<'_> {
         if !client.has_workload() {
             let missing = if client.has("read") { Operations::WRITE } else { Operations::READ };
             let error = self.missing(&missing, Some(own.span()));
-            let example = error
-                .help
-                .clone()
-                .filter(|_| name == "http")
-                .map(|it| it + "; ")
-                .unwrap_or_default();
-            return Err(error.with_help(example + WORKLOADS_HELP));
+            let example = missing.help.filter(|_| name == "http").map(|it| format!("{it}; "));
+            return Err(error.with_help(example.unwrap_or_default() + WORKLOADS_HELP));
         }
         if to_leader && !leads {
             let error =

@@ -372,8 +372,7 @@ impl Reader<'_> {
     fn description(&self, table: &DeTable<'_>, is_wired: bool) -> Result<TargetFile, FileError> {
         let mut requests = self.for_requests(table)?;
         let errors = self.error_rules(table)?;
-        let status =
-            optional(table, &Top::STATUS, |status| requests.status(status, is_wired))?.flatten();
+        let status = optional(table, &Top::STATUS, |it| requests.status(it, is_wired))?.flatten();
         let (status, status_fields) =
             status.map(|(status, status_fields)| (Some(status), status_fields)).unwrap_or_default();
         let has_mismatch_rule = errors.iter().any(|rule| rule.means == ErrorClass::Mismatch);
@@ -430,8 +429,7 @@ impl Reader<'_> {
             prepare: [first, others],
             steps,
             files: self.files(table)?,
-            lists: optional(table, &Top::LISTS, |lists| self.parse_lists(lists))?
-                .unwrap_or_default(),
+            lists: optional(table, &Top::LISTS, |it| self.parse_lists(it))?.unwrap_or_default(),
             env: env.collect::<Result<_, _>>()?,
             client,
             consistency,

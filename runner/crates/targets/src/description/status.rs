@@ -111,11 +111,8 @@ impl Reader<'_> {
                     self.extractor(("leads", Reading::Role), it, true, &known)
                 })?;
                 let message = "expected a JSON pointer into the message body, such as \"/term\"";
-                let term = self.pointer(
-                    self.required(table, &keys::WireStatus::TERM, own.span())?,
-                    &known,
-                    message,
-                )?;
+                let term = self.required(table, &keys::WireStatus::TERM, own.span())?;
+                let term = self.pointer(term, &known, message)?;
                 if !is_wired {
                     let error = self
                         .error(own.span(), "[status.wire] works only with `kind = \"maelstrom\"`");
