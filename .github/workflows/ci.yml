@@ -25,3 +25,18 @@ jobs:
           setpriv --reuid nobody --regid nogroup --clear-groups unshare --map-root-user --mount true
       - run: rustup component add rustfmt clippy
       - run: .ci/run
+
+  # Many tests need deterministic mode, and so x86-64. This job covers the code that depends on the architecture.
+  arm64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: cargo check --workspace --all-targets --locked
+        env: { RUSTFLAGS: -D warnings }
+      - run: cargo test --locked -p whitewater-redirect -p whitewater-processes
+      - run: cargo install --locked --path runner
+      - run: whitewater doctor
+      - run: whitewater run --time 20s
+      - run: whitewater run --time 20s --faults partition --mutant leader-local-read --expect violation

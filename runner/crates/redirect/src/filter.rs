@@ -337,13 +337,18 @@ mod tests {
         assert_eq!(here.io_uring_setup, number(libc::SYS_io_uring_setup));
         let sends = [libc::SYS_sendto, libc::SYS_sendmsg, libc::SYS_sendmmsg].map(number);
         assert_eq!(here.sends.map(|(number, _)| number), sends);
+        #[cfg(target_arch = "x86_64")]
+        let (sync_file_range, renameat) = (libc::SYS_sync_file_range, libc::SYS_renameat);
+        // The libc crate lacks these two. The numbers are from asm-generic/unistd.h.
+        #[cfg(not(target_arch = "x86_64"))]
+        let (sync_file_range, renameat) = (84, 38);
         let file_calls = [
             (libc::SYS_fsync, FileSyscall::Fsync),
             (libc::SYS_fdatasync, FileSyscall::Fsync),
             (libc::SYS_msync, FileSyscall::Msync),
             (libc::SYS_syncfs, FileSyscall::Syncfs),
             (libc::SYS_sync, FileSyscall::Sync),
-            (libc::SYS_sync_file_range, FileSyscall::SyncFileRange),
+            (sync_file_range, FileSyscall::SyncFileRange),
             (libc::SYS_pwritev2, FileSyscall::Pwritev2),
             (libc::SYS_io_setup, FileSyscall::IoSetup),
             (libc::SYS_truncate, FileSyscall::Truncate),
@@ -358,7 +363,7 @@ mod tests {
             (libc::SYS_open, FileSyscall::Open),
             #[cfg(target_arch = "x86_64")]
             (libc::SYS_rename, FileSyscall::Rename),
-            (libc::SYS_renameat, FileSyscall::Renameat),
+            (renameat, FileSyscall::Renameat),
             (libc::SYS_renameat2, FileSyscall::Renameat),
             #[cfg(target_arch = "x86_64")]
             (libc::SYS_unlink, FileSyscall::Unlink),

@@ -51,6 +51,7 @@ pub struct Settings {
     pub shared: Vec<PathBuf>,
 }
 
+#[cfg(target_arch = "x86_64")]
 impl Settings {
     /// The virtual wall clock minus the monotonic clock.
     pub(crate) fn wall_offset(&self) -> i64 {
@@ -166,6 +167,7 @@ impl From<nix::Error> for Error {
     }
 }
 
+#[cfg(target_arch = "x86_64")]
 impl Error {
     pub(crate) fn setup<E: Into<io::Error>>(step: &'static str) -> impl FnOnce(E) -> Self {
         move |error| Self::Setup(step, error.into())
