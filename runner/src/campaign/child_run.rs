@@ -128,7 +128,10 @@ impl RunResult {
             return Some(self.failed.clone().unwrap_or("the run wrote no record".into()));
         };
         let why = ranking::leading(&record.analysis).map(|it| format!(": {}", it.1.explanation));
-        Some(self.failed.clone()? + &why.unwrap_or_default())
+        let failed = self.failed.clone()?;
+        // A refused run has already printed the reason that its record gives.
+        let why = why.filter(|it| !failed.contains(it.trim_end_matches('.')));
+        Some(failed + &why.unwrap_or_default())
     }
 
     /// Deletes the run. What cannot be deleted only wastes space.
