@@ -1,14 +1,16 @@
 //! Loads the pages in a real browser, if one is installed, and checks that their scripts run
-//! without errors.
+//! without errors and that they fit the window.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::statistics::Statistics;
+use whitewater_reports::{Power, PowerRow};
 
-use crate::sample::Shape;
-use crate::{OPERATIONS, Reported};
+use crate::sample::{SHAPES, Shape};
+use crate::{OPERATIONS, Reported, comparison, history, nightly};
 
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 /// Generous, because a browser starts slowly on a loaded machine. It only guards against a hang.
@@ -112,4 +114,55 @@ fn the_index_runs_without_an_error() {
     let (dom, console) = open(&browser, &reported.root.path().join("index.html"), "");
     assert_eq!(console, "");
     assert!(dom.contains("class=\"live\""), "the script did not run");
+}
+
+/// The name and the HTML of each kind of page.
+fn every_page() -> Vec<(&'static str, String)> {
+    let report = |(shape, name)| (name, Reported::new(shape, OPERATIONS).read("report.html"));
+    let failed = Reported::new(Shape::StaleRead, OPERATIONS);
+    let runs = failed.root.path();
+    nightly::bad().write(runs).unwrap();
+    whitewater_reports::write_index(runs).unwrap();
+    let row = PowerRow {
+        name: "leader-local-read",
+        broken: "The leader serves reads without confirming its leadership.",
+        has_to_find: None,
+        layer: "processes",
+        found: Rate { hits: 8, runs: 10 },
+        median_s: Some(2.5),
+        check: Some("linearizability".into()),
+        runs: &[],
+    };
+    let (headline, method, command, doubts) = Default::default();
+    let power = Power { headline, method, command, doubts, rows: vec![row] };
+    whitewater_reports::write_power(runs, &power).unwrap();
+    let others = [
+        ("index", crate::read(&runs.join("index.html"))),
+        ("mutation test", crate::read(&runs.join("power.html"))),
+        ("comparison", comparison::drawn(&comparison::record(1.25))),
+        ("history", history::pages("8").0),
+        ("live", whitewater_reports::live_page()),
+    ];
+    SHAPES.map(report).into_iter().chain(others).collect()
+}
+
+#[test]
+fn every_page_fits_a_laptop_and_a_phone() {
+    let Some(browser) = browser() else { return };
+    let (pages, folder) = (every_page(), tempfile::tempdir().unwrap());
+    // A frame can be narrower than the browser's smallest window, and one browser can load them all.
+    let frames = String::from_iter(pages.iter().map(|(name, html)| {
+        let html = html.replace('&', "&amp;").replace('"', "&quot;");
+        format!(r#"<iframe title="{name}" height="800" srcdoc="{html}"></iframe>"#)
+    }));
+    let (page, script) = (folder.path().join("frames.html"), include_str!("widths.js"));
+    std::fs::write(&page, format!("<meta charset=utf-8>{frames}<script>{script}</script>"))
+        .unwrap();
+    let (dom, _) = open(&browser, &page, "");
+    assert_eq!(
+        attribute(&dom, "data-pages"),
+        Some(pages.len() as u64),
+        "the script did not finish"
+    );
+    assert_eq!(attribute(&dom, "data-problems"), Some(0), "{dom}");
 }

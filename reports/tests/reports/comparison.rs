@@ -12,7 +12,7 @@ use crate::page::assert_balanced;
 use crate::read;
 
 /// Eight pairs of runs in which B's latency is A's times `factor`.
-fn record(factor: f64) -> ComparisonRecord {
+pub(crate) fn record(factor: f64) -> ComparisonRecord {
     let run = |pair: u32, side| {
         let factor = if side == Side::B { factor } else { 1.0 };
         let wave = 1.0 + f64::from(pair % 3) / 100.0;
@@ -49,7 +49,7 @@ fn record(factor: f64) -> ComparisonRecord {
     record
 }
 
-fn drawn(record: &ComparisonRecord) -> String {
+pub(crate) fn drawn(record: &ComparisonRecord) -> String {
     let runs = tempfile::tempdir().unwrap();
     record.write(runs.path()).unwrap();
     write_comparison(runs.path(), record).unwrap();

@@ -16,7 +16,7 @@ fn line(process: u64, kind: &str, f: &str, key: &str, value: &str, time_ns: u64)
 
 /// The HTML and JUnit reports of a history with two keys, in which the read of `y` returns the
 /// given value.
-fn pages(read_of_y: &str) -> (String, String) {
+pub(crate) fn pages(read_of_y: &str) -> (String, String) {
     let text = [
         line(1, "invoke", "write", "x", "1", 1_000_000),
         line(1, "ok", "write", "x", "1", 2_000_000),

@@ -43,7 +43,7 @@ fn night(runs: Vec<CampaignRun>, exit: u8) -> ShardRecord {
     }
 }
 
-fn bad() -> ShardRecord {
+pub(crate) fn bad() -> ShardRecord {
     let mut runs = vec![
         run("canary", 1, Some("violation:canary"), Some((Verdict::Violation, 0))),
         run("mutant", 1, Some("violation"), Some((Verdict::Pass, 3))),
