@@ -5,9 +5,9 @@ fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     if std::env::var("CARGO_CFG_TARGET_OS").is_ok_and(|system| system != "linux") {
         println!(
-            "cargo::error=Whitewater builds only for Linux, because it controls servers through \
-             /proc and parent-death signals. Build it on Linux, or in a container or virtual \
-             machine. To check a history on any system, use `cargo run -p whitewater-checker \
+            "cargo::error=Whitewater runs only on Linux. On a Mac or on Windows, use the development \
+             container in its repository (.devcontainer/) or WSL 2; see docs/laptops.md.\n\
+             cargo::error=To check a history on any system, use `cargo run -p whitewater-checker \
              --example check -- FILE`"
         );
     }

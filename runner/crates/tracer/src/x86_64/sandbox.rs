@@ -50,7 +50,7 @@ pub(super) fn pin() -> nix::Result<Option<UnixDatagram>> {
 /// Returns in a child process inside the namespaces. The calling process exits with that child.
 pub(super) fn enter(settings: &Settings) -> Result<Mounts, Error> {
     const STEP: &str =
-        "create namespaces, which needs user namespaces or root (and --privileged in Docker)";
+        "create namespaces, which needs user namespaces or root (for Docker, see docs/laptops.md)";
     let (parent, user) = (getppid(), User::from_uid(geteuid()).ok().flatten());
     let refused = |error: io::Error| match error.kind() {
         io::ErrorKind::StorageFull => {
@@ -75,7 +75,8 @@ pub(super) fn enter(settings: &Settings) -> Result<Mounts, Error> {
     }
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     sethostname("localhost")?;
-    let mounts = mount_all(settings).map_err(Error::setup("mount private file systems"))?;
+    let mounts = mount_all(settings)
+        .map_err(Error::setup("mount private file systems (for Docker, see docs/laptops.md)"))?;
     // The JVM ignores TMPDIR for a file that is named after its process id, and inspects those of other JVMs.
     if let Some(user) = user {
         let _ = mount_memory(format!("/tmp/hsperfdata_{}", user.name), "755");
