@@ -9,7 +9,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use crate::deterministic;
-use crate::harness::{Bench, WHITEWATER, finish, large_cluster};
+use crate::harness::{Bench, WHITEWATER, all_cores, finish};
 
 enum Step {
     Save { name: String, text: String },
@@ -76,7 +76,7 @@ fn every_command_exits_as_the_guide_says() {
     let Some(()) = provide_example(&bench) else { return };
     let programs = Path::new(WHITEWATER).parent().unwrap();
     let path = format!("{}:{}", programs.display(), env::var("PATH").unwrap());
-    let _slots = large_cluster();
+    let _slots = all_cores();
     for step in steps {
         match step {
             Step::Save { name, text } => fs::write(bench.path(&name), text).unwrap(),

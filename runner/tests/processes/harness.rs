@@ -275,6 +275,11 @@ pub(crate) fn large_cluster() -> Slots {
     take_slots(3)
 }
 
+/// Waits until the machine has room for a command that uses every core.
+pub(crate) fn all_cores() -> Slots {
+    take_slots(2 * thread::available_parallelism().map_or(1, usize::from))
+}
+
 /// Waits until the machine has room for a command. A test that needs more reserves that first.
 pub(crate) fn room_for(arguments: &str) -> Slots {
     match arguments.split_whitespace().next().unwrap_or_default() {
