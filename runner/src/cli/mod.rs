@@ -11,9 +11,9 @@ mod bundled;
 mod check;
 mod dispatch;
 mod doctor;
-mod init;
 #[cfg(test)]
 mod generated;
+mod init;
 mod run;
 mod stored;
 mod try_target;

@@ -11,6 +11,8 @@ fn markdown(text: &str) -> String {
         0 => text.replace('*', "\\*").replace('<', "&lt;"),
         _ => text.to_owned(),
     };
+    // The first paragraph has no full stop.
+    let text = Vec::from_iter(text.split("\n\n").map(|it| it.trim_end_matches('.'))).join(". ");
     let text = Vec::from_iter(text.split_whitespace()).join(" ");
     Vec::from_iter(text.trim_end_matches('.').split('`').enumerate().map(part)).join("`") + "."
 }

@@ -194,7 +194,7 @@ pub(crate) struct RunArguments {
         help_heading = "Checking"
     )]
     pub(crate) slo: Vec<Objective>,
-    /// Report violations with this SIGNATURE, or with one that starts with it, as known. They then do
+    /// Report violations with this SIGNATURE, or with one that continues it after a `/`, as known. They then do
     /// not fail the run. With SIGNATURE=REASON, the report shows the reason. Can be repeated
     #[arg(long, value_parser = known_signature, value_name = "SIGNATURE", help_heading = "Checking")]
     pub(crate) known: Vec<String>,
