@@ -52,7 +52,7 @@ fn steps(page: &str) -> Vec<Step> {
     steps
 }
 
-/// Stands in for the block that installs the example server. Prints a skip if PySyncObj is missing.
+/// Replaces the block that installs the example server. Prints a skip if PySyncObj is missing.
 fn provide_example(bench: &Bench) -> Option<()> {
     let python = env::var("WHITEWATER_TEST_PYSYNCOBJ").unwrap_or_else(|_| "python3".into());
     let import = Command::new(&python).args(["-c", "import pysyncobj"]).output();
