@@ -6,6 +6,7 @@ pub(crate) mod child_run;
 pub(crate) mod compare;
 pub(crate) mod configuration;
 pub(crate) mod executor;
+mod git;
 pub(crate) mod merge;
 pub(crate) mod mutation_test;
 pub(crate) mod nightly;

@@ -10,7 +10,7 @@ use whitewater::{ChaosTest, Server, Verdict};
 use crate::harness::{Bench, finish, one_core, signal, until};
 use crate::line_coverage::{BRIEF, NODE, bench, call, shell};
 
-const COMMIT: &str = "git -c user.name=t -c user.email=t@localhost -c commit.gpgsign=false commit --allow-empty -qam";
+pub(crate) const COMMIT: &str = "git -c user.name=t -c user.email=t@localhost -c commit.gpgsign=false commit --allow-empty -qam";
 pub(crate) const REPRODUCER: &str = r#"format = 1
 signature = "processes/panic/no-lock"
 target = "t.toml"
@@ -21,7 +21,7 @@ measured = { failed = 5, runs = 5 }
 "#;
 
 /// Writes a node that logs this panic when it is restarted.
-fn plant(bench: &Bench, message: &str) {
+pub(crate) fn plant(bench: &Bench, message: &str) {
     let line = format!(r#"fputs("panic: {message}\n", stderr)"#);
     fs::write(bench.path("node.c"), NODE.replace("puts(\"restarted\")", &line)).unwrap();
 }

@@ -65,7 +65,9 @@ pub(crate) fn call(bench: &Bench, line: &str) -> Outcome {
 }
 
 pub(crate) fn shell(bench: &Bench, script: &str) {
-    let status = Command::new("sh").args(["-ec", script]).current_dir(bench.path("")).status();
+    let mut command = Command::new("sh");
+    whitewater_processes::internal::remove_git_variables(&mut command);
+    let status = command.args(["-ec", script]).current_dir(bench.path("")).status();
     assert!(status.unwrap().success(), "{script}");
 }
 

@@ -18,6 +18,7 @@ mod elections;
 mod errors;
 mod evidence;
 mod fixes;
+mod git_hooks;
 mod grid;
 mod grpc;
 mod guide;

@@ -11,6 +11,7 @@ mod compat;
 #[cfg(target_arch = "x86_64")]
 mod deadline;
 mod file_limit;
+mod git_variables;
 mod netlink;
 mod network;
 mod process;
@@ -41,6 +42,7 @@ pub use time::monotonic_ns;
 pub mod internal {
     pub use crate::addresses::lock_port;
     pub use crate::file_limit::{raise_file_limit, restore_file_limit};
+    pub use crate::git_variables::remove_git_variables;
     pub use crate::process::{replace_environment, survivor};
     #[cfg(target_arch = "x86_64")]
     pub use crate::vdso::{jump, mapped as mapped_vdso};

@@ -152,6 +152,7 @@ fn own_command(own: &[OsString]) -> Command {
     if let Some(variables) = ENVIRONMENT.get() {
         command.env_clear().envs(variables);
     }
+    crate::git_variables::remove_git_variables(&mut command);
     crate::file_limit::pass_to(&mut command);
     command
 }

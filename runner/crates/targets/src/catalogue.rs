@@ -204,12 +204,16 @@ pub fn build_in_folder(spawner: &Spawner, name: &str, here: &Path) -> Result<Pat
 
 /// The program that the `[build]` section of the target file `name` has produced, if it exists.
 pub fn built_program(name: &str) -> Option<PathBuf> {
+    build_output(name).filter(|it| it.is_file())
+}
+
+/// Where the `[build]` section of the target file `name` puts its program.
+pub fn build_output(name: &str) -> Option<PathBuf> {
     // Any other name is that of a built-in target.
     Path::new(name).extension()?;
     let file =
         parse_target_file(name, &read_text(name).ok()?, &ServerBuild::default(), false).ok()?;
     Some(std::path::absolute(name).ok()?.parent()?.join(file.build?.program))
-        .filter(|it| it.is_file())
 }
 
 fn build_revision(spawner: &Spawner, name: &str, here: &Path) -> Result<PathBuf, LoadError> {

@@ -15,10 +15,10 @@ use super::focus::Focus;
 use super::{Comparison, Plans, change, compared_run, diff, write_plan};
 use crate::campaign::child_run::RunResult;
 use crate::campaign::executor::{Each, Executor};
+use crate::campaign::git::PrivateClone;
 use crate::campaign::nightly::stored_plan;
 use crate::console::exit::{Exit, usage};
 use crate::console::plan_file::read_plan;
-use crate::engine::machine::environment::git;
 use crate::engine::plan::Plan;
 use crate::engine::run::relative_to_cwd;
 
@@ -136,18 +136,21 @@ fn from_revisions(
     a: &str,
     b: &str,
 ) -> anyhow::Result<(ChangedLines, KnownFiles)> {
+    // A partial clone downloads the files that it compares.
+    let folder = tempfile::tempdir()?;
+    let clone = PrivateClone::create(repository, folder.path())?;
     // The user's settings and attributes must not change the format, or hide a file.
     let format = "-c core.quotePath=false diff --unified=0 --text --no-color --no-ext-diff --no-textconv \
                   --no-relative --find-renames --dst-prefix=b/";
     let words: Vec<&str> = format.split(' ').chain([a, b]).collect();
-    let added = diff::parse(&git(repository, &words)?).unwrap_or_default();
-    let tree = git(repository, &["ls-tree", "-r", "-z", "--name-only", "--full-tree", b])?;
+    let added = diff::parse(&clone.git(&words)?).unwrap_or_default();
+    let tree = clone.git(&["ls-tree", "-r", "-z", "--name-only", "--full-tree", b])?;
     let mut files = KnownFiles::default();
     files.is_complete = true;
     for path in tree.split('\0') {
         files.paths.insert(path.to_owned());
         if path.rsplit('/').next().is_some_and(|it| KnownFiles::GO_FILES.contains(&it)) {
-            files.add_go_file(path, &git(repository, &["show", &format!("{b}:{path}")])?);
+            files.add_go_file(path, &clone.git(&["show", &format!("{b}:{path}")])?);
         }
     }
     Ok((added, files))

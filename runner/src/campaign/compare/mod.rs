@@ -9,9 +9,12 @@ mod diff;
 mod exact;
 mod failure;
 mod focus;
+#[cfg(test)]
+mod revision_tests;
 mod side;
 #[cfg(test)]
 mod tests;
+mod untracked;
 
 use std::ffi::OsString;
 use std::fs;

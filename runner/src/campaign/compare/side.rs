@@ -1,34 +1,40 @@
 //! Resolves one side of a comparison from a path or revision to an executable.
 //!
-//! A revision is built in its own git worktree, using the target's `[build]` section. The result is
-//! kept in the user's cache for later comparisons.
+//! A revision is built in a clone of our own, using the target's `[build]` section. The result is
+//! kept in the user's cache for later comparisons. The user's repository is only read.
 
 use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_processes::Spawner;
+use whitewater_target::internal::build_output;
 use whitewater_target::{BUNDLED, ServerBuild, build_in_folder, by_name, run_build};
 
+use super::untracked::{Places, Provided, UntrackedFiles};
+use crate::campaign::git::{self, PrivateClone};
 use crate::console::exit::SetupError;
 use crate::console::progress::Verbosity;
 use crate::console::run_options::{absolute_path, check_executable};
 use crate::console::task_progress::TaskProgress;
-use crate::engine::machine::environment::{GitError, git};
 use crate::engine::store::removal::remove_tree;
 
 /// Enough for a cold build of the bundled server on a small machine.
 const BUILD_WITHIN: Duration = Duration::from_secs(3600);
 const PROGRAM: &str = "whitewater";
-/// The worktree inside a build's folder.
+/// The clone inside a build's folder.
 const SOURCE: &str = "source";
 /// The version of the cache layout. Builds with another version are rebuilt.
-const LAYOUT: &[u8] = b"2";
+const LAYOUT: &[u8] = b"3";
 /// The file in a build's folder that holds the executable's path. It is written last.
 const BUILT: &str = "built";
+/// The file in a build's folder that holds the path of the user's target file.
+const ORIGINAL: &str = "original";
+/// The file in a build's folder that lists the untracked files that it was given.
+const PROVIDED: &str = "untracked.json";
+/// The most untracked files that an error names.
+const NAMES_SHOWN_MAX: usize = 8;
 
 /// Resolves names to executables, and caches builds.
 pub(super) struct BuildCache {
@@ -38,6 +44,7 @@ pub(super) struct BuildCache {
     /// Whether the bundled server is built for line coverage. A target file's build is up to its author.
     pub(super) needs_line_tables: bool,
     builds: PathBuf,
+    runs_dir: PathBuf,
     spawner: Spawner,
 }
 
@@ -46,7 +53,7 @@ pub(super) struct ResolvedSide {
     pub(super) program: PathBuf,
     /// The commit, if the executable was built from one.
     pub(super) revision: Option<String>,
-    /// The copy of the target file in the revision's worktree. Its relative paths refer to that
+    /// The copy of the target file in the revision's clone. Its relative paths refer to that
     /// revision's files.
     pub(super) target_file: Option<PathBuf>,
 }
@@ -57,26 +64,16 @@ pub(super) enum BuildSource {
     Revision(String),
 }
 
-#[derive(Debug, thiserror::Error)]
-enum BuildError {
-    #[error(transparent)]
-    Git(#[from] GitError),
-    #[error("copy the target file into the worktree: {0}")]
-    CopyTargetFile(io::Error),
-    /// The message of the target's build step.
-    #[error("{0}")]
-    Command(String),
-    #[error("cache the executable: {0}")]
-    Cache(io::Error),
-}
-
 impl BuildCache {
     pub(super) fn new(target: &str, runs_dir: &Path, spawner: Spawner) -> Self {
         let set =
             |name: &str| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
         let cache = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")));
         let cache = cache.map_or_else(|| runs_dir.to_owned(), |cache| cache.join(PROGRAM));
-        Self::with_builds(target, cache.join("builds"), spawner)
+        Self {
+            runs_dir: runs_dir.into(),
+            ..Self::with_builds(target, absolute_path(&cache.join("builds")), spawner)
+        }
     }
 
     pub(super) fn with_builds(target: &str, builds: PathBuf, spawner: Spawner) -> Self {
@@ -85,7 +82,14 @@ impl BuildCache {
             true => file.parent().unwrap_or(Path::new("/")).to_owned(),
             false => std::env::current_dir().unwrap_or_default(),
         };
-        Self { target: target.to_owned(), here, needs_line_tables: false, builds, spawner }
+        Self {
+            target: target.to_owned(),
+            here,
+            needs_line_tables: false,
+            builds,
+            runs_dir: PathBuf::new(),
+            spawner,
+        }
     }
 
     pub(super) fn holds(&self, file: &Path) -> bool {
@@ -96,13 +100,24 @@ impl BuildCache {
     pub(super) fn in_checkout(self) -> Self {
         let own = || {
             let inside = Path::new(&self.target).strip_prefix(&self.builds).ok()?;
-            let shared =
-                git(&self.here, &["rev-parse", "--path-format=absolute", "--git-common-dir"])
-                    .ok()?;
+            if let Ok(path) =
+                fs::read_to_string(self.builds.join(inside.iter().next()?).join(ORIGINAL))
+            {
+                return Some(path.into());
+            }
+            // The stored runs of earlier releases name a worktree of the user's repository.
+            let shared = git::query(
+                &self.here,
+                &["rev-parse", "--path-format=absolute", "--git-common-dir"],
+            )
+            .ok()?;
             Some(Path::new(&shared).parent()?.join(PathBuf::from_iter(inside.iter().skip(2))))
         };
         match own().filter(|it| it.is_file()) {
-            Some(file) => Self::with_builds(&file.to_string_lossy(), self.builds, self.spawner),
+            Some(file) => Self {
+                runs_dir: self.runs_dir,
+                ..Self::with_builds(&file.to_string_lossy(), self.builds, self.spawner)
+            },
             None => self,
         }
     }
@@ -118,16 +133,19 @@ impl BuildCache {
         let words = ["rev-parse", "--verify", "--quiet", "--end-of-options", &commit];
         // The built-in third-party targets have no build instructions.
         let is_built = self.target == BUNDLED || Path::new(&self.target).is_file();
-        if let Some(revision) = is_built.then(|| git(&self.here, &words).ok()).flatten() {
-            return Ok(BuildSource::Revision(revision));
-        }
-        match which::which(name) {
-            Ok(program) => Ok(BuildSource::Program(program)),
-            Err(_) => Err(SetupError::Usage(format!(
-                "{flag} {name}: not an executable, and not a git revision in {}",
-                self.here.display()
-            ))),
-        }
+        let reason = match is_built.then(|| git::query(&self.here, &words)) {
+            Some(Ok(revision)) => return Ok(BuildSource::Revision(revision)),
+            Some(Err(why)) if why.is_denial() => git::shallow_hint(&self.here).map(Into::into),
+            Some(Err(why)) => Some(why.to_string()),
+            None => None,
+        };
+        which::which(name).map(BuildSource::Program).map_err(|_| {
+            SetupError::Usage(format!(
+                "{flag} {name}: not an executable, and not a git revision in {}{}",
+                self.here.display(),
+                reason.map(|it| format!("; {it}")).unwrap_or_default()
+            ))
+        })
     }
 
     /// Returns the side's executable, and builds it first if it is not cached.
@@ -138,40 +156,33 @@ impl BuildCache {
             }
             BuildSource::Revision(revision) => revision,
         };
+        let short = revision.get(..12).unwrap_or(&revision);
+        let _work =
+            TaskProgress::start(&format!("building {short}"), Verbosity { json: false, quiet });
+        let _lock = self.lock()?;
+        let folder = self.builds.join(format!("{short}-{:08x}", self.recipe()));
+        let build = || {
+            if cached_program(&folder).is_none() {
+                self.clone_to(&folder)?.check_out(&revision)?;
+            }
+            self.build(&folder, &revision, quiet)
+        };
+        let built = build();
+        // Another target's executable may need other files of its revision.
+        if self.target == BUNDLED {
+            let _ = remove_tree(&folder.join(SOURCE));
+        }
+        Ok(built.map_err(|why| {
+            SetupError::Usage(format!("could not build revision {short}: {why:#}"))
+        })?)
+    }
+
+    /// Another comparison may be building the same revision.
+    fn lock(&self) -> anyhow::Result<File> {
         fs::create_dir_all(&self.builds)
             .with_context(|| format!("create {}", self.builds.display()))?;
         let lock = File::create(self.builds.join("lock")).context("open the build lock")?;
-        let short = revision.get(..12).unwrap_or(&revision);
-        let work =
-            TaskProgress::start(&format!("building {short}"), Verbosity { json: false, quiet });
-        // Another comparison may be building the same revision.
-        lock.lock().context("wait for another build")?;
-        let folder = self.builds.join(format!("{short}-{:08x}", self.recipe()));
-        let below = git(&self.here, &["rev-parse", "--show-prefix"]).map_err(|why| {
-            SetupError::Usage(format!("could not find the server's git repository: {why}"))
-        })?;
-        let work_dir = folder.join(SOURCE).join(below);
-        let name = Path::new(&self.target).file_name().filter(|_| self.target != BUNDLED);
-        let description = name.map(|name| work_dir.join(name));
-        let program = match cached_program(&folder) {
-            Some(program) => program,
-            None => {
-                let built = self.build(&folder, &revision, &work_dir);
-                let program = built.map_err(|why| {
-                    SetupError::Usage(format!("could not build revision {short}: {why}"))
-                })?;
-                fs::write(folder.join(BUILT), program.as_os_str().as_encoded_bytes())
-                    .with_context(|| format!("write into {}", folder.display()))?;
-                program
-            }
-        };
-        // Link only after the build, so that the build cannot write into the user's working copy.
-        if description.is_some() {
-            link_missing_files(&self.here, &work_dir)
-                .with_context(|| format!("link into {}", work_dir.display()))?;
-        }
-        drop(work);
-        Ok(ResolvedSide { program, revision: Some(revision), target_file: description })
+        lock.lock().context("wait for another build").map(|()| lock)
     }
 
     /// How many times each node switches builds in a rolling comparison: twice, or once if it
@@ -214,34 +225,84 @@ impl BuildCache {
         )
     }
 
-    fn build(&self, folder: &Path, revision: &str, work_dir: &Path) -> Result<PathBuf, BuildError> {
-        let source = folder.join(SOURCE);
-        let shown = source.display().to_string();
+    fn clone_to(&self, folder: &Path) -> Result<PrivateClone, git::GitError> {
         // Remove the remains of an interrupted build.
         let _ = remove_tree(folder);
-        git(&self.here, &["worktree", "prune"])?;
-        git(&self.here, &["worktree", "add", "--quiet", "--detach", "--force", &shown, revision])?;
-        let built = self.build_checkout(folder, work_dir);
-        // A target's executable may need other files of its worktree.
-        if self.target == BUNDLED {
-            git(&self.here, &["worktree", "remove", "--force", &shown])?;
-        }
+        PrivateClone::create(&self.here, &folder.join(SOURCE))
+    }
+
+    /// Builds the revision that is checked out in `folder`, unless its build is current.
+    fn build(&self, folder: &Path, revision: &str, quiet: bool) -> anyhow::Result<ResolvedSide> {
+        let (program, target_file) = match cached_program(folder) {
+            _ if self.target != BUNDLED => {
+                let below = git::query(&self.here, &["rev-parse", "--show-prefix"])?;
+                let name = Path::new(&self.target).file_name().unwrap_or_default();
+                let file = folder.join(SOURCE).join(below).join(name);
+                (self.build_target(folder, &file, quiet)?, Some(file))
+            }
+            Some(program) => (program, None),
+            None => (self.build_bundled(folder)?, None),
+        };
+        fs::write(folder.join(BUILT), program.as_os_str().as_encoded_bytes())
+            .with_context(|| format!("write into {}", folder.display()))?;
+        Ok(ResolvedSide { program, revision: Some(revision.into()), target_file })
+    }
+
+    fn untracked_files(&self) -> anyhow::Result<UntrackedFiles> {
+        let checkout = PathBuf::from(git::query(&self.here, &["rev-parse", "--show-toplevel"])?);
+        // Our own output may be redirected into the checkout.
+        let own =
+            [&*self.builds, &self.runs_dir, "/proc/self/fd/1".as_ref(), "/proc/self/fd/2".as_ref()];
+        // The program may be a link, or not exist yet.
+        let program = build_output(&self.target).and_then(|path| {
+            path.ancestors()
+                .find_map(|it| Some(it.parent()?.canonicalize().ok()?.join(it.file_name()?)))
+        });
+        UntrackedFiles::list(&Places {
+            checkout: &checkout,
+            here: &self.here.canonicalize()?,
+            program,
+            own: own.into_iter().flat_map(Path::canonicalize).collect(),
+        })
+    }
+
+    /// `file` is the place of the target file in the revision.
+    fn build_target(&self, folder: &Path, file: &Path, quiet: bool) -> anyhow::Result<PathBuf> {
+        let (source, untracked) = (folder.join(SOURCE), self.untracked_files()?);
+        let list = fs::read(folder.join(PROVIDED)).unwrap_or_default();
+        let mut provided: Vec<Provided> = serde_json::from_slice(&list).unwrap_or_default();
+        let mut build = || -> anyhow::Result<PathBuf> {
+            if let Some(program) =
+                cached_program(folder).filter(|_| untracked.are_in(&source, &provided))
+            {
+                return Ok(program);
+            }
+            let _ = fs::remove_file(folder.join(BUILT));
+            // A bisection warns only once.
+            for what in untracked.warnings.iter().filter(|_| list.is_empty()) {
+                Verbosity { json: false, quiet }
+                    .warn(&format!("a revision is built without the untracked {what}"));
+            }
+            let work_dir = file.parent().unwrap_or(&source);
+            // In this revision, the target file may be missing, or be a link.
+            fs::create_dir_all(work_dir)?;
+            let _ = fs::remove_file(file);
+            fs::copy(&self.target, file).context("copy the target file")?;
+            fs::write(
+                folder.join(ORIGINAL),
+                absolute_path(Path::new(&self.target)).as_os_str().as_encoded_bytes(),
+            )?;
+            untracked.copy_to(&source, &mut provided)?;
+            build_in_folder(&self.spawner, &self.target, work_dir)
+                .map_err(|why| anyhow::anyhow!("{why}{}", untracked_note(&untracked.names)))
+        };
+        let built =
+            build().and_then(|it| Ok(untracked.link_into(&source, &mut provided).map(|()| it)?));
+        fs::write(folder.join(PROVIDED), serde_json::to_vec(&provided)?)?;
         built
     }
 
-    /// Builds the revision that is checked out in `folder`.
-    fn build_checkout(&self, folder: &Path, work_dir: &Path) -> Result<PathBuf, BuildError> {
-        let source = folder.join(SOURCE);
-        if self.target != BUNDLED {
-            // The target file, and even its folder, may not exist in this revision.
-            let name = Path::new(&self.target).file_name().unwrap_or_default();
-            let described = fs::create_dir_all(work_dir)
-                .and_then(|()| fs::copy(&self.target, work_dir.join(name)))
-                .map_err(BuildError::CopyTargetFile);
-            return described.and_then(|_| {
-                build_in_folder(&self.spawner, &self.target, work_dir).map_err(BuildError::Command)
-            });
-        }
+    fn build_bundled(&self, folder: &Path) -> anyhow::Result<PathBuf> {
         // Builds share one Cargo target directory. Only the executables are cached.
         let shared = self.builds.join("target");
         let words = [
@@ -260,91 +321,57 @@ impl BuildCache {
             .chain([shared.display().to_string()])
             .chain(self.line_tables());
         let made = shared.join(if profile() == "dev" { "debug" } else { profile() }).join(PROGRAM);
+        let (source, program) = (folder.join(SOURCE), folder.join(PROGRAM));
         run_build(&self.spawner, &words.collect::<Vec<_>>(), &made, BUILD_WITHIN, &source)
-            .map_err(BuildError::Command)
-            .and_then(|made| {
-                let program = folder.join(PROGRAM);
-                fs::copy(made, &program).map_err(BuildError::Cache)?;
-                Ok(program)
-            })
+            .map_err(anyhow::Error::msg)?;
+        fs::copy(made, &program).context("cache the executable").map(|_| program)
     }
 
-    /// Adds a worktree with this name, in which one revision after another can be built.
-    pub(super) fn worktree(&self, name: &str, revision: &str) -> anyhow::Result<Worktree> {
+    pub(super) fn reused_clone(&self, name: &str) -> Result<ReusedClone, SetupError> {
         let folder = self.builds.join(name);
-        // Remove the remains of a command that was killed.
-        drop(Worktree { repository: self.here.clone(), folder: folder.clone(), links: Vec::new() });
-        let tree = Worktree { repository: self.here.clone(), folder, links: Vec::new() };
-        let source = tree.source().display().to_string();
-        git(&self.here, &["worktree", "add", "--quiet", "--detach", "--force", &source, revision])
-            .map_err(|it| SetupError::Environment(it.to_string()))?;
-        Ok(tree)
+        let clone = self.clone_to(&folder).map_err(|it| SetupError::Environment(it.to_string()))?;
+        Ok(ReusedClone { clone, folder })
     }
 
-    /// Builds a revision in that worktree. What earlier builds have left there makes it faster.
+    /// Builds a revision in that clone. What earlier builds have left there makes it faster.
     pub(super) fn build_in(
         &self,
-        tree: &mut Worktree,
+        tree: &ReusedClone,
         revision: &str,
+        quiet: bool,
     ) -> anyhow::Result<ResolvedSide> {
-        // A build must not write into the user's working copy through them.
-        tree.links.drain(..).try_for_each(fs::remove_file)?;
-        git(&tree.source(), &["checkout", "--quiet", "--force", "--detach", revision])?;
-        let work_dir = tree.source().join(git(&self.here, &["rev-parse", "--show-prefix"])?);
-        let lock = File::create(self.builds.join("lock"))?;
-        lock.lock()?;
-        let program = self.build_checkout(&tree.folder, &work_dir)?;
-        let name = Path::new(&self.target).file_name().filter(|_| self.target != BUNDLED);
-        if name.is_some() {
-            tree.links = link_missing_files(&self.here, &work_dir)?;
-        }
-        Ok(ResolvedSide {
-            program,
-            revision: Some(revision.into()),
-            target_file: name.map(|it| work_dir.join(it)),
-        })
+        let _lock = self.lock()?;
+        let _ = fs::remove_file(tree.folder.join(BUILT));
+        tree.clone.check_out(revision)?;
+        self.build(&tree.folder, revision, quiet)
     }
 }
 
-/// A git worktree that is removed when this is dropped.
-pub(super) struct Worktree {
-    repository: PathBuf,
+/// A clone in which one revision after another is built. It is removed when this is dropped.
+pub(super) struct ReusedClone {
+    pub(super) clone: PrivateClone,
     folder: PathBuf,
-    links: Vec<PathBuf>,
 }
 
-impl Worktree {
-    pub(super) fn source(&self) -> PathBuf {
-        self.folder.join(SOURCE)
-    }
-}
-
-impl Drop for Worktree {
+impl Drop for ReusedClone {
     fn drop(&mut self) {
         // What cannot be removed only wastes space.
         let _ = remove_tree(&self.folder);
-        let _ = git(
-            &self.repository,
-            &["worktree", "remove", "--force", &self.source().to_string_lossy()],
-        );
     }
 }
 
-/// Symlinks into the worktree the files next to the target file that the revision lacks, such as a
-/// virtual environment or a newer shim. Returns the links.
-fn link_missing_files(here: &Path, work_dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut links = Vec::new();
-    for entry in here.read_dir()? {
-        let entry = entry?;
-        let own = work_dir.join(entry.file_name());
-        // Sharing these would make one side use the other's repository state or compiled modules.
-        let is_own = [".git", "__pycache__"].iter().any(|name| entry.file_name() == *name);
-        if !is_own && own.symlink_metadata().is_err() {
-            symlink(entry.path(), &own)?;
-            links.push(own);
-        }
+/// A new source file that the user has not added to git yet can break the build of an old revision.
+fn untracked_note(names: &[PathBuf]) -> String {
+    if names.is_empty() {
+        return String::new();
     }
-    Ok(links)
+    let mut shown =
+        Vec::from_iter(names.iter().take(NAMES_SHOWN_MAX).map(|it| it.display().to_string()));
+    shown.extend((names.len() > NAMES_SHOWN_MAX).then(|| "and more".into()));
+    format!(
+        "\n  note: the revision also got your untracked files ({}); `git add` keeps one out",
+        shown.join(", ")
+    )
 }
 
 /// The executable of a completed build, if there is one.

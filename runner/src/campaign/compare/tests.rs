@@ -173,6 +173,7 @@ fn exit_codes_match_the_documentation() {
 fn git(here: &Path, line: &str) {
     let own = ["-c", "user.name=x", "-c", "user.email=x@x", "-c", "commit.gpgsign=false"];
     let mut command = std::process::Command::new("git");
+    whitewater_processes::internal::remove_git_variables(&mut command);
     let output = command.arg("-C").arg(here).args(own).args(line.split(' ')).output().unwrap();
     assert!(output.status.success(), "git {line}: {output:?}");
 }
@@ -183,7 +184,7 @@ fn shell() -> Spawner {
 }
 
 #[test]
-fn a_revision_is_built_once_in_a_worktree_of_its_own() {
+fn a_revision_is_built_once_in_a_clone_of_its_own() {
     let folder = tempfile::tempdir().unwrap();
     let (top, builds) = (folder.path().join("own server"), folder.path().join("builds"));
     fs::create_dir_all(top.join("deploy")).unwrap();

@@ -11,9 +11,9 @@ use whitewater_checker::store::run_folder::{Part, RunLine};
 use whitewater_history::internal::CRASHES;
 use whitewater_reports::group_by_key;
 
+use crate::campaign::git;
 use crate::campaign::nightly::plan::Failure;
 use crate::campaign::nightly::plan::stable_hash;
-use crate::engine::machine::environment::git;
 use crate::engine::reproducer::rule::PASSES_MIN;
 use crate::engine::store::Store;
 
@@ -128,7 +128,7 @@ pub(crate) struct Checkout {
 impl Checkout {
     /// The repository's current revision, or `None` if git cannot determine it.
     pub(crate) fn current(repository: &Path) -> Option<Checkout> {
-        let revision = git(repository, &["rev-parse", "--verify", "HEAD"]).ok()?;
+        let revision = git::query(repository, &["rev-parse", "--verify", "HEAD"]).ok()?;
         Some(Checkout { repository: repository.to_owned(), revision })
     }
 }
@@ -142,7 +142,7 @@ pub(crate) fn since_last_pass(
     let Some(passed) = last_pass(earlier, scenario) else { return Vec::new() };
     let range = format!("{passed}..{}", now.revision);
     let most = format!("--max-count={COMMITS_MAX}");
-    let log = git(&now.repository, &["log", "--oneline", "--no-decorate", &most, &range]);
+    let log = git::query(&now.repository, &["log", "--oneline", "--no-decorate", &most, &range]);
     log.unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn git_lists_the_commits_since_the_last_pass() {
         let folder = tempfile::tempdir().unwrap();
-        let run = |words: &str| git(folder.path(), &words.split(' ').collect::<Vec<_>>());
+        let run = |words: &str| git::query(folder.path(), &words.split(' ').collect::<Vec<_>>());
         if run("init -q").is_err() {
             println!("skipped: git is not installed");
             return;

@@ -5,7 +5,6 @@ use std::env;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use whitewater_checker::Options;
 use whitewater_checker::store::run_folder::{CheckedBy, Environment};
@@ -38,29 +37,6 @@ pub(crate) fn collect(folder: &Path, server_files: BTreeMap<PathBuf, String>) ->
 
 pub(crate) fn host() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum GitError {
-    #[error("start git: {0}")]
-    Start(std::io::Error),
-    #[error("git {arguments}: {stderr}")]
-    Failed { arguments: String, stderr: String },
-}
-
-/// Runs git in a repository and returns its output or error.
-pub(crate) fn git(repository: &Path, words: &[&str]) -> Result<String, GitError> {
-    let mut command = Command::new("git");
-    let output = command.arg("-C").arg(repository).args(words).stdin(Stdio::null()).output();
-    let output = output.map_err(GitError::Start)?;
-    if !output.status.success() {
-        let message = String::from_utf8_lossy(&output.stderr);
-        return Err(GitError::Failed {
-            arguments: words.join(" "),
-            stderr: message.trim().to_owned(),
-        });
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Records which build of the checker produced a verdict, and with which budget.

@@ -10,12 +10,12 @@ use serde_json::json;
 
 use super::conclusion::{Conclusion, Outcome};
 use super::inquiry::Inquiry;
-use crate::campaign::compare::side::{BuildSource, Worktree};
+use crate::campaign::compare::side::{BuildSource, ReusedClone};
 use crate::campaign::executor::End;
+use crate::campaign::git;
 use crate::campaign::reproducer::build::Build;
 use crate::campaign::reproducer::seeds::{Context, Seeds};
 use crate::console::exit::{SetupError, usage};
-use crate::engine::machine::environment::git;
 use crate::engine::reproducer::rule::{Answer, HITS, Tally};
 use crate::engine::reproducer::{Measured, Reproducer};
 
@@ -39,7 +39,7 @@ struct Tested {
 
 struct Bisection<'a, 'b> {
     inquiry: &'a mut Inquiry<'b>,
-    tree: Worktree,
+    tree: ReusedClone,
     reproducer: Reproducer,
     /// The revisions that the user has called good and bad.
     ends: [String; 2],
@@ -51,8 +51,8 @@ struct Bisection<'a, 'b> {
 
 pub(super) fn search(inquiry: &mut Inquiry<'_>) -> anyhow::Result<Conclusion> {
     let ends = ends(inquiry)?;
-    let mut tree = inquiry.cache.worktree(&format!("bisect-{}", inquiry.origin.name), &ends[1])?;
-    let build = build(inquiry, &mut tree, &ends[1])
+    let tree = inquiry.cache.reused_clone(&format!("bisect-{}", inquiry.origin.name))?;
+    let build = build(inquiry, &tree, &ends[1])
         .map_err(|why| usage(format!("could not build B: {why:#}")))?;
     let mut reproducer = match inquiry.reproducer_on(&build) {
         Ok(reproducer) => reproducer,
@@ -84,24 +84,37 @@ fn ends(inquiry: &Inquiry<'_>) -> anyhow::Result<[String; 2]> {
         }
     };
     let (good, bad) = (revision("--a", a)?, revision("--b", b)?);
-    if good == bad
-        || git(&inquiry.cache.here, &["merge-base", "--is-ancestor", &good, &bad]).is_err()
-    {
-        return Err(usage(format!(
-            "--bisect: {a} does not come before {b}; pass an earlier revision without the bug as --a, and one with it as --b"
-        )));
+    let here = &inquiry.cache.here;
+    let precedes = |one: &str, other: &str| match git::query(
+        here,
+        &["merge-base", "--is-ancestor", one, other],
+    ) {
+        Err(why) if !why.is_denial() => Err(SetupError::Environment(why.to_string())),
+        answer => Ok(answer.is_ok()),
+    };
+    if good != bad && precedes(&good, &bad)? {
+        return Ok([good, bad]);
     }
-    Ok([good, bad])
+    Err(usage(match git::shallow_hint(here) {
+        Some(hint) if !precedes(&bad, &good)? => {
+            format!("--bisect: no commits lead from {a} to {b}; {hint}")
+        }
+        _ => format!(
+            "--bisect: {a} does not come before {b}; pass an earlier revision without the bug as --a, and one with it as --b"
+        ),
+    }))
 }
 
-fn build(inquiry: &mut Inquiry<'_>, tree: &mut Worktree, commit: &str) -> anyhow::Result<Build> {
+fn build(inquiry: &mut Inquiry<'_>, tree: &ReusedClone, commit: &str) -> anyhow::Result<Build> {
     inquiry.say(&format!("building {commit:.8}"));
-    inquiry.while_building(|it| Build::as_it_is(it.flags_with(&it.cache.build_in(tree, commit)?)))
+    inquiry.while_building(|it| {
+        Build::as_it_is(it.flags_with(&it.cache.build_in(tree, commit, it.arguments.quiet)?))
+    })
 }
 
 impl Bisection<'_, '_> {
     fn git(&self, words: &[&str]) -> anyhow::Result<String> {
-        Ok(git(&self.tree.source(), words).map_err(|it| SetupError::Environment(it.to_string()))?)
+        Ok(self.tree.clone.git(words).map_err(|it| SetupError::Environment(it.to_string()))?)
     }
 
     fn find(&self, commit: &str) -> Option<&Tested> {
@@ -168,7 +181,7 @@ impl Bisection<'_, '_> {
     }
 
     fn measure(&mut self, commit: &str) -> anyhow::Result<()> {
-        let (build, context) = (build(self.inquiry, &mut self.tree, commit)?, self.context(commit));
+        let (build, context) = (build(self.inquiry, &self.tree, commit)?, self.context(commit));
         let mut seeds = Seeds::new(&commit[..8], &build, &self.reproducer, context);
         let measured = seeds.measure(&mut self.inquiry.executor)?;
         (self.inquiry.end, self.measured_on) = (seeds.end, commit.into());
@@ -186,9 +199,9 @@ impl Bisection<'_, '_> {
             seeds: earlier,
             run: None,
         };
-        let (built, folder) = (build(self.inquiry, &mut self.tree, commit), self.inquiry.folder());
+        let (built, folder) = (build(self.inquiry, &self.tree, commit), self.inquiry.folder());
         // A commit's own target file may lack a fault or a promise.
-        let usable = built.map_err(|why| format!("it does not build: {why}")).and_then(|it| {
+        let usable = built.map_err(|why| format!("it does not build: {why:#}")).and_then(|it| {
             it.request(&self.reproducer, 0, &folder, None).map_err(|why| why.to_string())?;
             Ok(it)
         });

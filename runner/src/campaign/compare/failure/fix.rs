@@ -13,12 +13,13 @@ use whitewater_target::internal::built_program;
 use super::conclusion::{Conclusion, Outcome};
 use super::inquiry::Inquiry;
 use crate::campaign::executor::End;
+use crate::campaign::git;
 use crate::campaign::reproducer::build::{Build, parse_flags};
 use crate::campaign::reproducer::file::keep_command;
 use crate::campaign::reproducer::seeds::Seeds;
 use crate::console::flags::ExplicitFlags;
 use crate::console::run_options::has_build;
-use crate::engine::machine::environment::{digest, git};
+use crate::engine::machine::environment::digest;
 use crate::engine::reproducer::rule::{Answer, HITS, PASSES_MIN};
 use crate::engine::reproducer::{Measured, Reproducer};
 use crate::engine::run::relative_to_cwd;
@@ -195,8 +196,9 @@ fn failed_build(inquiry: &Inquiry<'_>) -> anyhow::Result<Option<(String, Explici
     }
     // It need not be the very same build, because it must show the failure before it counts.
     let before = format!("--before={}", run.record.started_at);
-    let commit = git(&inquiry.cache.here, &["rev-list", "-1", "--abbrev-commit", &before, "HEAD"])
-        .unwrap_or_default();
+    let commit =
+        git::query(&inquiry.cache.here, &["rev-list", "-1", "--abbrev-commit", &before, "HEAD"])
+            .unwrap_or_default();
     let Ok(source) = inquiry.cache.find("--a", &commit) else { return Ok(None) };
     let flags = inquiry.flags_for(source).inspect_err(|why| inquiry.say(&format!("{why:#}")));
     Ok(flags.ok().map(|it| (format!("{commit}, the last commit before the run"), it)))
