@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::ops::Range;
+use std::sync::{Mutex, PoisonError};
 
 use nix::errno::Errno;
 
@@ -23,8 +24,8 @@ pub enum FailingCall {
     Step,
 }
 
-/// Gets a description of the call before the server gets its error.
-type Report = Box<dyn FnOnce(String) + Send>;
+/// Gets a description of the call before the server gets its error. The mutex keeps [`Folder`] `Sync` and unwind safe.
+type Report = Mutex<Box<dyn FnOnce(String) + Send>>;
 
 #[derive(Default)]
 pub(super) struct IoError {
@@ -45,7 +46,7 @@ impl Folder {
     /// Makes the next call of this kind fail. `report` is called while the folder is locked.
     #[doc(hidden)]
     pub fn fail_once(&mut self, call: FailingCall, report: impl FnOnce(String) + Send + 'static) {
-        self.io_error.armed = Some((call, Box::new(report)));
+        self.io_error.armed = Some((call, Mutex::new(Box::new(report))));
         self.io_error.bad_range = None;
     }
 
@@ -66,6 +67,7 @@ impl Folder {
         let Some((_, report)) = self.io_error.armed.take_if(|it| it.0 == kind) else {
             return Ok(());
         };
+        let report = report.into_inner().unwrap_or_else(PoisonError::into_inner);
         report(format!("`{}` failed with {errno:?}", call(self)));
         Err(errno.into())
     }
