@@ -1,12 +1,17 @@
-//! Records the git commit in the binary, so that reports can show it, and whether the build is optimized.
+//! Records the git commit in the binary, so that reports can show it.
 
 use std::path::Path;
 use std::process::Command;
 
 /// The binary's sources. A commit that changes none of them does not cause a rebuild.
-const SOURCES: [&str; 20] = [
+const SOURCES: [&str; 25] = [
     "src",
     "crates/bench/src",
+    "crates/cli/src",
+    "crates/engine/src",
+    "crates/schedule/src",
+    "crates/sim/src",
+    "crates/workload/src",
     "crates/client/src",
     "crates/disk/src",
     "crates/lines/src",
@@ -34,10 +39,6 @@ fn main() {
         println!("cargo::rerun-if-changed={source}");
     }
     println!("cargo::rustc-env=WHITEWATER_COMMIT={}", commit().unwrap_or_default());
-    println!("cargo::rustc-check-cfg=cfg(unoptimized)");
-    if std::env::var("OPT_LEVEL").is_ok_and(|level| level == "0") {
-        println!("cargo::rustc-cfg=unoptimized");
-    }
 }
 
 /// The abbreviated commit, with `-dirty` if there are uncommitted changes.

@@ -103,35 +103,31 @@
 //! | `WHITEWATER_TIME` | The length of the fault phase, such as `10m` for a nightly job. |
 //! | `WHITEWATER_RUNS_DIR` | The folder for run folders, instead of `target/whitewater`. |
 
-// Without the command line, a part of the engine is unused.
-#![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports))]
-
 mod api;
-#[cfg(feature = "cli")]
-mod campaign;
-#[cfg(feature = "cli")]
-mod cli;
-#[cfg(feature = "cli")]
-mod console;
-mod engine;
-#[cfg(feature = "cli")]
-mod sim;
 
 pub use api::{
     ChaosTest, Check, Client, ClientError, Cluster, Error, Fault, FaultHandle, Finding, Generator,
     InjectedFault, KeyValue, Leases, MembershipChange, Node, Operations, Outcome, Pending, Preset,
     Server, Status, Transactions, Watches,
 };
-#[cfg(feature = "cli")]
-#[doc(hidden)]
-pub use cli::main;
 #[doc(inline)]
 pub use whitewater_checker::Verdict;
 #[doc(inline)]
 pub use whitewater_checker::recording::raft_event::Guarantee;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use whitewater_cli::main;
 pub use whitewater_history::custom::{Call, CallOutcome, Model, Violation};
 pub use whitewater_history::txn::Level;
 #[doc(inline)]
 pub use whitewater_target::TransactionStep;
 #[doc(inline)]
 pub use whitewater_target::coordination::{Grant, Lease, Notification, Watch, WatchEvent};
+
+whitewater_redirect::call_before_main!(before_main);
+
+/// A user's test harness has its own `main`.
+fn before_main() {
+    whitewater_engine::version::set_commit(env!("WHITEWATER_COMMIT"));
+    whitewater_engine::machine::subprocess::perform_role();
+}

@@ -6,8 +6,13 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use whitewater_checker::internal::StartedBy;
+use whitewater_engine::run::Cancellation;
 use whitewater_history::custom::{Call, Model, Violation, check_with};
+use whitewater_schedule::cluster::tier::Tier;
+use whitewater_schedule::plan::ProgramFile;
+use whitewater_schedule::plan::for_target::PlanOptions;
 use whitewater_target::Level;
+use whitewater_workload::phases::CancelReason;
 
 use super::adapter::{Callback, RustParts, SharedState, Workload};
 use super::client::{KeyValue, Operations, Transactions};
@@ -20,11 +25,6 @@ use super::node::{MembershipChange, Node, Status};
 use super::outcome::Outcome;
 use super::scenario::Cluster;
 use super::server::Server;
-use crate::engine::machine::tier::Tier;
-use crate::engine::phases::CancelReason;
-use crate::engine::plan::ProgramFile;
-use crate::engine::plan::for_target::PlanOptions;
-use crate::engine::run::Cancellation;
 
 /// One run: it starts a cluster, runs clients, injects faults and checks what happened.
 ///

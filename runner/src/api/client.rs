@@ -3,11 +3,11 @@
 #![expect(async_fn_in_trait, reason = "each client has its own thread, so no future must be Send")]
 
 use whitewater_history::custom::Model;
+use whitewater_schedule::rng::SeededRng;
 use whitewater_target::TransactionStep;
 
 use super::error::ClientError;
 use super::node::Node;
-use crate::engine::rng::SeededRng;
 
 /// A connection to one node. Add [`KeyValue`], [`Transactions`] or [`Operations`] to say what it
 /// can do.

@@ -2,11 +2,10 @@
 
 use std::fmt;
 
+use whitewater_engine::error::format_error;
+use whitewater_engine::run::deterministic::Stopped;
 use whitewater_processes::SetupError;
 use whitewater_target::Next;
-
-use crate::engine::error::format_error;
-use crate::engine::run::deterministic::Stopped;
 
 /// The reason why a test has no [`Outcome`](crate::Outcome).
 ///

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use whitewater_checker::run::custom::Test;
 use whitewater_reports::quoted;
+use whitewater_schedule::timing::parse_duration;
 
 use super::error::Error;
 use super::test_runs::TestRuns;
-use crate::engine::timing::parse_duration;
 
 const SEED: &str = "WHITEWATER_SEED";
 const TIME: &str = "WHITEWATER_TIME";

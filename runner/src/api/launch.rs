@@ -10,9 +10,21 @@ use anyhow::Context;
 use whitewater_checker::Options;
 use whitewater_checker::run::custom::{Test, read_calls};
 use whitewater_checker::run::ranking::KnownFinding;
+use whitewater_engine::reproducer::Reproducer;
+use whitewater_engine::run::deterministic::{self, Job};
+use whitewater_engine::run::{
+    self, ExtraCheck, KeepData, RunConfig, RunEvent, RunOptions, relative_to_cwd,
+};
 use whitewater_history::analysis::CheckResult;
 use whitewater_history::custom::Call;
 use whitewater_processes::PORT_DEFAULT;
+use whitewater_schedule::nemesis::{Requirement, family_names};
+use whitewater_schedule::plan::for_target::{
+    NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed, script_plan,
+};
+use whitewater_schedule::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan};
+use whitewater_schedule::timing::LONGEST;
+use whitewater_schedule::workload::catalogue;
 use whitewater_target::Target;
 
 use super::adapter::{RustParts, SharedState, TestTarget};
@@ -21,18 +33,6 @@ use super::harness::{Harness, default_runs_dir};
 use super::outcome::Outcome;
 use super::scenario::{Scenario, to_script};
 use super::server::Server;
-use crate::engine::nemesis::{Requirement, family_names};
-use crate::engine::plan::for_target::{
-    NO_FAULTS, PlanOptions, check_fits, complete_plan, generate_plan, random_seed, script_plan,
-};
-use crate::engine::plan::{CLIENTS_MAX, KEYS_MAX, NODES_MAX, Plan};
-use crate::engine::reproducer::Reproducer;
-use crate::engine::run::deterministic::{self, Job};
-use crate::engine::run::{
-    self, ExtraCheck, KeepData, RunConfig, RunEvent, RunOptions, relative_to_cwd,
-};
-use crate::engine::timing::LONGEST;
-use crate::engine::workload::catalogue;
 
 pub(super) type HistoryCheck = Box<dyn FnOnce(&[Call]) -> CheckResult + Send + Sync>;
 pub(super) type LineSink = Box<dyn Fn(&str) + Send + Sync>;

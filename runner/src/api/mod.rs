@@ -1,5 +1,5 @@
 //! The public API: chaos tests for `cargo test`. Like the command line, it only configures and calls
-//! the [engine](crate::engine).
+//! the [engine](whitewater_engine).
 
 mod adapter;
 mod chaos_test;

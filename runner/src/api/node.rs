@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use whitewater_engine::observe::VOTE_UNKNOWN;
 use whitewater_target::{NodeAddress, NodeSetup, NodeStatus};
-
-use crate::engine::observe::VOTE_UNKNOWN;
 
 /// One server process of the cluster under test.
 #[derive(Clone, Debug)]

@@ -8,13 +8,12 @@ use whitewater_checker::internal::evidence_check;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::run_folder::REPORT;
+use whitewater_engine::reproducer::rule::Observation;
+use whitewater_engine::run::{FinishedRun, relative_to_cwd};
 use whitewater_history::analysis::{CheckResult, CheckState};
 use whitewater_history::custom::CHECK_PREFIX;
 use whitewater_reports::TerminalStyle;
 use whitewater_reports::internal::families_untested;
-
-use crate::engine::reproducer::rule::Observation;
-use crate::engine::run::{FinishedRun, relative_to_cwd};
 
 /// The style of the summary. A test harness shows it as plain text.
 const STYLE: TerminalStyle = TerminalStyle { color: false, unicode: true, width: 100 };

@@ -4,15 +4,15 @@ use std::path::Path;
 
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::text_of;
+use whitewater_engine::error::failed;
+use whitewater_engine::reproducer::Reproducer;
+use whitewater_engine::reproducer::rule::{Answer, Tally};
+use whitewater_schedule::plan::for_target::random_seed;
 
 use super::error::Error;
 use super::harness::Harness;
 use super::launch::Settings;
 use super::outcome::Outcome;
-use crate::engine::error::failed;
-use crate::engine::plan::for_target::random_seed;
-use crate::engine::reproducer::Reproducer;
-use crate::engine::reproducer::rule::{Answer, Tally};
 
 pub(super) fn run(file: &Path, test: &mut dyn FnMut() -> Settings) -> Result<Outcome, Error> {
     let name = file.display().to_string();

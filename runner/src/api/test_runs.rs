@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use whitewater_engine::run::Recipe;
 
 use super::error::Error;
 use super::outcome::Outcome;
-use crate::engine::run::Recipe;
 
 type RunResult = Result<Outcome, Error>;
 /// By the number of the run. A run in progress has no result.

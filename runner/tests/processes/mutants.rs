@@ -66,7 +66,8 @@ fn a_mutation_test_finds_a_mutant_in_one_run_and_the_page_links_to_its_report() 
 fn a_vote_that_a_slow_disk_delays_into_a_later_election_is_found() {
     let Some(bench) = deterministic::bench() else { return };
     let mut plan: Value =
-        serde_json::from_str(include_str!("../../plans/stale-vote-counted.json")).unwrap();
+        serde_json::from_str(include_str!("../../crates/sim/plans/stale-vote-counted.json"))
+            .unwrap();
     let fault = |index: u64| {
         let mut fault = plan["faults"][index as usize % 2].clone();
         fault["at_ms"] = json!(fault["at_ms"].as_u64().unwrap() + index / 2 * 2_200);

@@ -1,5 +1,5 @@
 //! An in-memory volume that tests can inspect, corrupt and copy cheaply. Recovery tests need tens
-//! of thousands of them. Power loss is simulated and tested in `runner/src/sim/`.
+//! of thousands of them. Power loss is simulated and tested in `runner/crates/sim/src/`.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -11,6 +11,8 @@ use std::time::Duration;
 use whitewater_checker::internal::SourceProblem;
 use whitewater_checker::recording::raft_event::{EventKind, EventSources, Source};
 use whitewater_processes::{Launch, Spawner};
+use whitewater_schedule::nemesis::TRANSFER;
+use whitewater_schedule::workload::catalogue::{LEASE, WATCH};
 use whitewater_target::choices::{Chosen, NODES};
 use whitewater_target::internal::{Capabilities, ClusterSetup};
 use whitewater_target::{
@@ -24,8 +26,6 @@ use super::thread::{Callback, CallbackError, Callbacks, Failure};
 use super::workloads::Workload;
 use crate::api::fault::Fault;
 use crate::api::node::{Node, Status};
-use crate::engine::nemesis::TRANSFER;
-use crate::engine::workload::catalogue::{LEASE, WATCH};
 
 /// The parts of a target that a test implements.
 #[derive(Clone, Default)]

@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
+use whitewater_engine::run::Cancellation;
+use whitewater_workload::phases::CancelReason;
 
 use crate::api::error::{ClientError, Error};
-use crate::engine::phases::CancelReason;
-use crate::engine::run::Cancellation;
 
 type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 type Job<S> = Box<dyn for<'a> FnOnce(&'a mut S) -> LocalFuture<'a, ()> + Send>;

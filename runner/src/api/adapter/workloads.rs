@@ -13,6 +13,8 @@ use whitewater_checker::internal::lost_race;
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_history::analysis::CheckResult;
 use whitewater_history::custom::{Call, EventValue, Model};
+use whitewater_schedule::rng::SeededRng;
+use whitewater_schedule::workload::{CustomOperation, CustomWorkload, catalogue};
 use whitewater_target::coordination::{self, Support, WatchSupport};
 use whitewater_target::{
     Answer, Answered, BoxFuture, Change, Client as EngineClient, ClientError, Committed, Level,
@@ -26,8 +28,6 @@ use crate::api::client::{Completed, Generator, KeyValue, Operations, Transaction
 use crate::api::coordination::{Leases, Watches};
 use crate::api::error::{ClientError as UserError, Error};
 use crate::api::node::Node;
-use crate::engine::rng::SeededRng;
-use crate::engine::workload::{CustomOperation, CustomWorkload, catalogue};
 
 /// The number of operations that [`Generator::recent`] returns.
 const RECENT: usize = 16;

@@ -4,16 +4,17 @@ use std::sync::mpsc::{Receiver, channel};
 
 use bytes::Bytes;
 use serde_json::json;
+use whitewater_engine::clients::scripted::ScriptedCall;
+use whitewater_engine::run::script::Command;
 use whitewater_history::custom::{EventValue, Model};
+use whitewater_schedule::workload::{Action, CustomOperation, catalogue};
 use whitewater_target::{
     Answer, Answered, Change, ListValue, Next, OperationKind, TransactionStep,
 };
+use whitewater_workload::clients::Reply;
 
 use super::{Cluster, end_script};
 use crate::api::error::ClientError;
-use crate::engine::run::script::Command;
-use crate::engine::workload::scripted::ScriptedCall;
-use crate::engine::workload::{Action, CustomOperation, Reply, catalogue};
 
 type Response = Result<Reply, whitewater_target::ClientError>;
 

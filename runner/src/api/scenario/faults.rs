@@ -1,13 +1,13 @@
 //! The faults that a scenario injects.
 
 use whitewater_checker::recording::fault::FaultStatus;
+use whitewater_engine::run::script::Command;
 use whitewater_processes::monotonic_ns;
-
-use super::{Cluster, end_script};
-use crate::engine::nemesis::{
+use whitewater_schedule::nemesis::{
     CUSTOM, KILL, REPLACE, Statement, find, replacement_omitted_reason, slugs,
 };
-use crate::engine::run::script::Command;
+
+use super::{Cluster, end_script};
 
 /// A fault that a scenario has injected. It lasts until it is healed or the script ends, even if this is dropped.
 #[derive(Debug)]

@@ -12,14 +12,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, thread};
 
+use whitewater_engine::run::script::{Command, Script};
 use whitewater_processes::monotonic_ns;
+use whitewater_schedule::plan::Plan;
 use whitewater_target::Target;
 
 use super::adapter::{Failure, panic_message};
 use super::error::Error;
 use super::node::Status;
-use crate::engine::plan::Plan;
-use crate::engine::run::script::{Command, Script};
 pub use calls::Pending;
 pub use faults::FaultHandle;
 

@@ -1,0 +1,17 @@
+//! Names this build of Whitewater.
+//!
+//! Only the topmost crate is compiled with the commit, so that a new commit does not compile the others again.
+
+use std::sync::OnceLock;
+
+static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Only the first call has an effect.
+pub fn set_commit(commit: &'static str) {
+    COMMIT.get_or_init(|| commit);
+}
+
+/// It is empty if the sources did not tell.
+pub fn commit() -> &'static str {
+    COMMIT.get().copied().unwrap_or_default()
+}

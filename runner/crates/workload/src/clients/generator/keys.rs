@@ -1,0 +1,136 @@
+//! The keys in use. Each occupies a slot until it is retired, which keeps its history cheap to check.
+
+use std::collections::VecDeque;
+use std::mem;
+
+use bytes::Bytes;
+use whitewater_schedule::workload::WorkloadPlan;
+use whitewater_schedule::workload::catalogue::{self, WorkloadSpec};
+
+use crate::clients::Method;
+
+/// A key may be stuck if this many consecutive writes to it fail while writes to other keys
+/// succeed.
+const REFUSALS_UNTIL_SUSPECT: u32 = 4;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Slot {
+    pub(super) key: String,
+    pub(super) last_value: Option<Bytes>,
+    /// The value of the next write, if an early CAS has expected it.
+    pub(super) reserved: Option<Bytes>,
+    /// The state of the first write, which a CAS needs as its starting value.
+    pub(super) first_write: FirstWrite,
+    operations: u32,
+    pub(super) unknown: u32,
+    /// Consecutive failed writes. Each counts only if a write to another key succeeded since the
+    /// previous one, so an outage counts once.
+    pub(super) refusals: u32,
+    /// The total number of successful writes at the last such failure.
+    pub(super) refused_at: u64,
+}
+
+/// The state of a key's first write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum FirstWrite {
+    /// Not attempted yet.
+    #[default]
+    NotStarted,
+    /// In progress, or its outcome is unknown.
+    Pending,
+    /// It took effect.
+    Done,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Keys {
+    /// The workloads, which are assigned to the slots in turn.
+    pub(super) specs: Vec<&'static WorkloadSpec>,
+    pub(super) slots: Vec<Slot>,
+    /// Every key ever used.
+    pub(super) used: Vec<String>,
+    /// Retired keys that may be stuck, up to the number of slots.
+    pub(super) suspects: Vec<Slot>,
+    /// Retired lists that no transaction has been sent to read yet.
+    pub(super) unread: VecDeque<String>,
+    operations_max: u32,
+    unknown_max: u32,
+}
+
+impl Keys {
+    pub(super) fn new(plan: &WorkloadPlan) -> Self {
+        let mut keys = Self {
+            specs: catalogue::specs(&plan.name),
+            slots: Vec::new(),
+            used: Vec::new(),
+            suspects: Vec::new(),
+            unread: VecDeque::new(),
+            operations_max: plan.operations_per_key,
+            unknown_max: plan.unknown_per_key,
+        };
+        for slot_index in 0..plan.keys as usize {
+            let slot = keys.fresh(slot_index);
+            keys.slots.push(slot);
+        }
+        keys
+    }
+
+    pub(super) fn spec(&self, slot: usize) -> &'static WorkloadSpec {
+        self.specs[slot % self.specs.len()]
+    }
+
+    /// Creates a key. With several workloads, its name includes the workload, from which the
+    /// checker derives the model.
+    fn fresh(&mut self, slot: usize) -> Slot {
+        let number = self.used.len() + 1;
+        let key = match self.specs.len() {
+            1 => format!("k{number}"),
+            _ => format!("{}-k{number}", self.spec(slot).name),
+        };
+        self.used.push(key.clone());
+        Slot { key, ..Slot::default() }
+    }
+
+    /// Takes a slot for one operation, and first retires its key if that has reached a limit.
+    pub(super) fn take(&mut self, slot: usize) -> &mut Slot {
+        let is_exhausted = {
+            let slot = &self.slots[slot];
+            slot.operations >= self.operations_max || slot.unknown >= self.unknown_max
+        };
+        if is_exhausted {
+            let fresh = self.fresh(slot);
+            let retired = mem::replace(&mut self.slots[slot], fresh);
+            if self.spec(slot).is_transactional() {
+                self.unread.push_back(retired.key.clone());
+            }
+            if retired.refusals >= REFUSALS_UNTIL_SUSPECT && self.suspects.len() < self.slots.len()
+            {
+                self.suspects.push(retired);
+            }
+        }
+        self.slots[slot].operations += 1;
+        &mut self.slots[slot]
+    }
+
+    /// The slot, if it still holds this key.
+    pub(super) fn holding(&mut self, slot: usize, key: &str) -> Option<&mut Slot> {
+        self.slots.get_mut(slot).filter(|slot| slot.key == key)
+    }
+}
+
+impl Slot {
+    /// Retires the key, because a pending operation could interfere with later ones.
+    pub(super) fn retire(&mut self) {
+        self.unknown = u32::MAX;
+    }
+
+    /// How to update the key with an emulated operation. Returns `None` while its first write is
+    /// pending.
+    pub(super) fn emulation_method(&self) -> Option<Method> {
+        match self.first_write {
+            FirstWrite::NotStarted => Some(Method::FirstWrite),
+            FirstWrite::Pending => None,
+            FirstWrite::Done => Some(Method::ByCas),
+        }
+    }
+}
