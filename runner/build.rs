@@ -1,50 +1,38 @@
-//! Records the git commit in the binary, so that reports can show it.
+//! Records the git commit in the binary, for `--version` and for reports.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The binary's sources. A commit that changes none of them does not cause a rebuild.
-const SOURCES: [&str; 25] = [
-    "src",
-    "crates/bench/src",
-    "crates/cli/src",
-    "crates/engine/src",
-    "crates/schedule/src",
-    "crates/sim/src",
-    "crates/workload/src",
-    "crates/client/src",
-    "crates/disk/src",
-    "crates/lines/src",
-    "crates/processes/src",
-    "crates/redirect/src",
-    "crates/targets/kinds",
-    "crates/targets/presets",
-    "crates/targets/src",
-    "crates/targets/builtin",
-    "crates/tracer/src",
-    "../Cargo.lock",
-    "../checker/history/src",
-    "../checker/src",
-    "../proto",
-    "../reports/src",
-    "../reports/templates",
-    "../server/raft/src",
-    "../server/src",
-];
+/// An edit to one of these makes the build `-dirty`.
+const SOURCES: [&str; 7] =
+    ["src", "crates", "../Cargo.lock", "../checker", "../proto", "../reports", "../server"];
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    // In a published package, only some of these paths exist.
-    for source in SOURCES.iter().filter(|source| Path::new(source).exists()) {
-        println!("cargo::rerun-if-changed={source}");
-    }
-    println!("cargo::rustc-env=WHITEWATER_COMMIT={}", commit().unwrap_or_default());
+    // `.ci/package` writes this file.
+    let commit = fs::read_to_string("COMMIT").ok().or_else(commit).unwrap_or_default();
+    println!("cargo::rustc-env=WHITEWATER_COMMIT={}", commit.trim());
 }
 
 /// The abbreviated commit, with `-dirty` if there are uncommitted changes.
 fn commit() -> Option<String> {
-    let arguments = ["describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"];
-    let output = Command::new("git").args(arguments).output().ok()?;
+    // A copy of these sources in a user's repository must not get the user's commit.
+    git("rev-parse --show-prefix").filter(|it| it == "runner/")?;
+    let heads = git("rev-parse --git-path HEAD --git-path logs/HEAD")?;
+    for path in heads.lines().chain(SOURCES).filter(|it| Path::new(it).exists()) {
+        println!("cargo::rerun-if-changed={path}");
+    }
+    // `git describe --dirty` would write the index.
+    let changes = git("--no-optional-locks status --porcelain --untracked-files=no")?;
+    Some(git("rev-parse --short=12 HEAD")? + if changes.is_empty() { "" } else { "-dirty" })
+}
+
+fn git(line: &str) -> Option<String> {
+    let mut command = Command::new("git");
+    // In a hook, these name the repository of the user's own project.
+    command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
+    let output = command.args(line.split(' ')).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
     output.status.success().then(|| text.trim().to_owned())
 }

@@ -202,3 +202,11 @@ fn doctor_passes_on_this_machine() {
     assert!(line.starts_with("limited") || line.contains("packets were blocked"), "{line}");
     assert!(servers("doctor").is_empty(), "servers are still running");
 }
+
+#[test]
+fn the_version_names_the_commit() {
+    let (printed, commit) =
+        (Bench::new().call("--version").expect(0).stdout, env!("WHITEWATER_COMMIT"));
+    let is_checkout = std::path::Path::new("../.git").exists();
+    assert_eq!(printed.ends_with(&format!(" ({commit})\n")), is_checkout, "{printed}");
+}

@@ -15,3 +15,12 @@ pub fn set_commit(commit: &'static str) {
 pub fn commit() -> &'static str {
     COMMIT.get().copied().unwrap_or_default()
 }
+
+/// The version number with the commit, which is what tells releases apart.
+pub fn text() -> &'static str {
+    static TEXT: OnceLock<String> = OnceLock::new();
+    match commit() {
+        "" => env!("CARGO_PKG_VERSION"),
+        commit => TEXT.get_or_init(|| format!("{} ({commit})", env!("CARGO_PKG_VERSION"))),
+    }
+}

@@ -39,7 +39,7 @@ pub use dispatch::main;
 
 /// Jepsen-style chaos testing for Raft: inject faults, then check linearizability
 #[derive(Debug, Parser)]
-#[command(name = "whitewater", version, propagate_version = true)]
+#[command(name = "whitewater", version = whitewater_engine::version::text(), propagate_version = true)]
 #[command(help_template = help_template(), after_help = EXIT_CODES)]
 pub(crate) struct Cli {
     /// The command to run.
