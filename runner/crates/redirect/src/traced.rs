@@ -21,6 +21,13 @@ pub const LIST_LISTENERS: u64 = 2;
 pub const SET_SUPERVISOR: u64 = 3;
 /// Changes the clocks of a process.
 pub const CHANGE_CLOCKS: u64 = 4;
+/// Passes two sockets of a proxy and the number of their link. If neither has data waiting, the tracer forwards the data for
+/// the first socket as if the proxy had written it to the second, until the proxy gets data again.
+pub const BYPASS: u64 = 5;
+/// Ends every bypass of the link with this number.
+pub const END_BYPASS: u64 = 6;
+/// The file that has a word for each link, with the number of bytes that have bypassed its proxies.
+pub const BYPASSED_BYTES: &str = "/dev/shm/bypassed";
 
 /// The data with which a filter marks a call for the supervisor. The tracer sends it as the thread, the number and six
 /// arguments. The answer is the thread, and an error number or [`CONTINUE`].
@@ -42,7 +49,9 @@ pub fn is_traced() -> bool {
 
 /// Sends a request to the tracer, and returns its reply.
 pub fn request(kind: u64, body: &[u8]) -> io::Result<Vec<u8>> {
-    let mut buffer = vec![0; body.len().max(REPLY_BYTES_MAX)];
+    // Clearing a large buffer would take longer than most requests.
+    let reply_bytes = if [ASK_HOST, LIST_LISTENERS].contains(&kind) { REPLY_BYTES_MAX } else { 16 };
+    let mut buffer = vec![0; body.len().max(reply_bytes)];
     buffer[..body.len()].copy_from_slice(body);
     let length = kernel::ask_tracer::<CONTROL>(kind, &mut buffer, body.len())?;
     buffer.truncate(length);

@@ -47,6 +47,9 @@ const ABANDONED_SPAN: Duration = Duration::from_millis(200);
 /// Data that arrives within this time is one burst.
 const BURST: Duration = Duration::from_millis(50);
 
+/// A connection for a single request would not repay the cost of a bypass.
+const READS_BEFORE_BYPASS: u32 = 3;
+
 /// The destination of a link and its two directions, from the point of view of the connecting side.
 #[derive(Clone, Debug)]
 pub(super) struct Path {
@@ -254,6 +257,8 @@ struct Pump<'a> {
     buffer: BytesMut,
     /// Under [`Rule::Stall`]: when the current burst began, and how many more of its bytes may pass.
     burst: Option<(Instant, usize)>,
+    /// The number of reads since it last asked for a bypass.
+    reads: u32,
 }
 
 impl<'a> Pump<'a> {
@@ -274,6 +279,7 @@ impl<'a> Pump<'a> {
             )),
             buffer: BytesMut::new(),
             burst: None,
+            reads: 0,
         }
     }
 
@@ -354,6 +360,7 @@ impl<'a> Pump<'a> {
         if let Some(backoff) = self.backoff.take_if(|_| self.is_abandoned && !is_held) {
             self.postpone_to(Instant::now() + backoff);
         }
+        self.offer_bypass();
         let due = self.queue.front().map(|(due, _)| *due).filter(|_| !is_held);
         let can_read = !self.is_ended && self.queued_bytes < QUEUE_BYTES;
         tokio::select! {
@@ -367,6 +374,7 @@ impl<'a> Pump<'a> {
                     let due = self.schedule.due(rule, now, length);
                     self.queue.push_back((due, self.buffer.split().freeze()));
                     self.queued_bytes += length;
+                    self.reads = self.reads.saturating_add(1);
                     if matches!(rule, Rule::Slow { .. }) {
                         self.direction.count(|it| it.slowed += length as u64);
                     } else if is_held {
@@ -376,6 +384,21 @@ impl<'a> Pump<'a> {
                 }
                 Err(_) => Some(End::Reset),
             },
+        }
+    }
+
+    fn offer_bypass(&mut self) {
+        if self.reads >= READS_BEFORE_BYPASS
+            && self.queue.is_empty()
+            && !self.is_ended
+            && is_traced()
+        {
+            // The rule stays borrowed, as for a write.
+            let rule = self.rules.borrow();
+            if *rule == Rule::Pass {
+                self.direction.bypass.begin(self.from, self.to);
+                self.reads = 0;
+            }
         }
     }
 

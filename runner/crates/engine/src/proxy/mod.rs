@@ -14,6 +14,7 @@
 //! communicate over standard input and output, and a packet [`switch`] for nodes in their own
 //! network namespaces.
 
+mod bypass;
 mod connection;
 mod dials;
 mod half_close;

@@ -10,6 +10,8 @@ use whitewater_processes::monotonic_ns;
 use whitewater_schedule::cluster::{Rule, TrafficCounters};
 use whitewater_schedule::rng::SeededRng;
 
+use super::bypass::Bypass;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Now,
@@ -112,12 +114,16 @@ pub struct Direction {
     lock_counters: Mutex<TrafficCounters>,
     /// The latency of the link without any fault.
     latency: OnceLock<Rule>,
+    pub(super) bypass: Bypass,
 }
 
 impl Direction {
     /// Activates a rule. Once this returns, no traffic that the rule forbids can pass.
     pub fn set(&self, rule: Rule) {
-        self.rule.send_replace(rule.and(self.latency.get().copied().unwrap_or_default()));
+        let rule = rule.and(self.latency.get().copied().unwrap_or_default());
+        if self.rule.send_replace(rule) == Rule::Pass && rule != Rule::Pass {
+            self.bypass.end();
+        }
     }
 
     /// Delays all traffic from now on, in addition to any fault.
@@ -131,7 +137,8 @@ impl Direction {
     }
 
     pub fn counters(&self) -> TrafficCounters {
-        *self.lock_counters()
+        let counters = *self.lock_counters();
+        TrafficCounters { passed: counters.passed + self.bypass.passed(), ..counters }
     }
 
     fn lock_counters(&self) -> MutexGuard<'_, TrafficCounters> {

@@ -51,6 +51,14 @@ impl Tracer<'_> {
                     ClockChange::from_words([kind, amount]),
                 )
             }
+            traced::BYPASS => {
+                self.begin_bypass(thread, decode(&request))?;
+                Vec::new()
+            }
+            traced::END_BYPASS => {
+                self.network.end_bypasses(decode::<1>(&request)[0] as usize);
+                Vec::new()
+            }
             _ => Vec::new(),
         };
         if reply.len() as u64 > capacity {
@@ -58,6 +66,16 @@ impl Tracer<'_> {
         }
         thread.write(buffer, &reply)?;
         Ok(Step::Return(reply.len() as i64))
+    }
+
+    fn begin_bypass(&mut self, thread: &Thread, [from, to, link]: [i64; 3]) -> nix::Result<()> {
+        let [inlet, outlet] =
+            [from, to].map(|it| self.network.find(&thread.process.describe(it as u64)));
+        let unread = rustix::io::ioctl_fionread(thread.process.duplicate(from as u64)?);
+        if let (Some(inlet), Some(outlet), Ok(0)) = (inlet, outlet, unread) {
+            self.network.begin_bypass(inlet, outlet, link as usize);
+        }
+        Ok(())
     }
 
     /// Returns how far the changed clock is ahead after a short time, and that time. Returns nothing if it is unchanged.

@@ -3,6 +3,7 @@
 //! A program's socket is a Unix socket whose other end belongs to the tracer. The tracer keeps TCP's state for it, and
 //! relays data, FINs and resets whenever a thread has stopped. Writes, polls and `close` therefore need no stop.
 
+mod bypass;
 mod end;
 mod handshake;
 mod options;

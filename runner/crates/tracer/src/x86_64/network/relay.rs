@@ -64,7 +64,7 @@ impl Network {
     }
 
     /// `None` if that side of the connection no longer exists.
-    fn peer_of(&self, id: SocketId) -> Option<&Socket> {
+    pub(super) fn peer_of(&self, id: SocketId) -> Option<&Socket> {
         let peer = self.sockets.get(&self.sockets.get(&id)?.stream.peer)?;
         (peer.state == State::Connected && peer.stream.peer == id).then_some(peer)
     }
@@ -132,11 +132,13 @@ impl Network {
                 result => result?,
             };
             is_drained = length < wanted;
-            match self.sockets.get_mut(&peer).filter(|_| window.is_some()) {
+            match window {
                 _ if length == 0 => {}
-                Some(receiver) => {
-                    receiver.stream.inbox.extend(&self.scratch[..length]);
-                    self.deliver(peer)?;
+                Some(_) => {
+                    let receiver = self.route(peer, length);
+                    let socket = self.sockets.get_mut(&receiver).expect("it has a window");
+                    socket.stream.inbox.extend(&self.scratch[..length]);
+                    self.deliver(receiver)?;
                 }
                 None => break,
             }

@@ -74,6 +74,15 @@ pub(super) struct Stream {
     pub(super) is_orphan: bool,
     /// Whether it waits for room in its peer's inbox.
     pub(super) is_stalled: bool,
+    pub(super) bypass: Option<Bypass>,
+}
+
+/// Where the data for a proxy's socket goes instead.
+#[derive(Clone, Copy)]
+pub(super) struct Bypass {
+    /// The socket to which the proxy would write it.
+    pub(super) outlet: SocketId,
+    pub(super) link: usize,
 }
 
 impl Socket {

@@ -1,21 +1,27 @@
 //! The table of all emulated sockets.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
 use std::io;
 use std::os::fd::{BorrowedFd, RawFd};
 use std::rc::Rc;
+use std::sync::atomic::AtomicI64;
 
 use nix::sys::epoll::EpollFlags;
 use nix::sys::stat::fstat;
 use nix::unistd::Pid;
+use whitewater_redirect::traced::BYPASSED_BYTES;
 
 use super::end::{End, Hub, WeakSocket};
 use super::options::Options;
 use super::socket::{Socket, SocketId};
+use crate::x86_64::kernel;
 use crate::x86_64::poller::{Poller, Source};
 
 pub(super) const END_EVENTS: EpollFlags = EpollFlags::EPOLLIN.union(EpollFlags::EPOLLRDHUP);
 const SWEEP_EVERY: u64 = 128;
+/// Further links always use their proxies.
+const BYPASSED_LINKS_MAX: usize = 4_096;
 
 /// A connection attempt whose SYN has been dropped.
 pub(super) struct Attempt {
@@ -37,11 +43,16 @@ pub(in crate::x86_64) struct Network {
     created: u64,
     pub(super) ports_used: usize,
     pub(super) scratch: Vec<u8>,
+    /// See [`BYPASSED_BYTES`].
+    pub(super) bypassed: &'static [AtomicI64; BYPASSED_LINKS_MAX],
 }
 
 impl Network {
     pub(in crate::x86_64) fn new(poller: Rc<Poller>) -> io::Result<Self> {
+        let counts = File::create_new(BYPASSED_BYTES)?;
+        counts.set_len(8 * BYPASSED_LINKS_MAX as u64)?;
         Ok(Self {
+            bypassed: kernel::share(&counts, 0)?,
             hub: Hub::new()?,
             poller,
             sockets: BTreeMap::new(),
