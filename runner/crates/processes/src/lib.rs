@@ -43,6 +43,7 @@ pub mod internal {
     pub use crate::addresses::lock_port;
     pub use crate::file_limit::{raise_file_limit, restore_file_limit};
     pub use crate::git_variables::remove_git_variables;
+    pub use crate::network::configure_address_families;
     pub use crate::process::{replace_environment, survivor};
     #[cfg(target_arch = "x86_64")]
     pub use crate::vdso::{jump, mapped as mapped_vdso};

@@ -8,10 +8,12 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::thread;
 
-use nix::libc::{AF_INET, IFF_NOARP, IFF_UP, NLM_F_ACK, NLM_F_CREATE, RTM_NEWADDR, RTM_NEWLINK};
+use nix::libc::{
+    AF_INET, AF_INET6, IFF_NOARP, IFF_UP, NLM_F_ACK, NLM_F_CREATE, RTM_NEWADDR, RTM_NEWLINK,
+};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::socket::SockProtocol;
 use nix::unistd::{getegid, geteuid};
@@ -46,6 +48,7 @@ const IFLA_INFO_DATA: u16 = 2;
 const VETH_INFO_PEER: u16 = 1;
 const IFA_ADDRESS: u16 = 1;
 const IFA_LOCAL: u16 = 2;
+const IFA_F_NODAD: u8 = 2;
 
 /// Network namespaces and their links, in the same order.
 #[derive(Debug)]
@@ -98,6 +101,18 @@ pub fn enter_new_network() -> io::Result<()> {
     Ok(())
 }
 
+/// Gives the loopback interface a second address of each family. With `AI_ADDRCONFIG`, glibc resolves no name in a
+/// family whose only address is 127.0.0.1 or ::1.
+///
+/// # Errors
+/// Fails if the process lacks the capability.
+pub fn configure_address_families() -> io::Result<()> {
+    let add = |address| send_request(RTM_NEWADDR, NLM_F_CREATE, &own(LOOPBACK, address));
+    // The kernel may lack IPv6.
+    let _ = add(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1).into());
+    add(Ipv4Addr::new(127, 0, 0, 2).into())
+}
+
 /// Moves this thread, and everything it starts later, into `network`.
 ///
 /// # Errors
@@ -136,7 +151,7 @@ fn made(addresses: &[IpAddr]) -> io::Result<Networks> {
     for (network, address) in networks.iter().zip(addresses) {
         enter(network)?;
         send_request(RTM_NEWLINK, 0, &interface(INTERFACE, UP))?;
-        send_request(RTM_NEWADDR, NLM_F_CREATE, &own(*address))?;
+        send_request(RTM_NEWADDR, NLM_F_CREATE, &own(INTERFACE, *address))?;
     }
     Ok(Networks { networks, wires })
 }
@@ -161,12 +176,14 @@ fn interface(number: u16, flags: i32) -> Vec<u8> {
     [[0; 4], i32::from(number).to_ne_bytes(), flags.to_ne_bytes(), flags.to_ne_bytes()].concat()
 }
 
-/// An `ifaddrmsg` with attributes that assign `address` with a /8 prefix.
-fn own(address: IpAddr) -> Vec<u8> {
-    let family = u8::try_from(AF_INET).expect("an address family fits in a byte");
-    let head = [[family, 8, 0, 0], i32::from(INTERFACE).to_ne_bytes()].concat();
-    let IpAddr::V4(address) = address else { panic!("nodes have IPv4 addresses") };
-    let octets = address.octets();
+/// An `ifaddrmsg` with attributes that assign `address`, with a prefix of 8 bits for IPv4 and 64 for IPv6.
+fn own(interface: u16, address: IpAddr) -> Vec<u8> {
+    let scope = if address.is_loopback() { nix::libc::RT_SCOPE_HOST } else { 0 };
+    let (kind, octets) = match address {
+        IpAddr::V4(it) => ([AF_INET as u8, 8, 0, scope], it.octets().to_vec()),
+        IpAddr::V6(it) => ([AF_INET6 as u8, 64, IFA_F_NODAD, 0], it.octets().to_vec()),
+    };
+    let head = [kind, i32::from(interface).to_ne_bytes()].concat();
     [head, attribute(IFA_LOCAL, &octets), attribute(IFA_ADDRESS, &octets)].concat()
 }
 

@@ -324,6 +324,14 @@ def robust_mutex():
     print(errno.errorcode[LIBC.pthread_mutex_lock(mutex)])
 
 
+def configured_addresses():
+    hosts = [("127.0.0.1", socket.AF_INET), ("localhost", socket.AF_INET)]
+    if Path("/proc/net/if_inet6").exists() and Path("/proc/net/if_inet6").read_text():
+        hosts += [("::1", socket.AF_INET6), ("::1", socket.AF_UNSPEC)]
+    for host, family in hosts:
+        socket.getaddrinfo(host, 80, family, flags=socket.AI_ADDRCONFIG)
+
+
 def socket_options():
     first = socket.create_server(("127.0.0.1", 0), reuse_port=True)
     address, brief = first.getsockname(), struct.pack("2q", 0, 20_000)

@@ -144,6 +144,12 @@ fn every_wait_takes_its_time_on_the_virtual_clock() {
 }
 
 #[test]
+fn both_address_families_count_as_configured() {
+    let Some(output) = repeated("configured_addresses", 1) else { return };
+    assert_eq!(output, "done\n");
+}
+
+#[test]
 fn a_dropped_syn_is_repeated_in_virtual_time() {
     let Some(output) = repeated("full_backlog", 1) else { return };
     assert_eq!(output, "[]\n3 0\nb'hello'\ndone\n");

@@ -14,6 +14,7 @@ use nix::sched::{CloneFlags, CpuSet, sched_getaffinity, sched_getcpu, sched_seta
 use nix::sys::signal::Signal;
 use nix::sys::{prctl, wait::waitpid};
 use nix::unistd::{Pid, User, geteuid, getppid, sethostname};
+use whitewater_processes::internal::configure_address_families;
 use whitewater_processes::{ensure_namespace_rights, enter_new_network};
 
 use super::kernel;
@@ -64,7 +65,7 @@ pub(super) fn enter(settings: &Settings) -> Result<Mounts, Error> {
         | CloneFlags::CLONE_NEWUTS
         | CloneFlags::CLONE_NEWIPC;
     unshare(kinds).map_err(|error| refused(error.into()))?;
-    enter_new_network().map_err(refused)?;
+    enter_new_network().and_then(|()| configure_address_families()).map_err(refused)?;
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     if getppid() != parent {
         std::process::exit(0);
