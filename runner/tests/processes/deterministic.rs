@@ -82,6 +82,10 @@ fn a_seed_repeats_every_kind_of_fault_in_another_folder_and_environment() {
     .expect(0);
     assert_same(&one.latest(), &other.latest());
     assert!(!other.read("execution.json").contains("hunter2"));
+    let cpu = one.record()["cpu_ms"].clone();
+    assert!(["servers", "tracer", "runner"].iter().all(|it| cpu[it].as_u64() > Some(0)), "{cpu}");
+    one.call("check latest --write").expect(0);
+    assert_eq!(one.record()["cpu_ms"], cpu);
     let stalls = lines(&one.latest().join("stalls.jsonl"));
     assert!(stalls.iter().any(|it| it["process"] == "n1" && it["duration_ns"] != 0));
     let faults = lines(&one.latest().join("faults.jsonl"));

@@ -71,6 +71,8 @@ pub trait Host {
     fn answer(&mut self, message: &[u8]) -> io::Result<Vec<u8>>;
     /// Reports that the processes are stopped and that a debugger can attach. They stay so until the tracer is killed.
     fn frozen(&mut self, frozen: Frozen) -> io::Result<()>;
+    /// Receives the cost of an execution that has ended.
+    fn finished(&mut self, _cpu: CpuSplit) {}
     /// Whether a process with this [label](Moment::label) and these arguments is to get breakpoints.
     fn wants_breakpoints(&self, _label: &str, _arguments: &[&[u8]]) -> bool {
         false
@@ -119,6 +121,17 @@ pub struct Summary {
     /// For each program with [`Breakpoints`], those that were reached, each with the virtual time of the first hit.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hits: BTreeMap<PathBuf, Vec<(u64, u64)>>,
+}
+
+/// The real CPU time of an execution, in milliseconds. Unlike its [`Summary`], it differs each time.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct CpuSplit {
+    /// All processes that the root has started.
+    pub servers: u64,
+    /// The tracer itself.
+    pub tracer: u64,
+    /// The root.
+    pub runner: u64,
 }
 
 /// An execution that has reached [`Settings::stop_at_ns`].

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use whitewater_processes::{HELPER_NAME, OWN_PROGRAM, SetupError, helper_command};
 use whitewater_redirect::{receive_descriptor, send_descriptor};
-use whitewater_tracer::{Breakpoints, Frozen, Host, Settings, Summary};
+use whitewater_tracer::{Breakpoints, CpuSplit, Frozen, Host, Settings, Summary};
 
 /// How often a caller gets control back while the tracer is silent.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -37,7 +37,7 @@ pub enum TracerEvent {
     /// A covered process has started this program. The tracer waits for its [`Breakpoints`].
     Program(PathBuf),
     Frozen(Frozen),
-    Finished(Summary),
+    Finished(Summary, CpuSplit),
     Failed(String),
 }
 
@@ -95,7 +95,7 @@ impl TracerProcess {
             Ok(_) => {
                 self.last_event = Instant::now();
                 let event = serde_json::from_slice(&std::mem::take(&mut self.line))?;
-                if let TracerEvent::Finished(_) | TracerEvent::Failed(_) = event {
+                if let TracerEvent::Finished(..) | TracerEvent::Failed(_) = event {
                     // If it were killed now, the CPU time of the run would not be added to ours.
                     self.child.wait()?;
                 }
@@ -136,7 +136,7 @@ fn send(mut socket: &UnixStream, value: &impl Serialize) -> io::Result<()> {
 /// The work of the tracer's process.
 pub fn serve() -> anyhow::Result<()> {
     let socket = BufReader::new(io::stdin().as_fd().try_clone_to_owned()?.into());
-    let mut parent = Parent { socket, covered: Vec::new() };
+    let mut parent = Parent { socket, covered: Vec::new(), cpu: CpuSplit::default() };
     let request: TraceRequest = serde_json::from_slice(&parent.receive()?)?;
     parent.covered = request.covered;
     let mut command = Command::new(OWN_PROGRAM);
@@ -150,14 +150,17 @@ pub fn serve() -> anyhow::Result<()> {
     let result = whitewater_tracer::trace(&request.settings, command, &mut parent);
     // After an early failure, the parent still waits for a byte that carries the data folder.
     parent.socket.get_ref().write_all(b" ")?;
-    let event =
-        result.map_or_else(|error| TracerEvent::Failed(error.to_string()), TracerEvent::Finished);
+    let event = result.map_or_else(
+        |error| TracerEvent::Failed(error.to_string()),
+        |it| TracerEvent::Finished(it, parent.cpu),
+    );
     Ok(send(parent.socket.get_ref(), &event)?)
 }
 
 struct Parent {
     socket: BufReader<UnixStream>,
     covered: Vec<String>,
+    cpu: CpuSplit,
 }
 
 impl Parent {
@@ -185,6 +188,10 @@ impl Host for Parent {
 
     fn frozen(&mut self, frozen: Frozen) -> io::Result<()> {
         send(self.socket.get_ref(), &TracerEvent::Frozen(frozen))
+    }
+
+    fn finished(&mut self, cpu: CpuSplit) {
+        self.cpu = cpu;
     }
 
     fn wants_breakpoints(&self, label: &str, arguments: &[&[u8]]) -> bool {
@@ -216,7 +223,7 @@ pub fn self_test(folder: &Path) -> anyhow::Result<String> {
         let mut tracer = TracerProcess::start(&request)?;
         loop {
             match tracer.next()? {
-                Some(TracerEvent::Finished(summary))
+                Some(TracerEvent::Finished(summary, _))
                     if fs::remove_file(folder.join("synced")).is_ok() =>
                 {
                     return Ok(summary);

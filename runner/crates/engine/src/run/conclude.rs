@@ -23,6 +23,7 @@ use whitewater_schedule::nemesis::{
     FAMILIES, Family, REPLACE, Requirement, replacement_omitted_reason, unsupported_reason,
 };
 use whitewater_schedule::plan::Plan;
+use whitewater_tracer::CpuSplit;
 use whitewater_workload::phases::{Ending, PhaseLog};
 
 use super::options::{ExtraCheck, KeepData, RunConfig};
@@ -71,9 +72,14 @@ pub(super) struct Executed {
     /// The fault families that the run could not use, each with the reason.
     unavailable: BTreeMap<String, String>,
     warnings: Vec<String>,
+    cpu: Option<CpuSplit>,
 }
 
 impl Executed {
+    pub(super) fn with_cpu(self, cpu: CpuSplit) -> Self {
+        Self { cpu: Some(cpu), ..self }
+    }
+
     /// A run that was given up without a chance to complete its history.
     pub(super) fn aborted(
         plan: Plan,
@@ -81,9 +87,9 @@ impl Executed {
         environment: Environment,
         time_ns: (u64, u64),
     ) -> Self {
-        let (log, unavailable, warnings) = Default::default();
+        let (log, unavailable, warnings, cpu) = Default::default();
         let (ending, unrecorded) = (Ending::Environment(reason.clone()), Some(reason));
-        Self { plan, ending, log, unrecorded, environment, time_ns, unavailable, warnings }
+        Self { plan, ending, log, unrecorded, environment, time_ns, unavailable, warnings, cpu }
     }
 
     /// When the load had ended: the start of the final phase, or of the shutdown.
@@ -111,6 +117,7 @@ impl Executed {
             time_ns: (context.origin_ns, monotonic_ns()),
             unavailable: FAMILIES.into_iter().filter_map(reason).collect(),
             warnings: context.target.warnings(),
+            cpu: None,
         }
     }
 }
@@ -131,8 +138,7 @@ pub(super) async fn conclude(
         },
     );
     progress.report(RunEvent::Checking);
-    let Executed { plan, ending, log, unrecorded, environment, time_ns, unavailable, warnings } =
-        executed;
+    let Executed { plan, ending, log, unrecorded, environment, time_ns, warnings, .. } = executed;
     let (ending, log, mut warnings) = redact_fields(&(ending, log, warnings))?;
     let not_joined = log.not_joined.clone();
     let warn = |line: &str| progress.report(RunEvent::Notice(line));
@@ -165,7 +171,7 @@ pub(super) async fn conclude(
         is_simulated: false,
         server: config.build.program.clone(),
         mutant: config.options.mutant.clone(),
-        unavailable_reason: &|family| unavailable.get(family.name).cloned(),
+        unavailable_reason: &|family| executed.unavailable.get(family.name).cloned(),
         command: &config.command,
         setup: config.setup.clone(),
         part: config.options.part.clone(),
@@ -181,7 +187,7 @@ pub(super) async fn conclude(
     // Nodes that have each formed their own cluster look like a bug. An undecided run already gives this as a reason.
     warnings.extend(not_joined.filter(|_| record.verdict == Verdict::Violation));
     let store = Store::new(config.options.runs_dir.clone());
-    store.complete(&folder, &record)?;
+    store.complete_with_cpu(&folder, &record, executed.cpu)?;
     keep_or_remove_data(config, &folder, record.verdict, save_data).iter().for_each(|it| warn(it));
     masking::mask_data(&folder, warn);
     let reports = whitewater_reports::write_all(&folder.path)

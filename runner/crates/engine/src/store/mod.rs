@@ -25,6 +25,7 @@ use whitewater_checker::store::run_folder::{
     write_json,
 };
 use whitewater_schedule::cluster::node_name;
+use whitewater_tracer::CpuSplit;
 
 use removal::{MountPoints, remove_tree};
 use whitewater_processes::SetupError;
@@ -45,7 +46,24 @@ pub struct RunFolder {
 
 const ID_TIME: &str = "%Y-%m-%dT%H-%M-%SZ";
 
+/// The content of `run.json`. [`RunRecord`] is released, and cannot get further fields.
+#[derive(serde::Serialize)]
+struct StoredRecord<'a> {
+    #[serde(flatten)]
+    record: &'a RunRecord,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpu_ms: Option<CpuSplit>,
+}
+
 impl RunFolder {
+    /// Replaces the record, and keeps what is stored beside it.
+    pub fn replace_record(&self, record: &RunRecord) -> anyhow::Result<()> {
+        let stored = fs::read(self.join(RUN)).unwrap_or_default();
+        let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap_or_default();
+        let cpu_ms = serde_json::from_value(stored["cpu_ms"].clone()).ok();
+        self.write_json(RUN, &StoredRecord { record, cpu_ms })
+    }
+
     /// Marks the run as in progress, until the file is dropped or the process ends.
     pub fn lock_running(&self) -> Option<File> {
         File::open(&self.path).ok().filter(|folder| folder.lock().is_ok())
@@ -133,7 +151,16 @@ impl Store {
     }
 
     pub fn complete(&self, folder: &RunFolder, record: &RunRecord) -> anyhow::Result<()> {
-        folder.write_json(RUN, record)?;
+        self.complete_with_cpu(folder, record, None)
+    }
+
+    pub(crate) fn complete_with_cpu(
+        &self,
+        folder: &RunFolder,
+        record: &RunRecord,
+        cpu_ms: Option<CpuSplit>,
+    ) -> anyhow::Result<()> {
+        folder.write_json(RUN, &StoredRecord { record, cpu_ms })?;
         if is_failure(record) {
             self.link(LAST_FAILED, folder)?;
         }

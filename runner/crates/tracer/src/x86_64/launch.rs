@@ -7,9 +7,10 @@ use std::process::Command;
 use std::rc::Rc;
 
 use nix::sys::ptrace::{self, Options};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage, setrlimit};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::stat::{Mode, umask};
+use nix::sys::time::TimeValLike;
 use nix::unistd::Pid;
 use whitewater_processes::internal::raise_file_limit;
 use whitewater_redirect::wait_event;
@@ -25,7 +26,7 @@ use super::stops::{ANY_EVENT, TICK_MICROSECONDS};
 use super::thread::{Process, Thread};
 use super::vdso::Vdso;
 use super::{filter, kernel, sandbox};
-use crate::{Error, Host, START_NS, Settings, Summary};
+use crate::{CpuSplit, Error, Host, START_NS, Settings, Summary};
 
 /// Executes `command` until it exits. The calling process must have one thread, and must exit afterwards: this returns
 /// in a forked copy of it, after the remaining processes have been killed.
@@ -56,6 +57,7 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         host,
         now: START_NS as i64,
         root,
+        root_cpu: Default::default(),
         threads: vec![Thread::new(root, process.clone(), !settings.seed)?],
         fuse_threads: Vec::new(),
         processes: BTreeMap::from([(root, process)]),
@@ -78,11 +80,17 @@ pub fn trace(settings: &Settings, command: Command, host: &mut dyn Host) -> Resu
         digest,
     };
     let (result, summary) = (tracer.run(), tracer.digest.finish());
-    let hits = tracer.coverage.take_hits();
+    let (hits, runner) = (tracer.coverage.take_hits(), tracer.root_cpu.as_millis() as u64);
     // This closes the FUSE devices, on which a dying process could wait.
     drop(tracer);
     reap_all();
+    let servers = cpu_ms(UsageWho::RUSAGE_CHILDREN).saturating_sub(runner);
+    host.finished(CpuSplit { servers, tracer: cpu_ms(UsageWho::RUSAGE_SELF), runner });
     result.and(Ok(Summary { hits, ..summary? }))
+}
+
+fn cpu_ms(who: UsageWho) -> u64 {
+    getrusage(who).map_or(0, |it| (it.user_time() + it.system_time()).num_milliseconds() as u64)
 }
 
 /// Kills the remaining processes. The kernel would do that too, but their CPU time would then count for no parent.

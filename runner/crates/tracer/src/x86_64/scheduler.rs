@@ -174,6 +174,9 @@ impl Tracer<'_> {
             }
             self.vdso.publish(self.now, &thread.process);
             if is_exiting {
+                if thread.process.is_root() {
+                    self.root_cpu = thread.process.real_cpu_time()?;
+                }
                 ptrace::cont(thread.id, None)?;
                 return Ok(TurnEnd::ProcessDied);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::rc::Rc;
+use std::time::Duration;
 
 use nix::unistd::Pid;
 use whitewater_redirect::WaitEvent;
@@ -27,6 +28,8 @@ pub(super) struct Tracer<'a> {
     /// The virtual monotonic clock.
     pub(super) now: i64,
     pub(super) root: Pid,
+    /// The real CPU time that the root had used when it exited.
+    pub(super) root_cpu: Duration,
     /// All scheduled threads but the running one, in the order in which their last turns ended.
     pub(super) threads: Vec<Thread>,
     /// The threads that serve a FUSE device. They run on demand, outside the schedule.

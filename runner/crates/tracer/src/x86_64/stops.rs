@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use nix::poll::PollFlags;
 use nix::sys::ptrace;
-use nix::time::{clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
 use whitewater_redirect::{WaitEvent, resume_traced, wait_event};
 
@@ -112,9 +111,7 @@ impl Tracer<'_> {
     ) -> Result<(), Error> {
         let limit = Duration::from_millis(self.settings.spin_limit_ms);
         let Some((number, descriptor)) = blocking_call(thread) else {
-            let Ok(used) =
-                clock_getcpuclockid(process.id).and_then(clock_gettime).map(Duration::from)
-            else {
+            let Ok(used) = process.real_cpu_time() else {
                 return Ok(());
             };
             let used = used.saturating_sub(*watchdog.first_cpu_time.get_or_insert(used));

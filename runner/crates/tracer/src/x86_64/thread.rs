@@ -6,12 +6,14 @@ use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, OwnedFd, RawFd};
 use std::rc::Rc;
+use std::time::Duration;
 
 use libc::user_regs_struct;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags};
 use nix::sys::ptrace;
 use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
+use nix::time::{clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
 use whitewater_processes::Clocks;
 
@@ -84,6 +86,10 @@ impl Process {
 
     pub(super) fn is_root(&self) -> bool {
         self.parent.is_none()
+    }
+
+    pub(super) fn real_cpu_time(&self) -> nix::Result<Duration> {
+        clock_getcpuclockid(self.id).and_then(clock_gettime).map(Duration::from)
     }
 
     pub(super) fn moment(&self, now: i64) -> Moment {

@@ -5,7 +5,7 @@ use serde::Serialize;
 use whitewater_checker::internal::Checked;
 use whitewater_checker::run::conformance::JournalReplay;
 use whitewater_checker::store::objectives::Outcomes;
-use whitewater_checker::store::run_folder::{CheckedBy, INDEX, RUN, RunRecord};
+use whitewater_checker::store::run_folder::{CheckedBy, INDEX, RunRecord};
 use whitewater_checker::{Verdict, is_partial};
 use whitewater_engine::store::{RunFolder, Store, retention};
 use whitewater_history::analysis::Analysis;
@@ -60,7 +60,7 @@ pub(super) fn write(
         ..whitewater_reports::record_with_analysis(&folder.path, analysis)?
     };
     folder.write_json(Checked::FILE, checked)?;
-    folder.write_json(RUN, &record)?;
+    folder.replace_record(&record)?;
     whitewater_reports::write_all(&folder.path).context("write the reports")?;
     retention::compress_run(folder, print_error);
     let runs = folder.path.parent().unwrap_or(store.root());

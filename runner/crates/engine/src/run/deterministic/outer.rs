@@ -17,7 +17,7 @@ use whitewater_schedule::cluster::node_name;
 use whitewater_schedule::cluster::tier::Tier;
 use whitewater_schedule::timing::Timing;
 use whitewater_target::internal::variables_read;
-use whitewater_tracer::{FOLDER, Frozen, START_NS, Settings, Summary};
+use whitewater_tracer::{CpuSplit, FOLDER, Frozen, START_NS, Settings, Summary};
 
 use super::debugger;
 use super::execution::{Execution, Variables};
@@ -86,7 +86,7 @@ pub(in crate::run) fn execute(
     };
     let warn = |line: &str| progress.report(RunEvent::Notice(line));
     let (mut executed, mut summary) = match end {
-        Ok(End::Finished(executed, summary)) => (*executed, summary),
+        Ok(End::Finished(executed, summary, cpu)) => (executed.with_cpu(cpu), summary),
         Ok(End::Frozen(frozen)) => {
             save_data()?;
             masking::mask_logs(&folder, warn);
@@ -280,7 +280,7 @@ fn request(
 }
 
 enum End {
-    Finished(Box<Executed>, Summary),
+    Finished(Box<Executed>, Summary, CpuSplit),
     Frozen(Frozen),
 }
 
@@ -313,14 +313,14 @@ fn follow(
             }
             Some(TracerEvent::Frozen(frozen)) => return Ok(End::Frozen(frozen)),
             Some(TracerEvent::Failed(reason)) => return Err(refusal(reason)),
-            Some(TracerEvent::Finished(summary)) => {
+            Some(TracerEvent::Finished(summary, cpu)) => {
                 let early = || {
                     refusal(format!(
                         "the process under the tracer ended before the run did{}",
                         tracer.last_output()
                     ))
                 };
-                return Ok(End::Finished(executed.ok_or_else(early)?, summary));
+                return Ok(End::Finished(executed.ok_or_else(early)?, summary, cpu));
             }
         };
         progress.report(RunEvent::VirtualTime(Duration::from_nanos(*now_ns - *origin_ns)));
