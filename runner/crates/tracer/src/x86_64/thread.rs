@@ -184,6 +184,10 @@ pub(super) struct Call {
     pub(super) is_supervised: bool,
     /// Whether it is a pause of Go's monitor thread that the tracer has made longer.
     pub(super) is_idle_monitor: bool,
+    /// How often that monitor has run while this call held up its thread.
+    pub(super) monitor_rounds: u8,
+    /// When its timeout ends, if that is relative. Reading the thread's memory again would be expensive.
+    pub(super) deadline: Option<i64>,
     /// For a call that wakes other threads: until when its own thread is preempted after that.
     pub(super) preempted_until: Option<i64>,
     /// For a read of a file: its path.
@@ -360,6 +364,12 @@ impl Thread {
             return Err(Errno::EDOM);
         }
         Ok(seconds.saturating_mul(SECOND).saturating_add(rest.saturating_mul(unit)))
+    }
+
+    /// The end of the relative timeout at this address.
+    pub(super) fn deadline_after(&mut self, address: u64) -> nix::Result<i64> {
+        let read = || self.time(address, 1).map(|it| self.call.started.saturating_add(it));
+        self.call.deadline.map_or_else(read, Ok).inspect(|it| self.call.deadline = Some(*it))
     }
 
     pub(super) fn write_time(&self, address: u64, time: i64, unit: i64) -> nix::Result<()> {

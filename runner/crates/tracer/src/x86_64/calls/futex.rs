@@ -18,7 +18,7 @@ impl Tracer<'_> {
             FUTEX_WAIT | FUTEX_WAIT_BITSET if thread.call.is_repeated && !is_waiting => {
                 return Ok(Step::Return(0));
             }
-            FUTEX_WAIT => (thread.call.started.saturating_add(thread.time(timeout, 1)?), !0),
+            FUTEX_WAIT => (thread.deadline_after(timeout)?, !0),
             FUTEX_WAIT_BITSET => {
                 let clock = if operation & FUTEX_CLOCK_REALTIME == 0 {
                     CLOCK_MONOTONIC

@@ -13,26 +13,34 @@ const ROOT_YIELDS: i64 = 32;
 /// The shortest and the longest pause of the monitor thread in Go's runtime. It polls at the first whenever the
 /// program is active, which would be a quarter of all calls. But it has work only if another thread is held up in a call.
 const MONITOR_PAUSE_NS: (i64, i64) = (20 * MICROSECOND, 10 * MILLISECOND);
+/// The monitor notes a call in one round, and hands off the processor in the next.
+const MONITOR_ROUNDS: u8 = 2;
 
 impl Tracer<'_> {
-    pub(super) fn sleep(&self, thread: &mut Thread) -> Handled {
+    pub(super) fn sleep(&mut self, thread: &mut Thread) -> Handled {
         let [first, second, third, fourth, ..] = thread.arguments();
-        let after = |at| thread.time(at, 1).map(|time| thread.call.started.saturating_add(time));
         let (deadline, remaining) = match thread.number() {
-            SYS_nanosleep => (after(first)?, second),
-            _ if second as i32 & TIMER_ABSTIME == 0 => (after(third)?, fourth),
+            SYS_nanosleep => (thread.deadline_after(first)?, second),
+            _ if second as i32 & TIMER_ABSTIME == 0 => (thread.deadline_after(third)?, fourth),
             _ => (thread.process.time_of(first as i32, thread.time(third, 1)?), 0),
         };
+        let is_monitor = thread.number() == SYS_nanosleep
+            && deadline - thread.call.started == MONITOR_PAUSE_NS.0;
         if deadline <= self.now {
+            let siblings = self
+                .threads
+                .iter_mut()
+                .filter(|it| is_monitor && it.process.id == thread.process.id);
+            siblings
+                .filter(|it| it.is_in_call)
+                .for_each(|it| it.call.monitor_rounds = it.call.monitor_rounds.saturating_add(1));
             return Ok(Step::Return(0));
         } else if is_interrupted(thread) {
             thread.write_time(remaining, deadline - self.now, 1)?;
             return Ok(Step::fail(EINTR));
         }
         let mut siblings = self.threads.iter().filter(|it| it.process.id == thread.process.id);
-        thread.call.is_idle_monitor = thread.number() == SYS_nanosleep
-            && deadline - thread.call.started == MONITOR_PAUSE_NS.0
-            && !siblings.any(|it| self.is_held_up(it));
+        thread.call.is_idle_monitor = is_monitor && !siblings.any(|it| self.is_held_up(it));
         let extension = if thread.call.is_idle_monitor { MONITOR_PAUSE_NS.1 } else { 0 };
         Ok(Step::Wait(deadline + extension))
     }
@@ -47,9 +55,11 @@ impl Tracer<'_> {
         }
     }
 
-    /// Whether a thread cannot go on, although it is not idle.
+    /// Whether a thread cannot go on, although it is not idle, and the monitor may not have handed its work to another yet.
     fn is_held_up(&self, thread: &Thread) -> bool {
-        thread.due > self.now && !matches!(thread.number(), SYS_futex | SYS_epoll_pwait)
+        thread.due > self.now
+            && thread.call.monitor_rounds < MONITOR_ROUNDS
+            && !matches!(thread.number(), SYS_futex | SYS_epoll_pwait)
     }
 
     /// A thread that keeps yielding waits longer each time, so that it does not use up the machine.
