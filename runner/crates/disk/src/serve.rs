@@ -82,7 +82,8 @@ impl Served {
         let folder = Arc::new(Mutex::new(folder));
         let served = Self { folder, listings: Arc::default(), since: Instant::now() };
         let mut config = Config::default();
-        config.n_threads = Some(THREADS);
+        // The tracer has one request served at a time, and polls every thread for it.
+        config.n_threads = Some(if traced::is_traced() { 1 } else { THREADS });
         let adapter = AsyncAdapter::on_session_threads(served.clone());
         drop(Session::from_fd(adapter, device, SessionACL::All, config)?.spawn()?);
         Ok(served)

@@ -337,7 +337,7 @@ pub fn listeners() -> io::Result<Vec<Listener>> {
             let (address, inode) = line.split_once(' ')?;
             Some(Listener { address: address.parse().ok()?, inode: inode.parse().ok()? })
         };
-        let list = traced::request(traced::LIST_LISTENERS, &[])?;
+        let list = traced::read_untraced(traced::LISTENERS)?;
         return Ok(String::from_utf8_lossy(&list).lines().filter_map(parse).collect());
     }
     let mut all = of_family(AF_INET)?;

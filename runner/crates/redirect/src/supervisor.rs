@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -19,7 +19,8 @@ use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::poll::PollTimeout;
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::sockopt::SockType as TypeOf;
 use nix::sys::socket::{SockType, SockaddrIn, SockaddrIn6, connect, getsockopt};
@@ -135,6 +136,8 @@ impl<D: Dials + 'static> From<Arc<D>> for Answers {
 /// # Errors
 /// Fails if the thread cannot be started.
 pub fn supervise(socket: UnixStream, answers: Answers) -> io::Result<thread::JoinHandle<()>> {
+    // The tracer of a deterministic run would have to set up each `poll` anew.
+    let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
     thread::Builder::new().name("calls".into()).spawn(move || {
         let Answers { dials, syncs } = answers;
         let dials = dials.unwrap_or_else(|| Arc::new(NoRedirects));
@@ -148,8 +151,12 @@ pub fn supervise(socket: UnixStream, answers: Answers) -> io::Result<thread::Joi
             }
         };
         drop(socket);
+        if let Err(error) = epoll.add(&listener, EpollEvent::new(EpollFlags::EPOLLIN, 0)) {
+            return dials
+                .note(Dial::Unread(format!("could not watch the seccomp listener: {error}")));
+        }
         let (rewritten, sockets, delayed, halted) = Default::default();
-        Supervisor { listener, dials, syncs, rewritten, sockets, delayed, halted }.watch();
+        Supervisor { listener, dials, syncs, rewritten, sockets, delayed, halted }.watch(&epoll);
     })
 }
 
@@ -191,17 +198,16 @@ enum Response {
 }
 
 impl Supervisor {
-    fn watch(&mut self) {
+    fn watch(&mut self, epoll: &Epoll) {
         loop {
             let timeout = self.answer_delayed();
-            let mut ready = [PollFd::new(self.listener.as_fd(), PollFlags::POLLIN)];
-            match poll(&mut ready, timeout) {
+            let mut ready = [EpollEvent::empty()];
+            match epoll.wait(&mut ready, timeout) {
                 Ok(0) | Err(Errno::EINTR) => continue,
                 Err(_) => break,
                 Ok(_) => {}
             }
-            let seen = ready[0].revents().unwrap_or(PollFlags::POLLERR);
-            if seen != PollFlags::POLLIN {
+            if ready[0].events() != EpollFlags::EPOLLIN {
                 // The listener hangs up when no process is left under the filter.
                 break;
             }

@@ -15,8 +15,6 @@ pub const CONTROL: i32 = 0x5757_5452;
 const PING: u64 = 0;
 /// Sends a message to the process that started the tracer, and returns its answer.
 pub const ASK_HOST: u64 = 1;
-/// Returns a line with the address and the inode of each listening TCP socket.
-pub const LIST_LISTENERS: u64 = 2;
 /// Passes the socket on which the tracer is to send the caller's [`SUPERVISED`] calls.
 pub const SET_SUPERVISOR: u64 = 3;
 /// Changes the clocks of a process.
@@ -28,6 +26,8 @@ pub const BYPASS: u64 = 5;
 pub const END_BYPASS: u64 = 6;
 /// The file that has a word for each link, with the number of bytes that have bypassed its proxies.
 pub const BYPASSED_BYTES: &str = "/dev/shm/bypassed";
+/// The file that has a line with the address and the inode of each listening TCP socket. Polling it needs no stop.
+pub const LISTENERS: &str = "/dev/shm/listeners";
 
 /// The data with which a filter marks a call for the supervisor. The tracer sends it as the thread, the number and six
 /// arguments. The answer is the thread, and an error number or [`CONTINUE`].
@@ -50,7 +50,7 @@ pub fn is_traced() -> bool {
 /// Sends a request to the tracer, and returns its reply.
 pub fn request(kind: u64, body: &[u8]) -> io::Result<Vec<u8>> {
     // Clearing a large buffer would take longer than most requests.
-    let reply_bytes = if [ASK_HOST, LIST_LISTENERS].contains(&kind) { REPLY_BYTES_MAX } else { 16 };
+    let reply_bytes = if kind == ASK_HOST { REPLY_BYTES_MAX } else { 16 };
     let mut buffer = vec![0; body.len().max(reply_bytes)];
     buffer[..body.len()].copy_from_slice(body);
     let length = kernel::ask_tracer::<CONTROL>(kind, &mut buffer, body.len())?;

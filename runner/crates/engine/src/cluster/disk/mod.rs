@@ -227,7 +227,9 @@ impl NodeDisk {
     /// The path of a file relative to the data folder, or `None` if it is outside, like the node's log.
     fn relative_name(&self, file: &Path) -> Option<String> {
         let path = fs::read_link(file).or_else(|_| file.canonicalize()).ok()?;
-        let name = path.strip_prefix(self.folder.canonicalize().ok()?).ok()?;
+        // Every sync gets here, and the folder rarely has a link in its path.
+        let resolved = || path.strip_prefix(self.folder.canonicalize().ok()?).ok();
+        let name = path.strip_prefix(&self.folder).ok().or_else(resolved)?;
         Some(name.display().to_string())
     }
 

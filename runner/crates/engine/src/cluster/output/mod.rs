@@ -40,6 +40,8 @@ use sink::EventSink;
 const ASSERTIONS_VARIABLE: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
 /// The pause between two reads. It limits the precision of event times and of triggers.
 const FOLLOW_EVERY: Duration = Duration::from_millis(10);
+/// The sizes of the files are checked less often, unless they grow faster than they are read.
+const ROUNDS_PER_TRIM: u32 = 20;
 /// A trace or assertion file is abandoned if this much of it is unread.
 const BACKLOG_BYTES_MAX: u64 = 64 << 20;
 
@@ -284,7 +286,8 @@ impl Cluster {
     pub(crate) fn follow_output(self: &Arc<Self>) -> io::Result<()> {
         let weak: Weak<Self> = Arc::downgrade(self);
         let follow = move || {
-            while let Some(has_more) = weak.upgrade().map(|cluster| cluster.read_output()) {
+            for trims in (0..ROUNDS_PER_TRIM).map(|it| it == 0).cycle() {
+                let Some(has_more) = weak.upgrade().map(|it| it.read_output(trims)) else { return };
                 thread::sleep(if has_more { FOLLOW_EVERY / 10 } else { FOLLOW_EVERY });
             }
         };
@@ -292,7 +295,7 @@ impl Cluster {
     }
 
     /// Reads the next part of every node's output. Returns whether more is waiting.
-    fn read_output(&self) -> bool {
+    fn read_output(&self, trims: bool) -> bool {
         let mut has_more = false;
         for node in self.nodes.values() {
             let mut output = locked(&node.output);
@@ -301,7 +304,9 @@ impl Cluster {
             if let Some(line) = output.record_panics(&node.excuses, false) {
                 locked(&node.failure).get_or_insert_with(|| format!("logged “{line}”"));
             }
-            output.trim();
+            if trims || has_more {
+                output.trim();
+            }
         }
         has_more
     }

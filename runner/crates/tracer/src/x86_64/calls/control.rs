@@ -36,7 +36,6 @@ impl Tracer<'_> {
         let request = thread.read(buffer, length as usize)?;
         let reply = match kind {
             traced::ASK_HOST => self.host.answer(&request)?,
-            traced::LIST_LISTENERS => self.network.list_listeners().into_bytes(),
             traced::SET_SUPERVISOR => {
                 let [socket] = decode(&request);
                 let watch = Watch::new(thread.process.duplicate(socket as u64)?, PollFlags::POLLIN);

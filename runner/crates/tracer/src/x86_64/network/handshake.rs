@@ -83,6 +83,7 @@ impl Network {
             socket::shutdown(theirs.as_raw_fd(), Shutdown::Write)?;
             self.socket(id).state = State::Listening;
             self.listeners.insert((self.sockets[&id].address().port(), id));
+            self.publish_listeners()?;
         }
         Ok(result)
     }
@@ -103,6 +104,12 @@ impl Network {
             return Ok(Err(Errno::ENETUNREACH));
         }
         let from = self.socket(id).local.unwrap_or_else(|| (loopback, self.next_port()).into());
+        // The root polls nodes that are down. An immediate refusal saves it two stops each time.
+        if self.socket(id).user.is_none()
+            && self.listener_for(from, (specified(ip), to.port()).into()).is_none()
+        {
+            return Ok(Err(Errno::ECONNREFUSED));
+        }
         let socket = self.socket(id);
         socket.local = Some((specified(from.ip()), from.port()).into());
         socket.remote = Some((specified(ip), to.port()).into());

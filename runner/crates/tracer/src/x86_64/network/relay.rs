@@ -53,6 +53,7 @@ impl Network {
             State::Connecting => self.attempts.retain(|it| it.id != id),
             State::Listening => {
                 self.listeners.retain(|(_, other)| *other != id);
+                self.publish_listeners()?;
                 for queued in std::mem::take(&mut self.socket(id).queue) {
                     self.abort(queued)?;
                     self.remove(queued);

@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicI64;
 use nix::sys::epoll::EpollFlags;
 use nix::sys::stat::fstat;
 use nix::unistd::Pid;
-use whitewater_redirect::traced::BYPASSED_BYTES;
+use whitewater_redirect::traced::{BYPASSED_BYTES, LISTENERS};
 
 use super::end::{End, Hub, WeakSocket};
 use super::options::Options;
@@ -49,6 +49,7 @@ pub(in crate::x86_64) struct Network {
 
 impl Network {
     pub(in crate::x86_64) fn new(poller: Rc<Poller>) -> io::Result<Self> {
+        File::create_new(LISTENERS)?;
         let counts = File::create_new(BYPASSED_BYTES)?;
         counts.set_len(8 * BYPASSED_LINKS_MAX as u64)?;
         Ok(Self {
@@ -162,8 +163,8 @@ impl Network {
         self.failed.iter().any(|(user, _)| *user == process)
     }
 
-    /// A line with the address and the inode of each listener.
-    pub(in crate::x86_64) fn list_listeners(&self) -> String {
+    /// Brings [`LISTENERS`] up to date.
+    pub(super) fn publish_listeners(&self) -> io::Result<()> {
         // Only the root's own listeners have no user. Its many proxies are left out, because it polls this list. But one on a
         // server's port forwards to a server that listens only on 127.0.0.1, and stands for that server.
         let is_used = |port: u16| {
@@ -172,6 +173,7 @@ impl Network {
         };
         let wanted = self.listeners.iter().filter(|(port, _)| is_used(*port));
         let wanted = wanted.map(|(_, id)| &self.sockets[id]);
-        wanted.map(|it| format!("{} {:020}\n", it.address(), it.inode)).collect()
+        let lines = wanted.map(|it| format!("{} {:020}\n", it.address(), it.inode));
+        std::fs::write(LISTENERS, String::from_iter(lines))
     }
 }
