@@ -8,4 +8,7 @@
 //! It also gives the regex crates the same features as in the macro that generates protox's lexer, so that
 //! they are compiled once for both.
 //!
-//! `.ci/run` fails if the two builds differ again. `cargo tree --edges features` shows the cause.
+//! `.ci/quick` selects this crate beside the one to test. Through its dev-dependencies, every library then has the same
+//! features as with `--workspace`.
+//!
+//! `.ci/run` fails if these builds differ again. `cargo tree --edges features` shows the cause.
