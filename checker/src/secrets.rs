@@ -15,6 +15,7 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use memchr::memmem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use whitewater_history::internal::SharedSort;
 
 /// A shorter value, such as `1` or `true`, also occurs by chance. It is only recognized after a label.
 const UNLABELLED_BYTES_MIN: usize = 8;
@@ -102,7 +103,7 @@ pub fn find(text: &[u8]) -> Vec<(Range<usize>, String)> {
         let meant = secret.occurrences(text).filter(|range| secret.is_meant(text, range));
         found.extend(meant.map(|range| (range, secret.placeholder.clone())));
     }
-    found.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
+    found.order_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
     found.dedup_by(|(later, _), (earlier, _)| {
         let overlaps = later.start < earlier.end;
         if overlaps {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use whitewater_checker::internal::FaultCoverage;
+use whitewater_history::internal::SharedSort;
 
 use crate::format::html::{Html, heads, tag, td, tr};
 
@@ -19,7 +20,7 @@ pub(crate) fn grid(coverage: &FaultCoverage) -> Html {
         return Html::default();
     }
     let mut ways = Vec::from_iter(ways);
-    ways.sort_by_key(|it| *it != "none");
+    ways.order_by_key(|it| *it != "none");
     let group =
         |title: &str, columns: usize| tag("th", title).with("colspan", &columns.to_string());
     let groups = [

@@ -16,6 +16,7 @@ use whitewater_checker::store::run_folder::TEST;
 use whitewater_checker::store::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::txn::Level;
 
 use crate::explanation::causes::{Causes, known_in_words};
@@ -606,7 +607,7 @@ pub(crate) fn as_executed(record: &RunRecord, statistics: &Statistics) -> String
     families.retain(|family| untested.iter().all(|(name, _)| name != family));
     let requested = &record.settings.faults;
     families
-        .sort_by_key(|family| requested.iter().position(|it| it == family).unwrap_or(usize::MAX));
+        .order_by_key(|family| requested.iter().position(|it| it == family).unwrap_or(usize::MAX));
     describe(&record.settings, &families.join(", "))
 }
 
@@ -626,7 +627,7 @@ pub(crate) fn sorted(analysis: &Analysis) -> Vec<&CheckResult> {
         own.unwrap_or(findings.len())
     };
     let mut checks: Vec<&CheckResult> = analysis.checks.iter().collect();
-    checks.sort_by_key(|check| (rank(check.state), sort_key(check)));
+    checks.order_by_key(|check| (rank(check.state), sort_key(check)));
     checks
 }
 

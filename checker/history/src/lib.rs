@@ -63,6 +63,7 @@ mod numbers;
 pub mod object;
 pub mod options;
 mod response;
+mod sorting;
 pub mod txn;
 
 pub use analysis::verdict::Verdict;

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{Assessment, Heading, Remedy};
 
 /// The format version of a line. Readers reject higher versions.
@@ -98,7 +99,7 @@ pub(crate) fn conformance(journals: &Journals) -> Assessment {
         ));
     }
     // Violations come first.
-    findings.sort_by_key(|finding| finding.anomaly != "nonconformance");
+    findings.order_by_key(|finding| finding.anomaly != "nonconformance");
     let summary = format!(
         "{steps} steps and {entries} entries from {} journals replayed, {cut_short} journals \
          truncated by a kill",

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use whitewater_history::event::Event;
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::{Membership, NodeId};
 
 use super::faults::{TimedFault, timed_faults};
@@ -70,7 +71,7 @@ impl Timeline {
         state.never_voters = never_voters(nodes, &changes);
         timeline.wipes.retain(|(nodes, _)| !nodes.is_empty());
         // The sort is stable, so a fault of no length begins before it ends.
-        changes.sort_by_key(|(at_ns, _)| *at_ns);
+        changes.order_by_key(|(at_ns, _)| *at_ns);
         let mut traced = BTreeMap::new();
         timeline.periods.push(Period::new(0, &state));
         for same_time in changes.chunk_by(|one, other| one.0 == other.0) {

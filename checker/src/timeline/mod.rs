@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use whitewater_history::event::Event;
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::{Membership, NodeId};
 
 use crate::recording::fault::FaultRecord;
@@ -218,7 +219,7 @@ impl Timeline {
             all.extend(without(rest, &left).into_iter().map(|it| (it, Excuse::new(reason))));
             rest = left;
         }
-        all.sort_by_key(|(span, _)| *span);
+        all.order_by_key(|(span, _)| *span);
         let mut merged: Vec<Exemption> = Vec::new();
         for ((from_ns, to_ns), excuse) in all {
             match merged.last_mut() {

@@ -6,6 +6,7 @@ use std::path::Path;
 use whitewater_checker::Verdict;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{POWER_PAGE, PowerRun, REPORT};
+use whitewater_history::internal::SharedSort;
 
 use crate::ReportError;
 use crate::format::html::{
@@ -57,7 +58,7 @@ pub fn write_power(runs_dir: &Path, power: &Power<'_>) -> Result<(), ReportError
 fn page(power: &Power<'_>) -> String {
     let (controls, mut bugs): (Vec<_>, Vec<_>) =
         power.rows.iter().partition(|row| row.has_to_find.is_some());
-    bugs.sort_by_key(|row| (row.layer, row.found.hits * 1_000 / row.found.runs.max(1)));
+    bugs.order_by_key(|row| (row.layer, row.found.hits * 1_000 / row.found.runs.max(1)));
     let is_controlled = controls.iter().any(|row| row.has_to_find == Some(false));
     let (class, badge) = match (power.doubts.is_empty(), is_controlled) {
         (false, _) => ("error", "UNRELIABLE"),

@@ -13,6 +13,7 @@ use whitewater_checker::store::run_folder::night::{
     CampaignRun, CampaignRunResult, Investigation, KnownFailure, ShardRecord,
 };
 use whitewater_checker::store::run_folder::{REPORT, RunRecord, Shrunk, replays};
+use whitewater_history::internal::SharedSort;
 
 use crate::format::palette::verdict_style;
 use crate::format::words::{clean, dotted, duration, group_by_key};
@@ -367,7 +368,7 @@ impl<'a> Night<'a> {
                 format!("{}, seed {}: {}", run.scenario, run.plan_seed(), worst.message),
             ));
         }
-        marks.sort_by_key(|it| !it.0);
+        marks.order_by_key(|it| !it.0);
         marks.truncate(SHOWN_MAX);
         marks
     }

@@ -9,6 +9,7 @@ use whitewater_checker::run::ranking::{self, CheckLevel};
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::Finding;
+use whitewater_history::internal::SharedSort;
 
 use super::correlation::Correlation;
 use crate::format::words::{Clock, counted, listed, shortened, thousands};
@@ -114,7 +115,7 @@ pub(crate) fn refused_write(
 /// For example `48 from n5 (40) and n1 (8), 11.4–26.1 s`.
 fn occurrence(group: &ErrorGroup, clock: Clock) -> String {
     let mut nodes: Vec<_> = group.times_ns.iter().collect();
-    nodes.sort_by_key(|(_, times)| std::cmp::Reverse(times.len()));
+    nodes.order_by_key(|(_, times)| std::cmp::Reverse(times.len()));
     let nodes = match &nodes[..] {
         [(only, _)] => vec![(*only).clone()],
         all => all

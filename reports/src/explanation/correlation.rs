@@ -12,6 +12,7 @@ use whitewater_checker::store::statistics::{
     InForce, NodeRoles, Reign, Span, State, Statistics, reigns,
 };
 use whitewater_history::analysis::{Finding, WitnessOperation};
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::event::Role;
 
 use crate::format::words::{Clock, duration, listed};
@@ -187,7 +188,7 @@ pub(crate) fn leaders_during(
     let mut led: Vec<_> = spans
         .filter(|(_, it)| leads(it) && it.start_ns + to_ns.saturating_sub(from_ns) / 20 < it.end_ns)
         .collect();
-    led.sort_by_key(|(_, it)| std::cmp::Reverse(it.end_ns - it.start_ns));
+    led.order_by_key(|(_, it)| std::cmp::Reverse(it.end_ns - it.start_ns));
     led
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use whitewater_checker::internal::{ShrinkResult, StoredFault};
 use whitewater_checker::store::run_folder::STORED_FAULTS;
 use whitewater_history::analysis::Finding;
+use whitewater_history::internal::SharedSort;
 
 use super::correlation::nodes_hit;
 use crate::format::words::listed;
@@ -36,7 +37,7 @@ impl Needed {
 
     fn new(needed: &[u32], is_minimal: bool, found_ns: u64, mut faults: Vec<StoredFault>) -> Self {
         faults.retain(|it| needed.contains(&it.planned_id()) && it.started_at_ns.is_some());
-        faults.sort_by_key(|it| it.started_at_ns);
+        faults.order_by_key(|it| it.started_at_ns);
         let are_later = faults.first().is_some_and(|it| it.started_at_ns > Some(found_ns));
         faults.retain(|it| it.started_at_ns <= Some(found_ns));
         let describe = |it: &StoredFault| {

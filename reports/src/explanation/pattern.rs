@@ -10,6 +10,7 @@ use whitewater_checker::run::ranking;
 use whitewater_checker::store::run_folder::{PlanOutline, RunRecord};
 use whitewater_checker::store::statistics::{InForce, Statistics};
 use whitewater_history::analysis::{CheckResult, CheckState};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{NodeOccurrences, Occurrences};
 
 use super::correlation::{leads, nodes_hit, possible_causes};
@@ -126,7 +127,7 @@ fn summary(subject: &Subject, by_node: &[(&String, &NodeOccurrences)], clock: Cl
 
 fn describe(subject: &Subject, statistics: &Statistics, clock: Clock) -> Pattern {
     let mut by_node = Vec::from_iter(&subject.occurrences.nodes);
-    by_node.sort_by_key(|(_, own)| own.first_ns);
+    by_node.order_by_key(|(_, own)| own.first_ns);
     let total = subject.occurrences.total();
     let dominant = by_node.iter().find(|(_, own)| own.count * 100 >= total * DOMINANT_PERCENT);
     let (node, own) = *dominant.unwrap_or(&by_node[0]);
@@ -177,7 +178,7 @@ fn deposed(
         statistics.nodes.iter().flat_map(|it| it.spans.iter().map(move |span| (&it.node, span)));
     let mut led: Vec<_> =
         spans.filter(|(_, span)| leads(span) && span.start_ns <= missed_ns).collect();
-    led.sort_by_key(|(_, span)| (span.term, span.start_ns));
+    led.order_by_key(|(_, span)| (span.term, span.start_ns));
     let (successor, _) = led.last().filter(|(last, _)| *last != node)?;
     let before = led.iter().rposition(|(it, _)| it != successor).filter(|at| led[*at].0 == node)?;
     let replaced_ns = led[before + 1].1.start_ns;

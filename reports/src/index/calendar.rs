@@ -9,6 +9,7 @@ use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::night::{
     Campaign, CampaignRun, CampaignRunResult, KnownFailure,
 };
+use whitewater_history::internal::SharedSort;
 
 use super::entries::{Entry, readable};
 use crate::format::palette::{VerdictStyle, verdict_style};
@@ -166,7 +167,7 @@ pub(super) fn columns_of_campaigns<'a>(
         column.runs.push(CalendarRun { is_control, has_expectation: is_control, mark, ..run });
     }
     let mut columns: Vec<Column<'a>> = columns.into_values().collect();
-    columns.sort_by(|one, other| (&one.began, &one.name).cmp(&(&other.began, &other.name)));
+    columns.order_by(|one, other| (&one.began, &one.name).cmp(&(&other.began, &other.name)));
     columns.drain(..columns.len().saturating_sub(CAMPAIGNS_MAX));
     (columns, known)
 }

@@ -13,6 +13,7 @@ use whitewater_checker::store::run_folder::{
     Figures, LINKS, Part, PlanOutline, REPORT, RUN, RUN_LINES, RunLine, RunRecord, is_run,
 };
 use whitewater_checker::{CheckError, Verdict};
+use whitewater_history::internal::SharedSort;
 
 use crate::ReportError;
 use crate::load::{settings_of, time_of_name};
@@ -157,7 +158,7 @@ impl Runs {
             .to_string_lossy();
         entries.iter_mut().for_each(|entry| entry.runs_dir_name = runs_dir_name.to_string());
         entries
-            .sort_by(|one, other| (&one.began, &one.line.id).cmp(&(&other.began, &other.line.id)));
+            .order_by(|one, other| (&one.began, &one.line.id).cmp(&(&other.began, &other.line.id)));
         Ok(Runs { entries, lines: is_changed.then(|| lines.into_values().collect()), remarks })
     }
 

@@ -20,6 +20,7 @@ use whitewater_checker::internal::{FaultCoverage, LineCoverage};
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::night::Campaign;
 use whitewater_checker::store::run_folder::{INDEX, Part, RunLine};
+use whitewater_history::internal::SharedSort;
 
 use crate::ReportError;
 use crate::format::html::{
@@ -403,7 +404,7 @@ fn grid_of_campaigns(columns: &[Column<'_>], known: &KnownFailures<'_>) -> Html 
 fn runs_of_campaign(campaign: &Column<'_>) -> Html {
     let mut runs: Vec<_> = campaign.runs.iter().filter_map(|run| Some((run, run.entry?))).collect();
     // Sort by severity, then newest first.
-    runs.sort_by(|(one, first), (other, second)| {
+    runs.order_by(|(one, first), (other, second)| {
         (other.mark, &second.began, &second.line.id).cmp(&(one.mark, &first.began, &first.line.id))
     });
     let note = format!("worst first{}", beyond(runs.len(), RUNS_MAX));
@@ -470,7 +471,7 @@ fn signatures(entries: &[Entry], known: &KnownFailures<'_>, newest: &BTreeSet<&s
         }
     }
     let mut groups: Vec<(&str, Vec<&Entry>)> = groups.into_iter().collect();
-    groups.sort_by(|one, other| last(&other.1).cmp(last(&one.1)));
+    groups.order_by(|one, other| last(&other.1).cmp(last(&one.1)));
     let left_out = beyond(groups.len(), SIGNATURES_MAX);
     groups.truncate(SIGNATURES_MAX);
     // The number of runs per scenario, separately for manual and campaign runs.
@@ -488,7 +489,7 @@ fn signatures(entries: &[Entry], known: &KnownFailures<'_>, newest: &BTreeSet<&s
             (rank, signature(name, own, &counted, &runs, of_state(&state)))
         })
         .collect();
-    rows.sort_by_key(|(rank, _)| *rank);
+    rows.order_by_key(|(rank, _)| *rank);
     let note = format!("runs that fail in the same way are grouped{left_out}");
     let rows = table("table", HEADS, rows.into_iter().map(|(_, row)| row));
     section("signatures", "Failure signatures", note, some("div.card.scroll", rows))

@@ -1,6 +1,8 @@
 //! The news at the top of the index: how the newest nightly campaign differs from earlier ones. If
 //! there are no campaigns, the news is about the newest run.
 
+use whitewater_history::internal::SharedSort;
+
 use super::calendar::{
     CalendarRun, Column, KnownFailures, Mark, Row, address, known_failure, leading, names, rows,
     worst,
@@ -67,7 +69,7 @@ pub(super) fn of_campaign(columns: &[Column<'_>], known: &KnownFailures<'_>) -> 
     let is_counted =
         |run: &CalendarRun<'_>| run.mark == Mark::Known && run.end.is_some_and(|end| end.exit == 1);
     let is_known_counted = latest_campaign.runs.iter().any(is_counted);
-    items.sort_by_key(|item| match item.kind {
+    items.order_by_key(|item| match item.kind {
         Kind::Known if is_known_counted => (Kind::Failure, true),
         kind => (kind, false),
     });

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use whitewater_checker::Verdict;
 use whitewater_checker::store::run_folder::Figures;
 use whitewater_checker::store::statistics::NAMED_SITUATIONS;
+use whitewater_history::internal::SharedSort;
 
 use super::calendar::Column;
 use super::entries::Entry;
@@ -62,7 +63,7 @@ pub(super) fn trend_charts(columns: &[Column<'_>], unit: &str) -> Html {
     }
     let mut scenarios: Vec<_> = scenarios.into_iter().collect();
     let newest = |runs: &[(usize, &Entry)]| runs.iter().map(|(at, _)| *at).max();
-    scenarios.sort_by_key(|(_, runs)| std::cmp::Reverse(newest(runs)));
+    scenarios.order_by_key(|(_, runs)| std::cmp::Reverse(newest(runs)));
     scenarios.truncate(SCENARIOS_MAX);
     let mut trends = Vec::new();
     for (number, (name, runs)) in scenarios.into_iter().enumerate() {
@@ -90,7 +91,7 @@ pub(super) fn trend_charts(columns: &[Column<'_>], unit: &str) -> Html {
 /// measured one.
 fn median(point: &[&Figures], value: fn(&Figures) -> Option<f64>) -> Option<f64> {
     let mut values: Vec<f64> = point.iter().filter_map(|figures| value(figures)).collect();
-    values.sort_by(f64::total_cmp);
+    values.order_by(f64::total_cmp);
     values.get(values.len().saturating_sub(1) / 2).copied()
 }
 

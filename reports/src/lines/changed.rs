@@ -1,6 +1,7 @@
 //! The changed lines of a comparison, for its page, its summary and GitHub's annotations.
 
 use whitewater_checker::internal::{ChangedLine, ChangedLines, LineCoverage};
+use whitewater_history::internal::SharedSort;
 
 use super::section::source_line;
 use crate::format::html::{self, Html, code, each, prose, tag, text};
@@ -41,7 +42,7 @@ fn all_unreached(changed: &ChangedLines) -> Vec<Unreached<'_>> {
             }));
         }
     }
-    all.sort_by_key(|it| std::cmp::Reverse(it.count));
+    all.order_by_key(|it| std::cmp::Reverse(it.count));
     all
 }
 
@@ -162,7 +163,7 @@ pub(crate) fn summary(changed: &ChangedLines) -> Vec<String> {
 pub(crate) fn section(changed: &ChangedLines) -> Html {
     let mut files: Vec<_> =
         changed.files.iter().map(|(path, lines)| (counts(lines.iter()), path, lines)).collect();
-    files.sort_by_key(|([reached, unreached, _], ..)| std::cmp::Reverse((*unreached, *reached)));
+    files.order_by_key(|([reached, unreached, _], ..)| std::cmp::Reverse((*unreached, *reached)));
     let mut room = LINES_MAX;
     let mut file =
         |([reached, unreached, without], path, lines): ([u64; 3], &String, &Vec<ChangedLine>)| {

@@ -9,6 +9,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use whitewater_checker::internal::LineCoverage;
+use whitewater_history::internal::SharedSort;
 
 use crate::ReportError;
 use crate::format::words::{counted, thousands};
@@ -122,7 +123,7 @@ impl Lines {
                 function: function(it[0].0),
             }));
         }
-        blocks.sort_by_key(|it| std::cmp::Reverse(it.lines.len()));
+        blocks.order_by_key(|it| std::cmp::Reverse(it.lines.len()));
         blocks
     }
 

@@ -1,6 +1,7 @@
 //! The "Fault coverage" section: the recovery grid, the sequences that ran, and the durability steps that crashes hit.
 
 use whitewater_checker::internal::{FaultCoverage, StepCoverage};
+use whitewater_history::internal::SharedSort;
 
 use crate::format::html::{Html, code, each, facts, num, section, table, tag, td, tr};
 use crate::format::words::thousands;
@@ -29,7 +30,7 @@ fn details(coverage: &FaultCoverage) -> Html {
     let sequences =
         facts("dl", [("sequences covered", names(true)), ("not covered", names(false))]);
     let mut steps: Vec<&StepCoverage> = coverage.steps.iter().collect();
-    steps.sort_by_key(|it| (it.step.at_boot, &it.step.file));
+    steps.order_by_key(|it| (it.step.at_boot, &it.step.file));
     let heads = "durability step|file|when|>calls|>crashes before|>crashes after";
     [
         crate::grid::grid(coverage),

@@ -8,6 +8,7 @@ use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::{self, ClientCalls, Recording, Statistics};
 use whitewater_history::analysis::{Analysis, CheckState, Finding, Witness, WitnessOperation};
 use whitewater_history::history::{History, NEVER, NEVER_NS, Operation, OperationKind, Outcome};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::linear::operation_words;
 
 use crate::explanation::correlation::Correlation;
@@ -125,7 +126,7 @@ fn recording(history: &History) -> Recording {
         operations,
         ..Recording::default()
     };
-    recording.operations.sort_by_key(|one| one.invoked_at_ns);
+    recording.operations.order_by_key(|one| one.invoked_at_ns);
     recording
 }
 
@@ -167,7 +168,7 @@ fn keys(analysis: &Analysis, history: &History) -> Html {
         (rank, tr([td(name), td(word), num(operations)]))
     };
     let mut rows: Vec<(u8, Html)> = (0..history.keys() as u32).map(row).collect();
-    rows.sort_by_key(|(rank, _)| *rank);
+    rows.order_by_key(|(rank, _)| *rank);
     let left_out = beyond(rows.len(), KEYS_MAX);
     let rows = rows.into_iter().take(KEYS_MAX).map(|(_, row)| row);
     let rows = some("div.card.scroll.log-box", table("table", "key|verdict|>operations", rows));

@@ -12,6 +12,7 @@ use whitewater_checker::store::run_folder::{LOGS, log};
 use whitewater_checker::store::statistics::Recording;
 use whitewater_history::analysis::Finding;
 use whitewater_history::event::{Event, EventType, Process};
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::event::Event as Traced;
 
 use super::log_clock::LogClock;
@@ -46,7 +47,7 @@ pub(super) fn section(run: &Run, finding: Option<&Finding>) -> Option<Html> {
     let others = rows.len();
     let timeless = log_rows(run, None, (from_ns, to_ns), &mut rows);
     let has_logs = rows.len() > others;
-    rows.sort_by_key(|row| row.time_ns);
+    rows.order_by_key(|row| row.time_ns);
     let centre = finding.and_then(|finding| finding.at_ns).unwrap_or(to_ns);
     let dropped = thin(&mut rows, centre);
     let (from, to) = (clock.moment(from_ns), clock.moment(to_ns));
@@ -92,7 +93,7 @@ pub(super) fn of_suspect(run: &Run, story: &Story<'_>) -> Option<Html> {
         }));
     }
     rows.push(row(at_ns, &node, ("", STUCK.1), "✕ the finding begins here", true));
-    rows.sort_by_key(|row| row.time_ns);
+    rows.order_by_key(|row| row.time_ns);
     let note = format!("around {} · the full log is {}", clock.moment(at_ns), log(&node));
     let title = format!("The log of {node}");
     Some(section_of(
@@ -134,7 +135,7 @@ fn rows_table(rows: &[Row], clock: Clock) -> Html {
 
 fn drawn(rows: &[Row], clock: Clock) -> Html {
     let mut groups: Vec<&str> = rows.iter().map(Row::group).collect();
-    groups.sort_by_key(|name| (name.len(), *name));
+    groups.order_by_key(|name| (name.len(), *name));
     groups.dedup();
     let button = |group: &str, name: &str, is_pressed: &str| {
         let button = tag("button", name).with("type", "button");
@@ -196,14 +197,14 @@ fn window(run: &Run, finding: Option<&Finding>) -> Option<(u64, u64)> {
 /// Drops the rows furthest from the centre and returns their number. Client operations get only a share.
 fn thin(rows: &mut Vec<Row>, centre_ns: u64) -> usize {
     let (all, mut operations) = (rows.len(), 0);
-    rows.sort_by_key(|row| (!row.kept, row.time_ns.abs_diff(centre_ns)));
+    rows.order_by_key(|row| (!row.kept, row.time_ns.abs_diff(centre_ns)));
     rows.retain(|row| {
         let is_optional = row.kind == OPERATION && !row.kept;
         operations += usize::from(is_optional);
         !is_optional || operations <= OPERATIONS_MAX
     });
     rows.truncate(ROWS_MAX);
-    rows.sort_by_key(|row| row.time_ns);
+    rows.order_by_key(|row| row.time_ns);
     all - rows.len()
 }
 

@@ -14,6 +14,7 @@ use whitewater_checker::internal::timeline::Exemption;
 use whitewater_checker::store::statistics::{NodeRoles, Operation, Outcome, percentile};
 use whitewater_history::analysis::Finding;
 use whitewater_history::event::{EventType, Process};
+use whitewater_history::internal::SharedSort;
 
 use crate::explanation::correlation::blocked_operation;
 use crate::explanation::progress;
@@ -141,7 +142,7 @@ fn tooltips(run: &Run, finding: Option<&Finding>, seconds: impl Fn(u64) -> f64) 
         }
         _ => {}
     });
-    entries.sort_by_key(|(end_ns, ..)| end_ns.abs_diff(at_ns));
+    entries.order_by_key(|(end_ns, ..)| end_ns.abs_diff(at_ns));
     entries.truncate(TOOLTIPS_MAX);
     entries
         .iter()

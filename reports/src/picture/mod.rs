@@ -10,6 +10,7 @@ pub(crate) mod ruler;
 
 use whitewater_checker::store::statistics::{InForce, NodeRoles, Span, State, Statistics};
 use whitewater_history::analysis::{Finding, WitnessOperation};
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::event::Role;
 
 use crate::explanation::correlation::leads;
@@ -92,7 +93,7 @@ fn clients<'a>(finding: &'a Finding, ruler: &Ruler, unicode: bool) -> Vec<Client
 
 fn in_order(operations: &[WitnessOperation]) -> Vec<&WitnessOperation> {
     let mut sorted: Vec<&WitnessOperation> = operations.iter().collect();
-    sorted.sort_by_key(|operation| operation.invoked_at_ns);
+    sorted.order_by_key(|operation| operation.invoked_at_ns);
     sorted
 }
 

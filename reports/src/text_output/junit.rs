@@ -17,6 +17,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::run_folder::REPORT;
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
+use whitewater_history::internal::SharedSort;
 
 use crate::explanation::isolation::evidence;
 use crate::format::html::escape;
@@ -92,7 +93,7 @@ pub(crate) fn render(run: &Run, story: &Story<'_>) -> String {
     let objectives = missed.chain(not_measured).chain(met);
     cases.extend(objectives.map(|(name, ending)| case(format!("objective {name}"), ending)));
     // Failed cases come first, whether they are checks or objectives.
-    cases.sort_by_key(|case| !case.ending.as_ref().is_some_and(Ending::is_failure));
+    cases.order_by_key(|case| !case.ending.as_ref().is_some_and(Ending::is_failure));
     let outputs = record.analysis.checks.iter().filter(|check| !check.summary.is_empty());
     let outputs: Vec<String> =
         outputs.map(|check| format!("{}: {}", check.title, check.summary)).collect();

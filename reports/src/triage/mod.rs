@@ -14,6 +14,7 @@ use whitewater_checker::store::run_folder::night::{
     Campaign, CampaignRun, CampaignRunResult, KnownFailure, ShardRecord,
 };
 use whitewater_checker::store::run_folder::{NIGHTS, PLAN};
+use whitewater_history::internal::SharedSort;
 
 use crate::explanation::distinct::Harm;
 use crate::format::words::{counted, duration, group_by_key};
@@ -137,7 +138,7 @@ fn grouped<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Problem<'a>> {
     let groups =
         group_by_key(failures(record, runs_dir).into_iter().map(|it| (it.0.signature.clone(), it)));
     let problem = |(signature, mut all): (String, Vec<(Failure, Failed<'a>)>)| {
-        all.sort_by_key(|(it, _)| {
+        all.order_by_key(|(it, _)| {
             (it.small.as_ref().map_or(u64::MAX, |it| it.faults), it.search.is_none())
         });
         let is_about = |it: &KnownFailure| {
@@ -156,7 +157,7 @@ fn grouped<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Problem<'a>> {
         }
     };
     let mut problems: Vec<_> = groups.into_iter().map(problem).collect();
-    problems.sort_by_key(|it| {
+    problems.order_by_key(|it| {
         (it.known.is_some(), Harm::of(&it.failure.signature), Reverse(it.runs.len()))
     });
     problems
@@ -171,7 +172,7 @@ pub(crate) fn problems<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Prob
     let mut earlier: Vec<_> =
         names.filter_map(|name| Campaign::read(runs_dir, &name)?.joined()).collect();
     earlier.retain(|it| it.started_at <= record.started_at);
-    earlier.sort_by(|one, other| one.started_at.cmp(&other.started_at));
+    earlier.order_by(|one, other| one.started_at.cmp(&other.started_at));
     let earlier: Vec<_> = earlier.iter().map(|it| (&it.night, failures(it, runs_dir))).collect();
     let runs = record.runs.iter().filter(|it| it.expect.is_none() && it.ended.is_some()).count();
     for at in 0..problems.len() {
@@ -234,7 +235,7 @@ fn covered(record: &ShardRecord, runs_dir: &Path) -> Vec<(RunCoverage, u64)> {
         .filter_map(|it| it.ended.as_ref())
         .collect();
     // An id begins with the run's time.
-    runs.sort_by_key(|it| &it.run);
+    runs.order_by_key(|it| &it.run);
     let read = |ended: &CampaignRunResult| {
         let file = folder(runs_dir, record).join(format!(
             "{}.{}",

@@ -5,6 +5,7 @@ use crate::error::CheckError;
 use crate::history::{History, Source};
 use crate::numbers::grouped;
 use crate::options::Options;
+use crate::sorting::SharedSort;
 
 /// An update returns the right previous value (`wrong-previous-value`), and no node gives an error that the target
 /// file forbids (`forbidden-error`). It is listed only if a run has such responses.
@@ -20,7 +21,7 @@ pub const QUOTED_MAX: usize = 2;
 pub fn answered(witness: &Witness) -> Vec<&WitnessOperation> {
     let mut all =
         Vec::from_iter(witness.operations.iter().rev().filter(|it| it.completed_at_ns.is_some()));
-    all.sort_by_key(|it| (witness.blocked.as_ref() != Some(&it.label), it.f == "read"));
+    all.order_by_key(|it| (witness.blocked.as_ref() != Some(&it.label), it.f == "read"));
     all
 }
 

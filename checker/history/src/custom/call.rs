@@ -10,6 +10,7 @@ use super::model::Model;
 use crate::analysis::{OperationId, WitnessOperation};
 use crate::event::{Event, EventType, Process};
 use crate::linear::witness::words::shortened;
+use crate::sorting::SharedSort;
 
 /// The `f` of the history events that record a user's operations.
 pub const F: &str = "custom";
@@ -238,6 +239,6 @@ pub fn numbered_calls<'a>(events: impl Iterator<Item = (u64, &'a Event)>) -> Vec
             calls[index].complete(event);
         }
     }
-    calls.sort_by_key(|call| call.invoked_at_ns);
+    calls.order_by_key(|call| call.invoked_at_ns);
     calls
 }

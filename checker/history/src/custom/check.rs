@@ -15,6 +15,7 @@ use crate::linear::search::{Budget, Halt, SearchResult, search};
 use crate::linear::{EXPLAIN_TIME, EXPLAINED_MAX, QUICK_PASS_STEPS, search_memory};
 use crate::numbers::grouped;
 use crate::options::Options;
+use crate::sorting::SharedSort;
 
 /// The minimum time for each explanation.
 const EXPLAIN_TIME_MIN: Duration = Duration::from_secs(1);
@@ -84,7 +85,7 @@ pub fn assess<M: Model>(model: &M, calls: &[Call], options: &Options) -> Assessm
         let finding = Finding::new("nothing-acknowledged", headline, explanation);
         results.push((CheckState::Undecided, Some(finding)));
     }
-    results.sort_by_key(|(state, _)| std::cmp::Reverse(*state));
+    results.order_by_key(|(state, _)| std::cmp::Reverse(*state));
     let count = |state| results.iter().filter(|it| it.0 == state).count() as u64;
     let violating = count(CheckState::Broken);
     let summary = format!(
@@ -113,7 +114,7 @@ fn decide<M: Model>(model: &M, keys: &mut [Key<'_>], budget: &Budget) {
         return;
     }
     let mut open: Vec<&mut Key<'_>> = keys.iter_mut().filter(|key| key.is_open()).collect();
-    open.sort_by_key(|key| key.calls.len());
+    open.order_by_key(|key| key.calls.len());
     let batches = open.chunks_mut(rayon::current_num_threads());
     for (left, batch) in (1..=batches.len() as u32).rev().zip(batches) {
         let now = Instant::now();

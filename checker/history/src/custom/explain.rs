@@ -14,6 +14,7 @@ use crate::linear::search::Budget;
 use crate::linear::witness::words::duration;
 use crate::linear::witness::{SHOWN_MAX, delta_debug, label};
 use crate::numbers::grouped;
+use crate::sorting::SharedSort;
 
 /// The most optional calls to show that the valid order does not use.
 const OPTIONAL_SHOWN: usize = 3;
@@ -108,7 +109,7 @@ fn shown<S>(window: &Window<S>, order: &[u32]) -> Vec<(u32, bool)> {
     let calls = window.calls.iter().rev().map(|(index, step)| (*index, step.returned != NEVER));
     let (mut shown, unused): (Vec<_>, Vec<_>) =
         calls.partition(|(index, is_required)| *is_required || order.contains(index));
-    shown.sort_by_key(|(index, _)| *index != window.blocked);
+    shown.order_by_key(|(index, _)| *index != window.blocked);
     shown.truncate(SHOWN_MAX + 1);
     shown.extend(unused.into_iter().take(OPTIONAL_SHOWN));
     shown.sort_unstable();

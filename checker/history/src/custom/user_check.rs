@@ -7,6 +7,7 @@ use super::call::Call;
 use super::explain::slug;
 use crate::analysis::{CheckResult, CheckState, Finding, SHOWN_MAX, Witness, WitnessFile};
 use crate::linear::witness;
+use crate::sorting::SharedSort;
 
 /// The names of users' checks start with this, so that they never clash with built-in ones.
 pub const CHECK_PREFIX: &str = "custom-";
@@ -29,7 +30,7 @@ impl Violation {
     }
 
     fn finding(mut self, check: &str) -> Finding {
-        self.calls.sort_by_key(|call| (call.invoked_at_ns, call.line));
+        self.calls.order_by_key(|call| (call.invoked_at_ns, call.line));
         self.calls.dedup();
         let calls = &self.calls;
         let shown = calls[calls.len().saturating_sub(witness::SHOWN_MAX)..].iter().enumerate();

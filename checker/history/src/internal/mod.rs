@@ -32,6 +32,7 @@ pub use crate::history::read::typed::{TypedLine, TypedLines, ensure_memory};
 pub use crate::history::read::{read_file, read_mapped, read_mapped_from};
 pub use crate::linear::context::Effect;
 pub use crate::numbers::{MILLISECOND, grouped, seconds, times};
+pub use crate::sorting::SharedSort;
 pub use crate::txn::check::assess as assess_transactions;
 
 /// The name of the check that holds the known findings.

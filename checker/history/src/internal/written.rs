@@ -6,6 +6,7 @@ use crate::event::{Event, EventType, Process};
 use crate::generate::{Generate, generate};
 use crate::history::{History, Source, read_from};
 use crate::options::Options;
+use crate::sorting::SharedSort;
 
 /// Turns events written as `process type f value` into JSON lines for the key `k`, one
 /// nanosecond apart.
@@ -52,7 +53,7 @@ impl Events {
     }
 
     pub fn source(mut self) -> Source {
-        self.0.sort_by_key(|event| event.time_ns);
+        self.0.order_by_key(|event| event.time_ns);
         let lines = self.0.iter().map(|event| json!(event).to_string());
         source(lines.collect::<Vec<_>>().join("\n"))
     }

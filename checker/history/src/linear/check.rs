@@ -19,6 +19,7 @@ use crate::analysis::{Finding, KeyReport, UNEXPLAINED};
 use crate::history::{History, Ties};
 use crate::object::{Models, model_spec};
 use crate::options::{Options, Progress};
+use crate::sorting::SharedSort;
 
 /// The step limit of each search in the quick pass. Almost all keys need fewer steps, and hard keys
 /// must not delay the others.
@@ -144,7 +145,7 @@ fn quick_pass(setting: &CheckContext<'_>, models: &Models, options: &Options) ->
     let mut order: Vec<u32> = (0..keys_total as u32).collect();
     // Start the longest keys first, so that none of them runs alone at the end while the other
     // workers are idle.
-    order.sort_by_key(|&key| std::cmp::Reverse(setting.operations(key).len()));
+    order.order_by_key(|&key| std::cmp::Reverse(setting.operations(key).len()));
     let setting = CheckContext { budget: &setting.budget.at_most(QUICK_PASS_STEPS), ..*setting };
     let decide = |&key: &u32| {
         let begun = Instant::now();
@@ -172,7 +173,7 @@ fn full_search(
     let mut open: Vec<&mut Decided> =
         decided.iter_mut().filter(|decided| decided.decision.linearizable.is_none()).collect();
     let threads = rayon::current_num_threads();
-    open.sort_by_key(|decided| setting.operations(decided.key).len());
+    open.order_by_key(|decided| setting.operations(decided.key).len());
     let left = AtomicU64::new(open.len() as u64);
     let done = AtomicU64::new(keys_total - open.len() as u64);
     report_progress(options, done.load(Ordering::Relaxed), keys_total);
@@ -275,7 +276,7 @@ fn explain_violations(
         }
     }
     // The earliest violation is closest to the cause, and later ones may only follow from it.
-    result.findings.sort_by_key(|finding| finding.at_ns.unwrap_or(u64::MAX));
+    result.findings.order_by_key(|finding| finding.at_ns.unwrap_or(u64::MAX));
     if unexplained > 0 {
         let explanation = format!(
             "There was no time to explain {unexplained} of them, so they may show a different \

@@ -16,6 +16,7 @@ use crate::linear::search::{Budget, Halt, Meter};
 use crate::linear::{BEYOND_BUDGET, EXPLAIN_TIME, EXPLAIN_TIME_MIN, search_memory};
 use crate::numbers::grouped;
 use crate::options::{Options, Progress, ProgressSink};
+use crate::sorting::SharedSort;
 
 /// The name of the isolation check in an [`Analysis`](crate::analysis::Analysis).
 pub const CHECK_NAME: &str = "isolation";
@@ -326,7 +327,7 @@ impl Results {
         }
         // Anomalies that need no clock come first, because they hold whatever the target promises
         // about time.
-        findings.sort_by_key(|(level, _)| (level.timing(), level.isolation()));
+        findings.order_by_key(|(level, _)| (level.timing(), level.isolation()));
         findings.into_iter().map(|(_, finding)| finding).collect()
     }
 }

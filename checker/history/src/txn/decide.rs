@@ -11,6 +11,7 @@ use super::reads::Observations;
 use super::replay::Moment;
 use super::search::{Found, plainest_conflict, search};
 use crate::linear::search::{Budget, Halt, Meter};
+use crate::sorting::SharedSort;
 
 pub(super) enum Decision {
     /// An order that still has to be replayed.
@@ -68,7 +69,7 @@ impl<'h> Decider<'h> {
     pub(super) fn anomalies(&self) -> Vec<Occurrences> {
         let views = [&self.committed].into_iter().chain(self.uncommitted.get());
         let mut all: Vec<Occurrences> = views.flat_map(|seen| seen.anomalies.clone()).collect();
-        all.sort_by_key(|found| (found.example.class(), found.level));
+        all.order_by_key(|found| (found.example.class(), found.level));
         all.dedup_by_key(|found| found.example.class());
         all
     }

@@ -12,6 +12,7 @@ use super::input::{NONE, StepId, Transactions};
 use super::level::Level;
 use crate::history::{Function, Value};
 use crate::linear::search::{Halt, Meter};
+use crate::sorting::SharedSort;
 
 /// A read of a key that its transaction has not written yet.
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +86,7 @@ impl Observations {
         for txn in (0..all.len()).filter(|&txn| all.is_ok(txn)) {
             observer.transaction(txn, meter)?;
         }
-        observer.found.anomalies.sort_by_key(|found| found.example.class());
+        observer.found.anomalies.order_by_key(|found| found.example.class());
         Ok(observer.found)
     }
 }

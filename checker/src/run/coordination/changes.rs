@@ -9,6 +9,8 @@ use std::fmt;
 
 use hashbrown::{HashMap, HashSet};
 
+use whitewater_history::internal::SharedSort;
+
 use super::anomalies::{
     Anomaly, CONFLICTING_EVENT, INVENTED_EVENT, REVISION_WENT_BACK, Results, UNWATCHED_KEY,
 };
@@ -129,7 +131,7 @@ impl<'a> Changes<'a> {
             }
         }
         let mut all = known.all;
-        all.sort_by_key(|it| (it.revision, Reverse(it.write.map(Call::sent_ns))));
+        all.order_by_key(|it| (it.revision, Reverse(it.write.map(Call::sent_ns))));
         let mut changes = Self::default();
         let mut by_key: HashMap<&str, Vec<_>> = HashMap::new();
         let unplaced = unplaced_deletes(calls);

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{TypedLines, ensure_memory, file};
 use whitewater_history::{CheckError, Options};
 
@@ -134,7 +135,7 @@ pub(super) fn read(
             false => each(&file, |it| add_watch(&mut records, client, it))?,
         }
     }
-    records.sort_by_key(|it| it.time_ns);
+    records.order_by_key(|it| it.time_ns);
     let writes = records.iter().filter(|it| matches!(it.entry, Entry::Ok { .. })).count();
     let note = format!(
         "these are watches of etcd's robustness tests. They were compared with each other and with {writes} acknowledged writes. Previous values, create flags, the grouping of events into responses, and events without a write were not checked"

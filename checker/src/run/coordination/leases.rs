@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{MILLISECOND, seconds};
 
 use super::anomalies::{
@@ -141,7 +142,7 @@ impl<'a> Lease<'a> {
 
 pub(super) fn check<'a>(calls: &'a Calls<'a>, skewed: &[Span], results: &mut Results<'a>) {
     let mut all = leases(calls);
-    all.sort_by_key(|it| (it.key, it.acquire.ended_ns()));
+    all.order_by_key(|it| (it.key, it.acquire.ended_ns()));
     let (mut handovers, mut tokens, mut freed) = (0, 0, 0);
     let granted_ns = calls.all.iter().filter_map(Call::granted_ns).max().unwrap_or(0);
     let delay_ns = u64::from(calls.start.lock_delay_ms) * MILLISECOND;
@@ -324,7 +325,7 @@ fn release<'a>(
     let extensions =
         lock.iter().flat_map(|lease| lease.extensions().map(move |call| (lease, call)));
     let mut extensions: Vec<_> = extensions.filter(|it| it.1.may_have_effect()).collect();
-    extensions.sort_by_key(|it| it.1.line);
+    extensions.order_by_key(|it| it.1.line);
     let mut extensions = extensions.into_iter().peekable();
     let (mut last, mut granted_ns, mut skewed_ns) = (None::<(&Lease<'_>, &Call<'_>)>, 0, None);
     let (mut stuck, mut is_excused) = (None, false);

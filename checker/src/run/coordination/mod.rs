@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 
 use whitewater_history::CheckError;
 use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{Assessment, Problem, SHOWN_MAX, ensure_memory, grouped};
 
 use crate::recording::coordination::{Entry, Record};
@@ -140,7 +141,7 @@ pub(crate) fn assess(
         }
         let undecided =
             results.undecided.iter().filter(|it| it.0.name == check.name).take(WITNESSES_MAX);
-        assessment.findings.sort_by_key(|it| !it.is_violation());
+        assessment.findings.order_by_key(|it| !it.is_violation());
         assessment.with(undecided.map(|it| inconclusive(it.1.clone()))).listing(SHOWN_MAX)
     };
     Ok(results.examined.iter().map(assess_one).collect())
@@ -180,7 +181,7 @@ fn examine<'a>(
     if calls.start.leases {
         leases::check(calls, skewed, &mut results);
     }
-    results.violations.sort_by_key(|it| it.line);
+    results.violations.order_by_key(|it| it.line);
     (changes, results)
 }
 

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 use hashbrown::{HashMap, HashSet};
 
+use whitewater_history::internal::SharedSort;
+
 use super::anomalies::{Violation, WRONG_STATE};
 use super::calls::{Call, Calls, Line, Watch};
 use super::changes::{Change, Changes, unplaced_deletes};
@@ -112,7 +114,7 @@ impl<'a, 'b> States<'a, 'b> {
     ) -> Vec<Violation<'a>> {
         let mut states: Vec<_> =
             watches.iter().flat_map(|it| State::all(self.calls, *it)).collect();
-        states.sort_by_key(|it| it.revision);
+        states.order_by_key(|it| it.revision);
         let (mut changes, mut latest) = (changes.iter().peekable(), Latest::default());
         let mut found = HashMap::new();
         for state in states {

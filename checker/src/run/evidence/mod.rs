@@ -12,6 +12,7 @@ mod text;
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{Assessment, Heading, Problem, grouped};
 use whitewater_raft::NodeId;
 
@@ -202,7 +203,7 @@ impl SourceProblems {
     /// Describes each class of problems, the most severe first.
     pub fn reports(&self) -> Vec<ProblemReport> {
         let mut all: Vec<_> = self.classes.values().map(Occurrences::report).collect();
-        all.sort_by_key(|report| std::cmp::Reverse(report.severity));
+        all.order_by_key(|report| std::cmp::Reverse(report.severity));
         all
     }
 

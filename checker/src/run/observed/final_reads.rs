@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use serde_json::Value as Json;
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{Function, History, Operation, Outcome, Value};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{Assessment, Heading, grouped};
 
 use super::began_ns;
@@ -86,7 +87,7 @@ fn of_key(history: &History, key: u32, final_ns: u64) -> (Vec<&Operation>, Vec<&
     let operations: Vec<&Operation> = at.map(|at| &history[*at]).collect();
     let mut reads: Vec<&Operation> =
         operations.iter().copied().filter(|it| is_final(it, final_ns)).collect();
-    reads.sort_by_key(|read| Reverse(read.invoked));
+    reads.order_by_key(|read| Reverse(read.invoked));
     let mut nodes = BTreeSet::new();
     reads.retain(|read| nodes.insert(history.node(read)));
     (operations, reads)

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{Assessment, Heading, Remedy};
 
 use super::stuck::last_write_ns;
@@ -304,7 +305,7 @@ fn tail<'a>(
 ) -> Vec<&'a (u32, StatusPoll)> {
     let mut own: Vec<&(u32, StatusPoll)> =
         polls.iter().filter(|(_, poll)| poll.node == node && poll.time_ns >= since_ns).collect();
-    own.sort_by_key(|(_, poll)| poll.time_ns);
+    own.order_by_key(|(_, poll)| poll.time_ns);
     let broken = own.iter().rposition(|(_, poll)| !holds(poll)).map_or(0, |at| at + 1);
     let is_gap = |two: &[&(u32, StatusPoll)]| two[1].1.time_ns - two[0].1.time_ns > GAP_NS;
     let gap = own.windows(2).rposition(is_gap).map_or(0, |at| at + 1);

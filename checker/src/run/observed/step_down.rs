@@ -4,6 +4,7 @@
 //! if they rely on its lease. The history shows those only if a client reads there at the right time, while the status always shows the role.
 
 use whitewater_history::analysis::{CheckState, Finding};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{
     Assessment, Heading, MILLISECOND, Problem, SHOWN_MAX, seconds, times,
 };
@@ -45,7 +46,7 @@ pub(super) fn step_down(observed: &Observed) -> Option<Assessment> {
     let nodes = observed.timeline().state_at(0).nodes;
     let all = Vec::from_iter(nodes.iter().flat_map(|node| isolations(observed, node)));
     let mut late = Vec::from_iter(all.iter().filter(|it| it.length_ns() > limit_ns));
-    late.sort_by_key(|it| it.span);
+    late.order_by_key(|it| it.span);
     let stepped_down = all.iter().filter(|it| it.has_stepped_down).count();
     if stepped_down == 0 && late.is_empty() {
         return Some(HEADING.not_exercised(

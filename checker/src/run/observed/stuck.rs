@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{Function, History, Operation, Outcome, Value};
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{grouped, seconds};
 
 use crate::recording::bounds::{UNDECIDED_CHANCE, VIOLATION_CHANCE};
@@ -37,7 +38,7 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
     let count = history.keys() as f64;
     keys.iter_mut().for_each(|it| it.chance = count * others.all_fail(&it.tries_ns));
     keys.retain(|it| it.chance < UNDECIDED_CHANCE);
-    keys.sort_by_key(|it| std::cmp::Reverse(it.served_ns));
+    keys.order_by_key(|it| std::cmp::Reverse(it.served_ns));
     let first = keys.first()?;
     let finding = first.finding(history, &keys[1..]);
     // Keep the keys that were stuck for longer than a lock lives. Each of them makes chance a less

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::event::Role;
 use whitewater_raft::{HardState, Index, Membership, NodeId, Position, Term};
 
@@ -306,7 +307,7 @@ impl Nodes {
         let nodes = self.nodes.iter();
         let own = nodes.flat_map(|(id, node)| node.leaderships.iter().map(|reign| (*id, reign)));
         let mut reigns: Vec<(NodeId, &Leadership)> = own.collect();
-        reigns.sort_by_key(|(_, reign)| reign.span.0);
+        reigns.order_by_key(|(_, reign)| reign.span.0);
         reigns
     }
 

@@ -28,6 +28,7 @@ use whitewater_history::Verdict;
 use whitewater_history::analysis::{
     Analysis, CheckResult, CheckState, Finding, OperationId, WitnessOperation,
 };
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{CRASHES, KNOWN, class_signature, is_violation_class};
 
 use crate::recording::legacy;
@@ -140,7 +141,7 @@ pub fn ranked(analysis: &Analysis) -> Vec<Found<'_>> {
         all.extend(check.findings.iter().map(|finding| (check, finding)));
     }
     // The sort is stable, so ties keep the check's own order, which is worst first.
-    all.sort_by_key(|found| key(*found));
+    all.order_by_key(|found| key(*found));
     let mut rest = all.as_mut_slice();
     while let Some(first) = rest.first().copied() {
         let (state, standing, begin_ns, _) = key(first);
@@ -149,7 +150,7 @@ pub fn ranked(analysis: &Analysis) -> Vec<Found<'_>> {
             (own_state, own_standing) == (state, standing) && moment_ns - begin_ns <= MOMENT_NS
         };
         let (moment, later) = rest.split_at_mut(rest.iter().take_while(|it| is_now(it)).count());
-        moment.sort_by_key(|found| key(*found).3);
+        moment.order_by_key(|found| key(*found).3);
         rest = later;
     }
     all

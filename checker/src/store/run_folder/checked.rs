@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use whitewater_history::internal::Occurrences;
+use whitewater_history::internal::SharedSort;
 
 use super::read_optional;
 use crate::recording::spans::Span;
@@ -76,7 +77,7 @@ impl RequiredProgress {
             *sums.entry(it.excuse.reason).or_default() += it.to_ns - it.from_ns;
         }
         let mut sums = Vec::from_iter(sums);
-        sums.sort_by_key(|(_, length_ns)| std::cmp::Reverse(*length_ns));
+        sums.order_by_key(|(_, length_ns)| std::cmp::Reverse(*length_ns));
         sums
     }
 }

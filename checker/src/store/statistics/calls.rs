@@ -5,6 +5,8 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use whitewater_history::internal::SharedSort;
+
 use super::recording::{Operation, Outcome, Recording};
 use crate::recording::coordination::{Entry, Record};
 use crate::store::run_folder::COORDINATION;
@@ -109,7 +111,7 @@ impl ClientCalls {
                 outcome: call.outcome,
             });
         }
-        recording.operations.sort_by_key(|it| it.invoked_at_ns);
+        recording.operations.order_by_key(|it| it.invoked_at_ns);
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use memchr::memmem;
 use whitewater_history::event::{Event, EventType, Process};
+use whitewater_history::internal::SharedSort;
 
 use super::calls::ClientCalls;
 use super::recording::Outcome;
@@ -59,7 +60,7 @@ impl ErrorGroup {
             );
         }
         let mut groups: Vec<ErrorGroup> = groups.into_values().collect();
-        groups.sort_by_key(|group| (group.is_lost_race, std::cmp::Reverse(group.count())));
+        groups.order_by_key(|group| (group.is_lost_race, std::cmp::Reverse(group.count())));
         groups
     }
 

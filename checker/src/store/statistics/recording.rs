@@ -1,5 +1,6 @@
 //! The compact form of a run that statistics and charts need.
 
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::event::{Event as TraceEvent, Record};
 
 use crate::recording::fault::FaultRecord;
@@ -101,14 +102,14 @@ impl Recording {
     }
 
     pub(super) fn sort_and_complete(&mut self) {
-        self.operations.sort_by_key(|operation| operation.invoked_at_ns);
+        self.operations.order_by_key(|operation| operation.invoked_at_ns);
         // Sort by start time, because unplanned faults have the highest IDs but may start at any
         // time.
         self.faults
-            .sort_by_key(|fault| (fault.started_at_ns.unwrap_or(fault.planned_at_ns), fault.id));
-        self.turns.sort_by_key(|record| record.time_ns);
-        self.polls.sort_by_key(|poll| poll.time_ns);
-        self.processes.sort_by_key(|event| event.time_ns);
+            .order_by_key(|fault| (fault.started_at_ns.unwrap_or(fault.planned_at_ns), fault.id));
+        self.turns.order_by_key(|record| record.time_ns);
+        self.polls.order_by_key(|poll| poll.time_ns);
+        self.processes.order_by_key(|event| event.time_ns);
         let turns = self.turns.iter().map(|record| record.time_ns);
         let others = self.polls.iter().map(|poll| poll.time_ns);
         let others = others.chain(self.processes.iter().map(|event| event.time_ns));

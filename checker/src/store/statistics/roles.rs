@@ -4,6 +4,7 @@
 //! observations take precedence: a node without a process is down, a stopped one is paused, and one
 //! that does not answer status requests is silent, whatever its last role was.
 
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::event::{Event, Record, Role};
 
 use super::recording::Recording;
@@ -88,7 +89,7 @@ impl Reign {
 /// The spans of every node, sorted by name.
 pub(super) fn all_node_roles(recording: &Recording) -> Vec<NodeRoles> {
     let mut names = recording.nodes.clone();
-    names.sort_by_key(|name| (name.len(), name.clone()));
+    names.order_by_key(|name| (name.len(), name.clone()));
     let (processes, faults) = (recording.processes.iter().collect(), &recording.faults);
     let timeline = Timeline::new(&Sources { processes, faults, ..Sources::default() });
     names.iter().map(|name| node_roles(recording, &timeline, name)).collect()
@@ -119,7 +120,7 @@ pub fn reigns(nodes: &[NodeRoles]) -> Vec<Reign> {
             }
         }
     }
-    found.sort_by_key(|reign| (reign.term, reign.start_ns));
+    found.order_by_key(|reign| (reign.term, reign.start_ns));
     found
 }
 
@@ -145,7 +146,7 @@ fn node_roles(recording: &Recording, timeline: &Timeline, name: &str) -> NodeRol
             changes.push((event.time_ns, Role::Follower, term));
         }
     }
-    changes.sort_by_key(|change| change.0);
+    changes.order_by_key(|change| change.0);
     let mut spans = joined(&changes, recording.last_ns);
     let among = |nodes: fn(&ClusterState) -> NodeSet| {
         timeline.when((0, recording.last_ns), |it| nodes(it).meets(NodeSet::named(name)))

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use whitewater_history::event::{Event, EventType, Process};
+use whitewater_history::internal::SharedSort;
 
 use crate::store::run_folder::HISTORY;
 
@@ -59,7 +60,7 @@ impl StaleRead {
         });
         let mut all: Vec<StaleRead> =
             keys.into_iter().flat_map(|(key, it)| it.stale_reads(&key)).collect();
-        all.sort_by_key(|read| read.at_ns);
+        all.order_by_key(|read| read.at_ns);
         all
     }
 }

@@ -11,6 +11,7 @@ use crate::console::task_progress::TaskProgress;
 use anyhow::Context;
 use whitewater_checker::run::conformance::{self, JournalDivergence, JournalReplay};
 use whitewater_checker::store::run_folder::{CONFORMANCE, JOURNALS};
+use whitewater_history::internal::SharedSort;
 use whitewater_server::journal::{Divergence, EXTENSION, JournalError, UnderRules, replay};
 
 /// A run's journals, sorted by node and boot.
@@ -27,7 +28,7 @@ pub(crate) fn journals(run: &Path) -> io::Result<Vec<PathBuf>> {
             found.push(path);
         }
     }
-    found.sort_by_key(|path| numbers(&name(path)));
+    found.order_by_key(|path| numbers(&name(path)));
     Ok(found)
 }
 

@@ -19,6 +19,7 @@ use crate::analysis::{Finding, OperationId, WitnessEffect, WitnessFile, WitnessN
 use crate::history::{Function, History, NEVER, Operation, Outcome, Value};
 use crate::linear::context::{CheckContext, Evidence};
 use crate::linear::search::Budget;
+use crate::sorting::SharedSort;
 
 const ADDED_FIRST: usize = 8;
 
@@ -148,7 +149,7 @@ impl Candidate<'_> {
         let begun = of_least().map(|operation| operation.invoked).min().unwrap_or(0);
         let returned = of_least().map(|operation| operation.completed).filter(|&at| at != NEVER);
         let ended = returned.max().unwrap_or(NEVER);
-        others.sort_by_key(|line| {
+        others.order_by_key(|line| {
             let own = &self.history[line[0]];
             begun.saturating_sub(own.completed).max(own.invoked.saturating_sub(ended))
         });

@@ -12,6 +12,7 @@ use crate::history::{History, NEVER_NS, Outcome};
 use crate::linear::context::CheckContext;
 use crate::linear::machine::{Machine, Problem};
 use crate::linear::search::search;
+use crate::sorting::SharedSort;
 
 /// Shown as the initial value if operations outside the witness may have changed it.
 const AN_EARLIER_VALUE: &str = "an earlier value";
@@ -111,7 +112,7 @@ fn find_blocked<O: Object>(opinion: &Confirmer<'_, O>, operations: &[u32]) -> Op
         .copied()
         .filter(|&index| history[index].outcome != Outcome::Info)
         .collect();
-    candidates.sort_by_key(|&index| {
+    candidates.order_by_key(|&index| {
         let operation = &history[index];
         (observes(object, index) || operation.function.value_is_answer(), operation.invoked)
     });

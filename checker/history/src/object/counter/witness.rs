@@ -9,6 +9,7 @@ use crate::history::{History, NEVER};
 use crate::linear::machine::{Interned, Problem};
 use crate::linear::search::{Budget, search};
 use crate::linear::witness::{Case, Explanation, Object};
+use crate::sorting::SharedSort;
 
 /// If a violation depends on no more additions than this, its witness shows them all.
 const SHOWN_ADDITIONS_MAX: usize = 12;
@@ -72,7 +73,7 @@ impl<'a> CounterObject<'a> {
         let numbered =
             |call: Call| ((call.index, call.invoked, call.completed), model.operation(call));
         let mut calls: Vec<_> = self.calls(operations).chain(extra).map(numbered).collect();
-        calls.sort_by_key(|((index, ..), _)| *index);
+        calls.order_by_key(|((index, ..), _)| *index);
         Problem::new(calls, |operations| Interned::new(model, operations))
     }
 

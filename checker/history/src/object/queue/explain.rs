@@ -5,6 +5,7 @@ use super::object::{QueueObject, Role};
 use crate::history::{Function, Operation, Outcome, Value};
 use crate::linear::witness::{Case, Explanation, Wording, tiny, words};
 use crate::numbers::times;
+use crate::sorting::SharedSort;
 
 const FIFO_RULE: &str = "Elements must come out in the order in which they went in.";
 
@@ -170,7 +171,7 @@ fn not_enqueued(case: &Case<'_>) -> Option<Explanation> {
         );
         return Some(Explanation::new("duplicate-apply", TOO_OFTEN, explanation));
     }
-    dequeued.sort_by_key(|&index| case.operation(index).completed);
+    dequeued.order_by_key(|&index| case.operation(index).completed);
     never_enqueued(case).or_else(|| too_early(case, &enqueued, &dequeued))
 }
 

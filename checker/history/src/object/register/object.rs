@@ -13,6 +13,7 @@ use crate::history::{Function, History, NEVER, Operation, Outcome, Value};
 use crate::linear::machine::Problem;
 use crate::linear::witness::{Case, Explanation, Object, Wording, words};
 use crate::object::{ByElement, by_invocation};
+use crate::sorting::SharedSort;
 
 pub(crate) struct RegisterObject<'a> {
     history: &'a History,
@@ -385,7 +386,7 @@ fn newer_values(case: &Case<'_>, value: Value) -> Vec<Newer> {
     });
     let mut newer: Vec<Newer> = shown.filter(|newer| newer.value != value).collect();
     let completed = |newer: &Newer| case.operation(newer.shown_by).completed;
-    newer.sort_by_key(|newer| std::cmp::Reverse((newer.is_writer, completed(newer))));
+    newer.order_by_key(|newer| std::cmp::Reverse((newer.is_writer, completed(newer))));
     newer
 }
 

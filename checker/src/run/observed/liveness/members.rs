@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use whitewater_history::analysis::Finding;
 use whitewater_history::history::History;
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::seconds;
 use whitewater_raft::NodeId;
 
@@ -67,7 +68,7 @@ impl<'a> Members<'a> {
             *own = own.with(&now.standing);
             sightings.push(now);
         }
-        sightings.sort_by_key(|it| it.time_ns);
+        sightings.order_by_key(|it| it.time_ns);
         let mut highest = 0;
         let highest_commits = Vec::from_iter(sightings.iter().map(|it| {
             highest = it.standing.commit.max(highest);

@@ -1,6 +1,7 @@
 //! The rules for requests: a healthy cluster answers them, and keeps the changes that it has committed or acknowledged.
 
 use whitewater_history::analysis::Finding;
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{MILLISECOND, seconds};
 
 use super::{Poll, Records, quote};
@@ -90,7 +91,7 @@ fn bindings(records: &Records<'_>) -> Vec<Binding> {
             }
         }
     }
-    all.sort_by_key(|it| it.since_ns);
+    all.order_by_key(|it| it.since_ns);
     all
 }
 
@@ -161,7 +162,7 @@ fn lists_of_leaders<'a>(
             }
         }
     }
-    lists.sort_by_key(|it| it.0.1.time_ns);
+    lists.order_by_key(|it| it.0.1.time_ns);
     lists
 }
 

@@ -5,6 +5,7 @@
 
 use whitewater_history::analysis::Finding;
 use whitewater_history::internal::MILLISECOND;
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::NodeId;
 
 use super::{Poll, Records, quote, total_time};
@@ -48,7 +49,7 @@ pub(super) fn adopted_terms(records: &Records<'_>) -> (String, Vec<Finding>) {
     let mut jumps = Vec::from_iter(
         pairs.filter(|it| it[1].1.term >= it[0].1.term + JUMP_TERMS).map(|it| it[1]),
     );
-    jumps.sort_by_key(|it| it.1.time_ns);
+    jumps.order_by_key(|it| it.1.time_ns);
     let found = removed
         .iter()
         .filter_map(|it| jumps.iter().find_map(|jump| records.adoption(*it, &removed, jump)))
@@ -66,7 +67,7 @@ pub(super) fn suspected_disruption(records: &Records<'_>) -> Option<Finding> {
         let source = removed.iter().find_map(|it| records.disruption(*it, &removed, pair))?;
         Some([pair[0], pair[1], source])
     }));
-    cases.sort_by_key(|it| it[1].1.time_ns);
+    cases.order_by_key(|it| it[1].1.time_ns);
     let [first, second, ..] = cases[..] else { return None };
     let explanation = format!(
         "{} times, a healthy leader moved to a term in which no leader was seen, just as a removed node \

@@ -10,6 +10,7 @@ mod life;
 use std::collections::BTreeSet;
 
 use whitewater_history::history::History;
+use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{Assessment, CRASHES, Heading, MILLISECOND, Problem, grouped};
 
 use super::outside::is_sent;
@@ -57,7 +58,7 @@ pub(crate) fn processes(
         failures.extend(own.map(|(at, finding)| Failure { after: after(at), finding }));
     }
     let kind = |it: &Failure| KINDS.iter().position(|kind| kind.0.contains(&&*it.finding.anomaly));
-    failures.sort_by_key(|it| (kind(it), it.finding.at_ns));
+    failures.order_by_key(|it| (kind(it), it.finding.at_ns));
     let counts = KINDS.iter().enumerate().filter_map(|(at, (_, noun))| {
         let count = failures.iter().filter(|it| kind(it) == Some(at)).count() as u64;
         (count > 0).then(|| format!("{} {noun}", grouped(count)))

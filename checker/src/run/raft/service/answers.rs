@@ -2,6 +2,7 @@
 
 use whitewater_history::history::Function;
 use whitewater_history::internal::Heading;
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::Index;
 
 use crate::recording::raft_event::EventKind;
@@ -192,7 +193,7 @@ impl Check for AnsweredAfterCommit {
     }
 
     fn end(&mut self, _nodes: &Nodes, _found: &mut Findings) {
-        self.commits.sort_by_key(|commit| (commit.value, commit.by.at_ns));
+        self.commits.order_by_key(|commit| (commit.value, commit.by.at_ns));
         let mut earliest: Option<Evidence> = None;
         for commit in self.commits.iter_mut().rev() {
             match earliest {

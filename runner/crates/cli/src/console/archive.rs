@@ -24,6 +24,7 @@ use whitewater_checker::store::run_folder::{
     RUNNER_LOG, SHRUNK_PLAN, STATUS, SUMMARY, TEST, TRACES, WITNESS, log, plain_name, trace,
 };
 use whitewater_engine::store::{RunFolder, Store};
+use whitewater_history::internal::SharedSort;
 
 use crate::console::exit::SetupError;
 use crate::console::scratch::Scratch;
@@ -169,7 +170,7 @@ pub(crate) fn files(folder: &Path) -> io::Result<Vec<(PathBuf, String)>> {
             }
         }
     }
-    files.sort_by(|(_, one), (_, other)| one.cmp(other));
+    files.order_by(|(_, one), (_, other)| one.cmp(other));
     Ok(files)
 }
 

@@ -9,6 +9,7 @@ use std::path::Path;
 use tokio::sync::broadcast::error::TryRecvError;
 use tokio::sync::{broadcast, mpsc};
 use whitewater_checker::recording::raft_event::EventRecord;
+use whitewater_history::internal::SharedSort;
 use whitewater_processes::monotonic_ns;
 use whitewater_raft::event::Record;
 use whitewater_schedule::nemesis::trigger_event::{
@@ -127,7 +128,7 @@ impl TraceTail {
             let lines = bytes.split(|byte| *byte == b'\n');
             records.extend(lines.filter_map(|line| serde_json::from_slice(line).ok()));
         }
-        records.sort_by_key(|record| record.time_ns);
+        records.order_by_key(|record| record.time_ns);
         records.iter().filter_map(TriggerEvent::from_trace).collect()
     }
 }

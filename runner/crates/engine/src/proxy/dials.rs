@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use whitewater_checker::recording::fact::Fact;
+use whitewater_history::internal::SharedSort;
 use whitewater_redirect::{Dial, Dials};
 
 use super::{Endpoint, Network};
@@ -97,7 +98,7 @@ impl DialStats {
             .iter()
             .for_each(|((_, to), count)| *by_address.entry(*to).or_default() += count);
         let mut most = Vec::from_iter(by_address);
-        most.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        most.order_by_key(|(_, count)| std::cmp::Reverse(*count));
         most.truncate(ADDRESSES_SHOWN_MAX);
         let rest = elsewhere - most.iter().map(|(_, count)| count).sum::<u64>();
         let mut listed: Vec<String> =

@@ -13,6 +13,7 @@ use whitewater_checker::internal::{MILLISECOND, SCENARIO, StoredFault};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::store::run_folder::PLAN;
+use whitewater_history::internal::SharedSort;
 use whitewater_processes::monotonic_ns;
 use whitewater_schedule::nemesis::{FaultUpdate, Interpreter, Statement, find};
 use whitewater_schedule::plan::Plan;
@@ -117,7 +118,7 @@ impl<'a> ScriptDriver<'a> {
     pub(super) fn finish(mut self) {
         self.record_load("usual");
         let mut faults = std::mem::take(&mut self.interpreter.executed);
-        faults.sort_by_key(|fault| fault.id);
+        faults.order_by_key(|fault| fault.id);
         let families = BTreeSet::from_iter(
             faults.iter().filter_map(|it| Some(find(&it.fault)?.0.name.to_owned())),
         );

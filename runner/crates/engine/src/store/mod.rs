@@ -24,6 +24,7 @@ use whitewater_checker::store::run_folder::{
     LAST_FAILED, LATEST, LOGS, PLAN, PROCESSES, Part, RUN, RunRecord, TRACES, data, is_run,
     write_json,
 };
+use whitewater_history::internal::SharedSort;
 use whitewater_schedule::cluster::node_name;
 use whitewater_tracer::CpuSplit;
 
@@ -184,7 +185,7 @@ impl Store {
                 runs.push(RunFolder { id, path: entry.path() });
             }
         }
-        runs.sort_by(|one, other| one.id.cmp(&other.id));
+        runs.order_by(|one, other| one.id.cmp(&other.id));
         Ok(runs)
     }
 

@@ -2,6 +2,7 @@
 //! the leader changes.
 
 use serde::{Deserialize, Serialize};
+use whitewater_history::internal::SharedSort;
 
 use crate::rng::SeededRng;
 
@@ -99,7 +100,7 @@ impl Roles {
         rng.shuffle(&mut nodes);
         let leader = leader.filter(|leader| voters.contains(leader));
         let leader = leader.or(nodes.iter().copied().find(|node| Some(*node) != chosen));
-        nodes.sort_by_key(|node| (Some(*node) != leader, Some(*node) != chosen));
+        nodes.order_by_key(|node| (Some(*node) != leader, Some(*node) != chosen));
         Self { current_leader: leader, previous: nodes.get(1).copied().or(leader), voters: nodes }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use whitewater_history::internal::SharedSort;
 
 use super::statement::{Statement, is_default};
 
@@ -142,7 +143,7 @@ impl Block {
         let block = |mut step: Step| {
             step.relink(&by_id).then_some(())?;
             let mut faults = Vec::from_iter(step.ids().map(|id| by_id[&id].clone()));
-            faults.sort_by_key(|it| places[&it.id]);
+            faults.order_by_key(|it| places[&it.id]);
             (!faults.is_empty()).then_some(Block { step, faults })
         };
         steps.iter().cloned().filter_map(block).collect()

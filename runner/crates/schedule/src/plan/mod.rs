@@ -36,6 +36,7 @@ use whitewater_checker::recording::target::TargetOutline;
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_checker::store::objectives::Objective;
 use whitewater_checker::store::run_folder::plan::SCHEMA_VERSION;
+use whitewater_history::internal::SharedSort;
 use whitewater_target::CustomFault;
 use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
 
@@ -418,7 +419,7 @@ impl Plan {
         let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
         let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
         self.faults.extend(generator.at_events(&(cluster.gap_ms()..self.time_ms)));
-        self.faults.sort_by_key(|fault| fault.at_ms);
+        self.faults.order_by_key(|fault| fault.at_ms);
         self.number_faults();
     }
 

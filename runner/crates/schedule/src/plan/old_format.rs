@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use whitewater_history::internal::SharedSort;
 
 use super::Plan;
 use crate::nemesis::{Role, Step};
@@ -78,7 +79,7 @@ impl<'de> Deserialize<'de> for Plan {
                 .for_each(|it| stages.entry(it).or_default().push(Step::Stop(fault.id)));
         }
         for (name, mut stages) in sequences.into_values() {
-            stages.values_mut().for_each(|it| it.sort_by_key(|step| step.stopped().is_none()));
+            stages.values_mut().for_each(|it| it.order_by_key(|step| step.stopped().is_none()));
             let mut steps = Vec::from_iter(stages.into_values().map(Step::together));
             // The end of a sequence stops its faults anyway.
             steps.pop_if(|it| it.ids().next().is_none());

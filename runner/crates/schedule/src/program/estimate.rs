@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use whitewater_checker::recording::fault::Scope;
+use whitewater_history::internal::SharedSort;
 
 use crate::nemesis::{Block, Role, Statement, Step, find};
 use crate::timing::Timing;
@@ -76,7 +77,7 @@ impl Timeline {
         } else {
             estimate(&mut block, 0, timing).max(self.at_ms)
         };
-        block.faults.sort_by_key(|it| it.at_ms);
+        block.faults.order_by_key(|it| it.at_ms);
         self.faults.extend(block.faults);
         self.steps.push(block.step);
     }
@@ -84,7 +85,7 @@ impl Timeline {
     /// All faults in time order, with these timed ones among them, and their program.
     pub fn merged(mut self, timed: Vec<Statement>) -> (Vec<Statement>, Vec<Step>) {
         self.faults.extend(timed);
-        self.faults.sort_by_key(|fault| fault.at_ms);
+        self.faults.order_by_key(|fault| fault.at_ms);
         crate::nemesis::renumber(&mut self.faults, &mut self.steps, 1);
         (self.faults, self.steps)
     }

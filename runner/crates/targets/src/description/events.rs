@@ -2,6 +2,7 @@
 
 use toml::de::{DeTable, DeValue};
 use whitewater_checker::recording::raft_event::{EventKind, Guarantee};
+use whitewater_history::internal::SharedSort;
 
 use super::error::FileError;
 use super::keys::{self, Events, LogStatus, Preset, Top, Trace};
@@ -88,7 +89,7 @@ impl Reader<'_> {
                 section.patterns.push(self.line_pattern((key, event), value, &hex)?);
             }
         }
-        section.patterns.sort_by_key(|pattern| pattern.event);
+        section.patterns.order_by_key(|pattern| pattern.event);
         section.guarantees = self.get(table, &Events::GUARANTEES)?.unwrap_or(section.guarantees);
         section.node_id =
             optional(table, &Events::NODE_ID, |id| self.text(id, &self.node_names()))?;

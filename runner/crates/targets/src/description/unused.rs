@@ -4,6 +4,7 @@
 
 use toml::de::DeTable;
 use whitewater_checker::internal::coordination::{LEASE, WATCH};
+use whitewater_history::internal::SharedSort;
 
 use super::client::{ClientSection, DELETE};
 use super::document::TargetFile;
@@ -87,7 +88,7 @@ impl Reader<'_> {
             }
         }
         unused.faults(&top("faults"), file.profile.tells.leads);
-        unused.0.sort_by_key(|(_, offset, _)| *offset);
+        unused.0.order_by_key(|(_, offset, _)| *offset);
         for (path, offset, why) in unused.0 {
             let line = self.text[..offset].matches('\n').count() + 1;
             let warning = format!("`{path}` has no effect: {why} ({}, line {line})", self.file);

@@ -10,6 +10,7 @@ use whitewater_checker::internal::{
 use whitewater_checker::store::run_folder::comparison::{self, ComparedBuild, ComparedRun, Side};
 use whitewater_checker::store::run_folder::{PLAN, STORED_FAULTS};
 use whitewater_engine::run::relative_to_cwd;
+use whitewater_history::internal::SharedSort;
 use whitewater_schedule::plan::Plan;
 
 use super::change::KnownFiles;
@@ -231,7 +232,7 @@ fn stored_failures(runs_dir: &Path) -> Vec<(String, PathBuf)> {
             Some((it.shrunk.is_none(), it.figures.signature?, stored_plan(runs_dir, &it.id)?))
         })
         .collect();
-    stored.sort_by_key(|it| it.0);
+    stored.order_by_key(|it| it.0);
     stored
         .into_iter()
         .filter(|it| seen.insert(it.1.clone()))

@@ -23,6 +23,7 @@ use toml::{Spanned, Value};
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_checker::store::run_folder::night::KnownFailure;
 use whitewater_engine::error::failed;
+use whitewater_history::internal::SharedSort;
 use whitewater_target::description::{FileError, from_toml, suggest_names};
 use whitewater_target::internal::known_entries;
 
@@ -156,7 +157,7 @@ fn known_failure(entry: KnownFinding) -> KnownFailure {
 /// The tables in the order in which they appear in the file.
 fn in_order(tables: &BTreeMap<Spanned<String>, Table>) -> Vec<(&Spanned<String>, &Table)> {
     let mut tables: Vec<_> = tables.iter().collect();
-    tables.sort_by_key(|(name, _)| name.span().start);
+    tables.order_by_key(|(name, _)| name.span().start);
     tables
 }
 

@@ -4,6 +4,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{PowerRun, RunRecord};
+use whitewater_history::internal::SharedSort;
 use whitewater_sim::{SeedOutcome, Summary};
 
 use crate::campaign::child_run::RunResult;
@@ -77,7 +78,7 @@ impl Detection {
     /// The median time to detection, among the runs that detected the bug.
     pub(crate) fn median_s(&self) -> Option<f64> {
         let mut times: Vec<f64> = self.0.iter().filter_map(|run| run.after_s).collect();
-        times.sort_by(f64::total_cmp);
+        times.order_by(f64::total_cmp);
         times.get(times.len() / 2).copied()
     }
 
@@ -90,7 +91,7 @@ impl Detection {
                 None => counts.push((check.clone(), 1)),
             }
         }
-        counts.sort_by(|one, other| other.1.cmp(&one.1).then(one.0.cmp(&other.0)));
+        counts.order_by(|one, other| other.1.cmp(&one.1).then(one.0.cmp(&other.0)));
         counts
     }
 

@@ -9,6 +9,7 @@ use anyhow::Context;
 use whitewater_checker::store::run_folder::{PLAN, POWER, POWER_PAGE, PowerRun, write_json};
 use whitewater_engine::machine::environment::digest;
 use whitewater_engine::run::relative_to_cwd;
+use whitewater_history::internal::SharedSort;
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{Power, PowerRow, write_power};
 use whitewater_schedule::plan::Plan;
@@ -179,7 +180,7 @@ impl Measurement {
                 work.step(&subject.name);
                 Ok(true)
             }))?;
-        runs.sort_by_key(|it| it.seed);
+        runs.order_by_key(|it| it.seed);
         Ok(end.signal().map_or(Ok(Detection(runs)), Err))
     }
 

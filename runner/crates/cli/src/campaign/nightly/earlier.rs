@@ -11,6 +11,7 @@ use whitewater_checker::store::run_folder::{Part, RunLine};
 use whitewater_engine::reproducer::rule::PASSES_MIN;
 use whitewater_engine::store::Store;
 use whitewater_history::internal::CRASHES;
+use whitewater_history::internal::SharedSort;
 use whitewater_reports::group_by_key;
 
 use crate::campaign::git;
@@ -98,7 +99,7 @@ pub(crate) fn failures(
             ));
         }
     }
-    failed.sort_by(|(one, _), (other, _)| other.started_at.cmp(&one.started_at));
+    failed.order_by(|(one, _), (other, _)| other.started_at.cmp(&one.started_at));
     let mut seen: BTreeMap<Option<&str>, usize> = BTreeMap::new();
     let mut ranked: Vec<(usize, Failure)> = Vec::new();
     for (run, failure) in failed {
@@ -107,7 +108,7 @@ pub(crate) fn failures(
         ranked.push((*rank, failure));
     }
     // The sort is stable, so newer failures stay first.
-    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.order_by_key(|(rank, _)| *rank);
     let chosen = ranked.into_iter().map(|(_, failure)| failure).take(FAILURES_MAX);
     // Assign by content and not by position, because shards may know of different runs.
     let is_mine = |failure: &Failure| {

@@ -26,6 +26,7 @@ use whitewater_engine::error as error_message;
 use whitewater_engine::machine::environment::{self, cores};
 use whitewater_engine::run::relative_to_cwd;
 use whitewater_engine::store::Store;
+use whitewater_history::internal::SharedSort;
 use whitewater_reports::Night;
 use whitewater_reports::internal::line_coverage_summary;
 
@@ -249,7 +250,7 @@ fn find_campaign(
         for file in shards(store.root()).context("list the campaigns")? {
             killed.extend(ShardRecord::read(&file)?.filter(|record| record.ended_at.is_none()));
         }
-        killed.sort_by(|one, other| other.started_at.cmp(&one.started_at));
+        killed.order_by(|one, other| other.started_at.cmp(&one.started_at));
         if let Some(own) = killed.iter().position(|record| record.shard == this) {
             let last = killed.swap_remove(own);
             return Ok((last.night.clone(), Some(last)));

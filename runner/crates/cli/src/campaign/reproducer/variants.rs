@@ -6,6 +6,7 @@
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::run::ranking::CheckLevel;
 use whitewater_engine::reproducer::{Settings, level_of};
+use whitewater_history::internal::SharedSort;
 use whitewater_schedule::nemesis::{Block, Role, Statement, UntilFailover, find};
 use whitewater_schedule::plan::Plan;
 use whitewater_schedule::program::{Times, block, body, print};
@@ -143,7 +144,7 @@ fn groups(plan: &Plan) -> Vec<Vec<Block>> {
         .map(|it| (Block::single(it.clone()), it.end_ms(), true));
     let sequences = plan.blocks().into_iter().map(|it| (it.clone(), end_ms(&it.faults), false));
     let mut all = Vec::from_iter(timed.chain(sequences));
-    all.sort_by_key(|it| it.0.start_ms());
+    all.order_by_key(|it| it.0.start_ms());
     let (mut groups, mut until_ms, mut has_sequence) = (Vec::<Vec<Block>>::new(), 0, false);
     for (block, end_ms, is_timed) in all {
         // Sequences never overlap each other.

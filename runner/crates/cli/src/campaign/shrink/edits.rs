@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_checker::recording::target::BUNDLED;
 use whitewater_history::analysis::Witness;
+use whitewater_history::internal::SharedSort;
 use whitewater_schedule::nemesis::{Block, Statement, Step, WAIT, effects, find, slugs};
 use whitewater_schedule::plan::Plan;
 use whitewater_schedule::workload::Load;
@@ -218,7 +219,7 @@ pub(super) fn without(
             continue;
         }
         let place = |it: &Statement| positions.get(&it.id);
-        unit.sort_by_key(|it| place(it));
+        unit.order_by_key(|it| place(it));
         let (mut previous, mut is_same_node) = (Load::Usual, unit[0].hits_same_node);
         for mut fault in unit.iter().filter(|it| !is_removed(it)).map(|it| (*it).clone()) {
             let earlier = unit.iter().filter(|it| place(it) <= place(&fault));
@@ -228,7 +229,7 @@ pub(super) fn without(
             kept.push(fault);
         }
     }
-    kept.sort_by_key(|it| it.at_ms);
+    kept.order_by_key(|it| it.at_ms);
     kept
 }
 

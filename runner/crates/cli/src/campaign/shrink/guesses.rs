@@ -8,6 +8,7 @@ use std::ops::Range;
 use whitewater_checker::internal::{CrashPoint, MILLISECOND, StoredFault, is_covered};
 use whitewater_checker::run::ranking::{full_signature, ranked};
 use whitewater_checker::store::run_folder::RunRecord;
+use whitewater_history::internal::SharedSort;
 use whitewater_schedule::nemesis::{Block, Statement, Step, Trigger, TriggerKind};
 use whitewater_schedule::plan::Plan;
 use whitewater_schedule::workload::Load;
@@ -86,7 +87,7 @@ impl Clues {
             })
         };
         let mut injected: Vec<_> = faults.iter().filter_map(injected).collect();
-        injected.sort_by_key(|it| it.span_ms.start);
+        injected.order_by_key(|it| it.span_ms.start);
         Self { injected, violation_ms, node }
     }
 
@@ -139,7 +140,7 @@ pub(super) fn guesses(plan: &Plan, clues: &Clues) -> Vec<Guess> {
     }
     let mut suspects: Vec<_> =
         executed.iter().filter(|it| clues.has_hit_node(it) && !it.is_wait()).collect();
-    suspects.sort_by_key(|it| clues.of(it).map(|it| it.span_ms.start));
+    suspects.order_by_key(|it| clues.of(it).map(|it| it.span_ms.start));
     for (age, fault) in suspects.into_iter().rev().take(ALONE_MAX).enumerate() {
         let Block { faults, step } =
             Block::single(alone(&executed, program, fault, clues).remove(0));
@@ -202,7 +203,7 @@ fn as_executed(faults: &[Statement], program: &[Step], clues: &Clues) -> Vec<Sta
         }
         all.extend(kept);
     }
-    all.sort_by_key(|it| it.at_ms);
+    all.order_by_key(|it| it.at_ms);
     all
 }
 

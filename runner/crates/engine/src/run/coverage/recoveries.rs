@@ -8,6 +8,7 @@ use whitewater_checker::internal::{MILLISECOND, StoredFault};
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::recording::observation::ProcessChange;
 use whitewater_checker::recording::raft_event::EventKind;
+use whitewater_history::internal::SharedSort;
 use whitewater_schedule::nemesis::grid::Recovery;
 
 use super::signs::{Records, Sign, is_absence};
@@ -110,7 +111,7 @@ impl<'a> Recoveries<'a> {
         let mut all =
             Vec::from_iter((0..self.records.processes.len()).filter_map(|at| self.boot(at)));
         let length_ns = |it: &Period| it.to_ns.saturating_sub(it.from_ns);
-        all.sort_by_key(length_ns);
+        all.order_by_key(length_ns);
         let most_ns = 2 * all.get(all.len() / 2).map_or(0, length_ns) + BOOT_DELAY_NS;
         all.into_iter().map(move |it| Period { to_ns: it.to_ns.min(it.from_ns + most_ns), ..it })
     }

@@ -11,6 +11,7 @@ use whitewater_checker::recording::observation::ProcessEvent;
 use whitewater_checker::recording::raft_event::{EventKind, EventRecord, RaftEvent, Source};
 use whitewater_checker::store::run_folder::{EVENTS, STORED_FAULTS, traces};
 use whitewater_checker::store::statistics::{Outcome, Recording};
+use whitewater_history::internal::SharedSort;
 use whitewater_raft::event::{Record, Role};
 use whitewater_schedule::nemesis::effects::{self, NamedEffect};
 use whitewater_schedule::plan::Plan;
@@ -117,16 +118,16 @@ impl Records {
                 ))
             }));
         }
-        signs.sort_by_key(|it| it.at_ns);
+        signs.order_by_key(|it| it.at_ns);
         let successes = recording.operations.iter().filter(|it| it.outcome == Outcome::Ok);
         let mut served =
             Vec::from_iter(successes.filter_map(|it| {
                 Some((it.completed_at_ns?, NodeSet::named(recording.node_of(it)?)))
             }));
-        served.sort_by_key(|it| it.0);
+        served.order_by_key(|it| it.0);
         let mut faults = STORED_FAULTS.read_leniently(folder, remarks);
         faults.retain(|it| it.effective);
-        faults.sort_by_key(|it| it.started_at_ns);
+        faults.order_by_key(|it| it.started_at_ns);
         let effects = plan
             .faults
             .iter()

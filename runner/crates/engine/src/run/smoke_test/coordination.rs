@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use whitewater_checker::internal::coordination::TTL_FACTOR_MAX;
+use whitewater_history::internal::SharedSort;
 use whitewater_schedule::workload::catalogue::{LEASE, WATCH};
 use whitewater_target::ClientError;
 use whitewater_target::coordination::{
@@ -231,7 +232,7 @@ impl Trial<'_> {
                     Notification::Event(event) => seen.push_mut(event).revision,
                     Notification::State(revision, keys) => {
                         seen = keys;
-                        seen.sort_by(|a, b| a.key.cmp(&b.key));
+                        seen.order_by(|a, b| a.key.cmp(&b.key));
                         revision
                     }
                     Notification::Progress(revision) => revision,

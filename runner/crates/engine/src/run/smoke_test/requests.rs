@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
+use whitewater_history::internal::SharedSort;
 use whitewater_processes::monotonic_ns;
 use whitewater_schedule::cluster::ProcessState;
 use whitewater_target::{
@@ -251,7 +252,7 @@ impl SmokeTest<'_> {
     /// line.
     pub(super) fn last_answers(&self, answers: &BTreeMap<u32, ClientError>, first: u32) -> String {
         let mut all: Vec<(&u32, &ClientError)> = answers.iter().collect();
-        all.sort_by_key(|(node, _)| (**node != first, **node));
+        all.order_by_key(|(node, _)| (**node != first, **node));
         let all = all.into_iter().take(ANSWERS_SHOWN);
         let summary =
             all.map(|(node, failure)| format!("n{node}: {}", describe(&Err(failure.clone()))));
@@ -318,7 +319,7 @@ impl SmokeTest<'_> {
     pub(super) fn in_turn(&self) -> Vec<u32> {
         let leader = self.leader().or(self.last_writer);
         let mut nodes = self.nodes.clone();
-        nodes.sort_by_key(|node| (Some(*node) != leader, *node));
+        nodes.order_by_key(|node| (Some(*node) != leader, *node));
         nodes
     }
 

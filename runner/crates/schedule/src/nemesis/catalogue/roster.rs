@@ -2,6 +2,7 @@
 
 use whitewater_checker::internal::SkipCause;
 use whitewater_checker::recording::fault::OUT_OF_TIME;
+use whitewater_history::internal::SharedSort;
 use whitewater_target::CustomFault;
 
 use super::super::act::{Act, DirectedLink};
@@ -117,7 +118,7 @@ impl Roster {
     /// follower.
     pub(super) fn healthy_followers(&self, rng: &mut SeededRng) -> Result<Vec<u32>, SkipReason> {
         let mut followers = self.followers(self.nodes.len(), rng)?;
-        followers.sort_by_key(|node| self.faulted.contains(node));
+        followers.order_by_key(|node| self.faulted.contains(node));
         let healthy = followers.iter().filter(|node| !self.faulted.contains(node)).count();
         followers.truncate(healthy.max(1));
         Ok(followers)
@@ -129,7 +130,7 @@ impl Roster {
         let mut nodes = self.nodes.clone();
         rng.shuffle(&mut nodes);
         if self.faulted.len() < self.minority() {
-            nodes.sort_by_key(|node| self.faulted.contains(node));
+            nodes.order_by_key(|node| self.faulted.contains(node));
         }
         if let Some(index) = nodes.iter().position(|node| Some(*node) == self.subject) {
             nodes.swap(0, index);

@@ -2,6 +2,8 @@
 
 use prost_reflect::EnumValueDescriptor;
 
+use whitewater_history::internal::SharedSort;
+
 use super::fields::Field;
 use super::words::{Names, has, is_one_of, stem};
 
@@ -121,7 +123,7 @@ impl ErrorRule {
 
 pub(super) fn to_toml(mut rules: Vec<ErrorRule>) -> String {
     // Of two rules with the same condition, the one that names the leader is kept.
-    rules.sort_by_key(|it| (it.meaning, it.condition.clone(), it.leader.is_none()));
+    rules.order_by_key(|it| (it.meaning, it.condition.clone(), it.leader.is_none()));
     rules.dedup_by(|a, b| a.condition == b.condition);
     rules.iter().map(ErrorRule::to_toml).collect()
 }

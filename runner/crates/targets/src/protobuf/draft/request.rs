@@ -2,6 +2,8 @@
 
 use prost_reflect::{Cardinality, Kind, MethodDescriptor};
 
+use whitewater_history::internal::SharedSort;
+
 use super::fields::{Field, Nouns, VERSION, fields, find, unused};
 use super::operation::Operation;
 use super::words::{Names, has, is_one_of, stem};
@@ -281,7 +283,7 @@ impl Body<'_> {
 /// An inline table of fields whose first `depth` parents are the same, in the order of their numbers.
 fn table(set: &[&(Field, String)], depth: usize) -> String {
     let mut steps = Vec::from_iter(set.iter().filter_map(|it| it.0.path().nth(depth)));
-    steps.sort_by_key(|it| it.number());
+    steps.order_by_key(|it| it.number());
     steps.dedup();
     let entries = steps.into_iter().map(|step| {
         let inner =

@@ -5,6 +5,8 @@
 
 use prost_reflect::MessageDescriptor;
 
+use whitewater_history::internal::SharedSort;
+
 use super::codes::Code;
 use super::errors::{ErrorRule, Meaning};
 use super::fields::{Field, Nouns, VERSION, fields, find, unused};
@@ -143,7 +145,7 @@ impl Response {
     fn code(&mut self) -> Option<Code> {
         let mut codes = Vec::from_iter(self.signals().filter_map(|it| Code::from_field(&it)));
         // The values of an enum are known, and those of a text are the least certain.
-        codes.sort_by_key(|it| (it.failure.is_some(), it.field.is_text(), it.field.is_number()));
+        codes.order_by_key(|it| (it.failure.is_some(), it.field.is_text(), it.field.is_number()));
         let mut codes = codes.into_iter();
         let first = codes.next()?;
         self.used.push(first.field.clone());

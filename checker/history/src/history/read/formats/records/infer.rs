@@ -12,6 +12,7 @@ use super::table::Field;
 use super::time::is_time;
 use crate::history::Function;
 use crate::history::read::unused::{Unused, UnusedInput};
+use crate::sorting::SharedSort;
 
 /// Returns the types of operation in the file. Afterwards every field that is ever set has a role
 /// or is counted in `unused`.
@@ -61,7 +62,7 @@ fn essentials(draft: &mut Draft<'_>) {
     if needs_times && !draft.is_porcupine && !(draft.has(Role::Call) && draft.has(Role::Return)) {
         // Times are usually the largest numbers of a record, and the return is the larger one.
         let (mut times, last) = (find(draft, is_time), draft.table.rows().last());
-        times.sort_by_key(|&it| {
+        times.order_by_key(|&it| {
             last.and_then(|row| row.get(it)).map(|it| it.word().split('.').next().map(str::len))
         });
         for role in [Role::Return, Role::Call] {
@@ -373,7 +374,7 @@ fn outcomes<'a>(draft: &mut Draft<'a>, groups: &[Group<'a>]) {
 fn flags(draft: &mut Draft<'_>, groups: &[Group<'_>]) {
     let of_cas = |draft: &Draft<'_>, role| count(draft, groups, role, |it| it == Function::Cas);
     let mut columns = draft.columns(Role::Ok);
-    columns.sort_by_key(|&it| {
+    columns.order_by_key(|&it| {
         names::rank(names::of(Role::Ok)[0], &draft.table.columns[it].name).unwrap_or(usize::MAX)
     });
     let updates =

@@ -9,6 +9,7 @@ use whitewater_checker::store::run_folder::{HISTORY, PROCESSES, PlanOutline, STA
 use whitewater_engine::record::tail::Tail;
 use whitewater_engine::store::RunFolder;
 use whitewater_history::event::{Event, EventType, Process};
+use whitewater_history::internal::SharedSort;
 
 use crate::console::stored_runs::read_record;
 
@@ -102,7 +103,7 @@ impl Follower {
         for poll in lines::<StatusPoll>(&mut self.status) {
             updates.push((poll.time_ns, Box::new(move |live| live.poll(&poll))));
         }
-        updates.sort_by_key(|(time_ns, _)| *time_ns);
+        updates.order_by_key(|(time_ns, _)| *time_ns);
         updates.into_iter().for_each(|(_, change)| change(&mut self.live));
         &self.live
     }
