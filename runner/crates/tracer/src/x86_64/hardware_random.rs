@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 use object::read::elf::ElfFile64;
 use object::{Endianness, Object, ObjectSection};
 
+use super::kernel::with_mapped_code;
 use crate::FOLDER;
 
 const OPCODE: [u8; 2] = [0x0f, 0xc7];
@@ -38,7 +39,8 @@ impl RandomInstructions {
                 // The tracer must not open a file on a FUSE file system.
                 let path =
                     file.find('/').map(|at| &file[at..]).filter(|it| !it.starts_with(FOLDER));
-                path.and_then(|it| find_opcodes(&fs::read(it).ok()?)).unwrap_or_default()
+                path.and_then(|it| with_mapped_code(&File::open(it).ok()?, find_opcodes).ok()?)
+                    .unwrap_or_default()
             });
             let mapped =
                 opcodes.iter().filter_map(|it| Some(addresses.start + it.checked_sub(offset)?));

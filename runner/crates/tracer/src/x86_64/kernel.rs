@@ -65,6 +65,23 @@ pub(super) fn share<const N: usize>(
     Ok(unsafe { &*address.cast() })
 }
 
+/// Calls `inspect` with the content of a program or library. Copying a debug build would take a fifth of a short run.
+pub(super) fn with_mapped_code<T>(file: &File, inspect: impl FnOnce(&[u8]) -> T) -> io::Result<T> {
+    let (length, file) = (file.metadata()?.len() as usize, file.as_raw_fd());
+    // SAFETY: the kernel chooses an unused address.
+    let address = unsafe {
+        libc::mmap(std::ptr::null_mut(), length, libc::PROT_READ, libc::MAP_PRIVATE, file, 0)
+    };
+    if address == libc::MAP_FAILED {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: the mapping has this length. Like the dynamic loader, we rely on nobody writing to code that is in use.
+    let result = inspect(unsafe { std::slice::from_raw_parts(address.cast(), length) });
+    // SAFETY: the slice cannot have outlived `inspect`.
+    unsafe { libc::munmap(address, length) };
+    Ok(result)
+}
+
 /// Set at the interval of [`interrupt_every`].
 pub(super) static HAS_TICKED: AtomicBool = AtomicBool::new(false);
 /// Set when a file of [`interrupt_on_input`] gets input.
