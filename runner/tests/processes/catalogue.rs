@@ -15,13 +15,17 @@ const FAULT_MS: u64 = 400;
 /// Executes each list of faults as a sequence, so that the cluster recovers in between. A fault
 /// whose trigger does not fire is skipped, and so has no effect.
 fn execute(sequences: &[Vec<Value>], nodes: u32, flags: &str) {
-    let mut faults = Vec::new();
+    let (mut faults, mut program) = (Vec::new(), Vec::new());
     for (sequence, number) in sequences.iter().zip(1..) {
+        let mut steps = Vec::new();
         for mut fault in sequence.iter().cloned() {
-            (fault["stage"]["sequence"], fault["pick"]) = (json!(number), json!(number));
+            (fault["in_program"], fault["pick"]) = (json!(true), json!(number));
             (fault["id"], fault["at_ms"]) = (json!(faults.len() + 1), json!(number * FAULT_MS));
+            steps.push(json!({"do": fault["id"]}));
             faults.push(fault);
         }
+        let step = if steps.len() == 1 { steps.remove(0) } else { json!({"parallel": steps}) };
+        program.push(json!({"sequence": {"steps": [step]}}));
     }
     // A required family must hit the leader and spare it, but this one is never an extra.
     let (required, extras): (BTreeSet<_>, BTreeSet<_>) = faults
@@ -35,13 +39,13 @@ fn execute(sequences: &[Vec<Value>], nodes: u32, flags: &str) {
     let needs_backlog = faults.iter().any(|it| it["trigger"]["on"] == "catch-up");
     let (rate, snapshot_entries) = if needs_backlog { (150, 100_000) } else { (50, 40) };
     let plan = json!({
-        "schema_version": 2, "seed": 1, "nodes": nodes, "snapshot_entries": snapshot_entries,
+        "schema_version": 3, "seed": 1, "nodes": nodes, "snapshot_entries": snapshot_entries,
         "time_ms": (sequences.len() as u64 + 2) * FAULT_MS,
         "workload": {
             "name": "append", "clients": 6, "keys": 4, "rate": rate, "operation_deadline_ms": 1_000,
             "operations_per_key": 300, "unknown_per_key": 20, "scrutiny": {"burst_clients": 4},
         },
-        "families": required, "extras": extras, "faults": faults,
+        "families": required, "extras": extras, "faults": faults, "program": program,
         "requirements": {"operations_ok_min": {}, "fault_kinds": [], "faults": required_faults},
     });
     let bench = Bench::new();
@@ -61,7 +65,7 @@ fn execute(sequences: &[Vec<Value>], nodes: u32, flags: &str) {
 }
 
 fn fault(name: &str, duration_ms: u64) -> Value {
-    json!({"fault": name, "duration_ms": duration_ms, "stage": {"number": 0}})
+    json!({"fault": name, "duration_ms": duration_ms})
 }
 
 /// Injects the faults of the chosen families, except those that the bundled server or the machine cannot have.
@@ -90,8 +94,8 @@ fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
                 "io-read" => vec![fault("kill-random", FAULT_MS), fault(name, 50)],
                 _ => return vec![fault(name, FAULT_MS)],
             };
-            both.iter_mut().for_each(|it| it["stage"]["roles"] = json!(["chosen"]));
-            both[0]["stage"]["load"] = json!("heavy");
+            both.iter_mut().for_each(|it| it["roles"] = json!(["chosen"]));
+            both[0]["load"] = json!("heavy");
             both
         };
         let sequences: Vec<_> = names.map(sequence).collect();
@@ -101,7 +105,7 @@ fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
 
 fn fire_every_trigger(mode: &str) {
     let mut deaf = fault("partition-hold-incoming", 4_000);
-    deaf["stage"]["roles"] = json!(["chosen"]);
+    deaf["roles"] = json!(["chosen"]);
     let causes = [
         (None, "append new-file renamed-file removed-file step sync new-step"),
         (Some(fault("kill-leader", 1_500)), "new-leader election vote"),

@@ -572,10 +572,18 @@ fn a_leader_change_is_required_only_if_it_is_possible() {
 }
 
 #[test]
-fn a_minute_uses_most_of_the_catalogue() {
-    let slugs: BTreeSet<String> =
-        plan(1, 5, 60_000).faults.into_iter().map(|planned| planned.fault).collect();
-    assert!(slugs.len() >= 12, "{slugs:?}");
+fn every_minute_has_a_dozen_faults_and_the_seeds_together_have_all_of_their_families() {
+    let mut all = BTreeSet::new();
+    for seed in 1..=60 {
+        let slugs =
+            BTreeSet::from_iter(plan(seed, 5, 60_000).faults.into_iter().map(|it| it.fault));
+        assert!(slugs.len() >= 12, "seed {seed}: {slugs:?}");
+        all.extend(slugs);
+    }
+    let faults =
+        default_families().into_iter().flat_map(|it| crate::nemesis::family(&it).unwrap().faults);
+    let unused = faults.filter(|it| it.victims.aim == Targeting::ByRole && !all.contains(it.slug));
+    assert_eq!(Vec::from_iter(unused.map(|it| it.slug)), [""; 0]);
 }
 
 #[test]
@@ -784,6 +792,14 @@ fn most_seeds_have_time_for_the_core_of_the_library_and_the_others_go_elsewhere(
     let mut all = Vec::from_iter((1..=160).map(percent_of_core));
     all.sort_unstable();
     assert!(all[80] >= 70 && all[39] < 40, "{all:?}");
+    // What a user gets from that: a short campaign tries every sequence of the core, whichever seed it begins with.
+    for first in [1, 1_000, 1_000_000] {
+        let blocks = Vec::from_iter(
+            (first..first + 12).flat_map(|it| measured(it, 3 + it as u32 % 3, (300, 50)).blocks()),
+        );
+        let unused = core.iter().filter(|name| blocks.iter().all(|it| it.name() != Some(name)));
+        assert_eq!(Vec::from_iter(unused.copied()), [""; 0], "from seed {first}");
+    }
 }
 
 #[test]
