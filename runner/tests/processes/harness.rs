@@ -10,6 +10,7 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::LazyLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,14 @@ const DEADLINE: Duration = Duration::from_secs(300);
 /// A load for tests that are not about the workload. An operation costs milliseconds of CPU time in a
 /// development build, and a run lasts until each kind has succeeded often enough, which is slow for a cas.
 pub(crate) const LIGHT_LOAD: &str = "--workload append --rate 80 --clients 4";
+
+/// Has the real `python3` first. A version manager's wrapper takes a third of a short deterministic run.
+static PATH: LazyLock<String> = LazyLock::new(|| {
+    let path = std::env::var("PATH").unwrap();
+    let script = "import os, sys; print(os.path.dirname(sys.executable), end=':')";
+    let folder = Command::new("python3").args(["-c", script]).output().map(|it| it.stdout);
+    String::from_utf8(folder.unwrap_or_default()).unwrap() + &path
+});
 
 /// A temporary runs directory, removed on drop.
 pub(crate) struct Bench {
@@ -79,7 +88,10 @@ impl Bench {
     /// The same for another program, which starts the binary.
     pub(crate) fn program(&self, name: &str) -> Command {
         let mut command = Command::new(name);
-        command.env("WHITEWATER_RUNS_DIR", self.path("runs")).env("NO_COLOR", "1");
+        command
+            .env("PATH", &*PATH)
+            .env("WHITEWATER_RUNS_DIR", self.path("runs"))
+            .env("NO_COLOR", "1");
         // Without a UTF-8 locale, messages have other quotation marks than the tests expect.
         command.env("LANG", "C.UTF-8").env_remove("LC_ALL").env_remove("LC_CTYPE");
         command.env_remove("GITHUB_ACTIONS").env_remove("GITHUB_STEP_SUMMARY");
