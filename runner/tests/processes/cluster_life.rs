@@ -1,6 +1,6 @@
 //! Membership changes, orderly stops and passing disk errors, on the small Raft store of [`crate::timeline`].
 
-use crate::harness::lines;
+use crate::harness::{Bench, lines};
 use crate::timeline::{
     MEMBERS, TARGET, assert_finds, bench, run, run_on, run_target, run_with_applied,
 };
@@ -91,7 +91,7 @@ fn a_node_whose_removal_was_refused_must_not_exit() {
 
 #[test]
 fn an_exit_after_a_removal_names_the_setting_that_allows_it() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     assert_finds(
         run(&bench, "leaving", MEMBERS, "remove chosen for 1s"),
         1,
@@ -102,7 +102,7 @@ fn an_exit_after_a_removal_names_the_setting_that_allows_it() {
 
 #[test]
 fn an_acknowledged_removal_must_last_if_that_is_promised() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     let (admin, program) = (promising("durable_changes"), "request-remove chosen for 2s then 1s");
     assert_finds(run(&bench, "reluctant 200", &admin, program), 1, "membership/change-lost");
     assert_eq!(run(&bench, "reluctant 200", MEMBERS, program), PASS);
@@ -115,7 +115,7 @@ const UNAWARE: &str =
 
 #[test]
 fn a_removed_node_may_campaign_unless_the_target_promises_otherwise() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     let admin = promising("only_voters_campaign");
     let program = "start remove chosen for 1s\nisolate non-voters for 2s";
     assert_finds(run(&bench, "ambitious", &admin, program), 1, "membership/non-voter-campaigned");
@@ -128,7 +128,7 @@ fn a_removed_node_may_campaign_unless_the_target_promises_otherwise() {
 
 #[test]
 fn members_may_adopt_the_term_of_a_removed_node_unless_they_promise_not_to() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     let admin = promising("ignores_removed_nodes");
     assert_finds(run(&bench, "correct", &admin, UNAWARE), 1, "membership/removed-node-raised-term");
     assert_eq!(run(&bench, "guarded", &admin, UNAWARE), PASS);
@@ -143,7 +143,7 @@ fn members_may_adopt_the_term_of_a_removed_node_unless_they_promise_not_to() {
 
 #[test]
 fn a_one_way_fault_may_stop_the_cluster_unless_it_promises_otherwise() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     let program = "drop-incoming leader for 6s then 2s";
     assert_finds(
         run(&bench, "correct", &promising("tolerates_one_way_faults"), program),
@@ -155,7 +155,7 @@ fn a_one_way_fault_may_stop_the_cluster_unless_it_promises_otherwise() {
 
 #[test]
 fn a_leader_without_a_majority_must_step_down_if_a_limit_is_stated() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     let limit = format!("step_down = '1s'\n{MEMBERS}");
     let program = "start remove chosen for 500ms\nisolate leader+non-voters for 2s then 2s";
     let found = run(&bench, "watchful gullible", &limit, program);
@@ -271,7 +271,7 @@ fn a_member_must_be_reached_at_its_new_address() {
 
 #[test]
 fn members_are_compared_only_between_requests() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     assert_eq!(run_with_applied(&bench, "fickle", MEMBERS, "remove chosen for 2s"), PASS);
     let found = run_with_applied(&bench, "forgetful", MEMBERS, "remove chosen for 2s");
     assert_finds(found, 1, "members-agree/members-differ");
@@ -290,7 +290,7 @@ fn a_follower_s_members_are_compared_without_an_index_and_without_itself() {
 
 #[test]
 fn a_removed_node_that_keeps_deposing_leaders_prevents_a_pass() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     let (admin, program) = (promising("ignores_removed_nodes"), "remove chosen for 10s then 2s");
     assert_finds(run(&bench, "curt", &admin, program), 3, "membership/removed-node-suspected");
     assert_eq!(run(&bench, "curt guarded", &admin, program), PASS);
@@ -317,7 +317,7 @@ fn a_cluster_that_has_shrunk_must_fail_over() {
 
 #[test]
 fn a_committed_removal_must_last_unless_the_server_may_change_its_members() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     let admin = promising("changes_only_on_request");
     let program = "start remove chosen\nkill leader for 100ms\nwait until write plus 1s";
     assert_finds(run(&bench, "revisionist", &admin, program), 1, "membership/change-lost");

@@ -38,6 +38,8 @@ static PATH: LazyLock<String> = LazyLock::new(|| {
 /// A temporary runs directory, removed on drop.
 pub(crate) struct Bench {
     folder: tempfile::TempDir,
+    /// See [`crate::recordings::run`].
+    pub(crate) uses_recordings: bool,
 }
 
 /// The exit code and output of a command.
@@ -66,12 +68,22 @@ impl Outcome {
 
 impl Bench {
     pub(crate) fn new() -> Self {
-        Self { folder: tempfile::tempdir().unwrap() }
+        Self { folder: tempfile::tempdir().unwrap(), uses_recordings: false }
+    }
+
+    /// For a test of the checker's rules. It cannot show a change in the runner until it is recorded again.
+    pub(crate) fn recorded() -> Self {
+        let mut bench = Self::new();
+        bench.uses_recordings = true;
+        bench
     }
 
     /// Uses the build's disk, because benchmarks reject in-memory file systems.
     pub(crate) fn on_disk() -> Self {
-        Self { folder: tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap() }
+        Self {
+            folder: tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap(),
+            uses_recordings: false,
+        }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {

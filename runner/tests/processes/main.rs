@@ -39,6 +39,7 @@ mod playground;
 mod power;
 mod programs;
 mod real_and_simulated;
+mod recordings;
 mod redirects;
 mod requirements;
 mod responses;

@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::deterministic;
 use crate::harness::{Bench, finish, one_core};
 use crate::misbehaviour::has_python;
+use crate::recordings;
 
 pub(crate) const TARGET: &str = r#"
 ports = ["http", "raft"]
@@ -76,27 +77,18 @@ pub(crate) fn run_target(
     target: &str,
     program: &str,
 ) -> (i32, Vec<String>) {
-    let _slots = one_core();
-    for (name, text) in [
+    let files = [
         ("raft_store.py", include_str!("../targets/raft_store.py")),
         ("raft_variants.py", include_str!("../targets/raft_variants.py")),
         ("t.toml", target),
         ("it.faults", program),
-    ] {
-        fs::write(bench.path(name), text).unwrap();
-    }
+    ];
     let line = &format!(
         "run --deterministic --target t.toml --program it.faults --nodes {nodes} --seed 1 --rate 40 --clients 4 --keys 3"
     );
-    let outcome = finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line);
+    let outcome = recordings::run(bench, &files, line);
     eprintln!("{}{}", outcome.stderr, outcome.stdout);
-    let (record, mut found) = (bench.record(), Vec::new());
-    for check in record["analysis"]["checks"].as_array().unwrap() {
-        let signature =
-            |it: &Value| format!("{}/{}", check["name"], it["anomaly"]).replace('"', "");
-        found.extend(check["findings"].as_array().unwrap().iter().map(signature));
-    }
-    (outcome.exit, found)
+    (outcome.exit, recordings::findings(bench))
 }
 
 #[track_caller]
@@ -106,7 +98,7 @@ pub(crate) fn assert_finds((exit, found): (i32, Vec<String>), expected_exit: i32
 
 #[test]
 fn a_node_that_never_rejoins_prevents_a_pass() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     assert_finds(
         run(&bench, "hermit", "", "kill chosen at-once for 1s"),
         1,
@@ -116,7 +108,7 @@ fn a_node_that_never_rejoins_prevents_a_pass() {
 
 #[test]
 fn a_follower_that_lacks_the_last_entry_is_found_by_its_last_index() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     assert_finds(
         run(&bench, "stingy", "", "kill chosen at-once for 1s then 2s"),
         1,
@@ -126,7 +118,7 @@ fn a_follower_that_lacks_the_last_entry_is_found_by_its_last_index() {
 
 #[test]
 fn a_lone_survivor_must_not_elect_itself_and_the_time_without_a_majority_is_shown() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     let found = run(&bench, "optimist", "", "kill leader+chosen at-once for 2s then 2s");
     assert_finds(found, 1, "election-quorum/elected-by-minority");
     let progress = &serde_json::from_str::<Value>(&bench.read("checked.json")).unwrap()["progress"];
@@ -137,7 +129,7 @@ fn a_lone_survivor_must_not_elect_itself_and_the_time_without_a_majority_is_show
 
 #[test]
 fn the_cluster_must_serve_while_a_member_is_removed() {
-    let Some(bench) = bench() else { return };
+    let bench = Bench::recorded();
     assert_finds(run(&bench, "sulking", MEMBERS, "remove chosen for 3s"), 1, "liveness/no-service");
 }
 
