@@ -67,6 +67,7 @@ fn assert_measured(lines: &[Value], target: &str, nodes: usize) {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_bundled_server_is_measured_under_puts() {
     let line = "server --target bundled --clients 4 --time 500ms --json";
     let Some((_, lines)) = measure(line, 0) else { return };
@@ -75,6 +76,7 @@ fn the_bundled_server_is_measured_under_puts() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn etcd_is_measured_under_gets() {
     let line = "server --target etcd --clients 4 --time 500ms --op get --json";
     let Some((_, lines)) = measure(line, 0) else { return };
@@ -84,6 +86,7 @@ fn etcd_is_measured_under_gets() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_killed_leader_is_replaced_and_comes_back() {
     let line = "failover --target bundled --kills 1 --json";
     let Some((_, lines)) = measure(line, 0) else { return };
@@ -95,6 +98,7 @@ fn a_killed_leader_is_replaced_and_comes_back() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_soak_measures_every_node_and_a_missed_objective_exits_with_5() {
     // No server fits in 1 MiB.
     let line = "soak --rate 200 --time 2s --interval 1s --pause-follower-half --json \
@@ -136,6 +140,7 @@ fn interrupted_benchmark(bench: &Bench) -> Option<Child> {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn an_interrupted_benchmark_leaves_no_process_and_no_data() {
     let (_slots, bench) = (large_cluster(), Bench::on_disk());
     for (how, code) in [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)] {
@@ -165,6 +170,7 @@ fn a_missing_etcd_gets_an_installation_hint() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_server_build_that_does_not_start_is_quoted() {
     let Some((outcome, _)) = measure("server --server /nowhere/whitewater --time 1s", 4) else {
         return;

@@ -38,6 +38,7 @@ fn run(line: &str, exit: i32) -> serde_json::Value {
 
 /// This server reports no status, so only its open port shows that a node has restarted.
 #[test]
+#[ignore = "in .ci/run"]
 fn a_server_without_status_is_killed_and_restarted() {
     if installed("WHITEWATER_TEST_PYTHON", "python3", &["--version"]).is_some() {
         let line = "--target minimal --nodes 1 --time 4s --seed 1 --faults kill --clients 12 --keys 100 --rate 300";
@@ -47,6 +48,7 @@ fn a_server_without_status_is_killed_and_restarted() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn etcd_passes_a_run_with_faults_of_every_default_kind() {
     let Some(etcd) = installed("WHITEWATER_TEST_ETCD", "etcd", &["--version"]) else { return };
     let line =
@@ -59,6 +61,7 @@ fn etcd_passes_a_run_with_faults_of_every_default_kind() {
 
 /// Older releases have watch bugs that a run finds, so watches get only the smoke test here.
 #[test]
+#[ignore = "in .ci/run"]
 fn etcd_has_watches_and_leases() {
     let Some(etcd) = installed("WHITEWATER_TEST_ETCD", "etcd", &["--version"]) else { return };
     let tried = Bench::new().call(&format!("try etcd --nodes 1{etcd}")).expect(0).stdout;
@@ -69,6 +72,7 @@ fn etcd_has_watches_and_leases() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn etcd_that_reads_from_any_member_is_caught() {
     let Some(etcd) = installed("WHITEWATER_TEST_ETCD", "etcd", &["--version"]) else { return };
     let line = "--target etcd --etcd-reads serializable --nodes 3 --time 15s --seed 1 --faults partition --clients 6 --fail-fast";
@@ -78,6 +82,7 @@ fn etcd_that_reads_from_any_member_is_caught() {
 /// PySyncObj does not survive every schedule: a repeated append truncates a follower's log (see the track record). The
 /// elections of a busy machine can cause that too, so both the faults and the timing are fixed.
 #[test]
+#[ignore = "in .ci/run"]
 fn pysyncobj_passes_a_run_with_partitions() {
     let variable = "WHITEWATER_TEST_PYSYNCOBJ";
     let Some(python) = installed(variable, "python3", &["-c", "import pysyncobj"]) else { return };

@@ -37,6 +37,7 @@ fn killed_and_resumed(bench: &Bench, name: &str) -> (Outcome, [Value; 2]) {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_killed_campaign_resumes_and_reports_its_controls() {
     let (_slots, bench) = (small_cluster(), Bench::new());
     fs::write(bench.path("whitewater.toml"), FILE).unwrap();

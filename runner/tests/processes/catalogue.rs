@@ -140,6 +140,7 @@ fn is_other(family: &str) -> bool {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn every_network_fault_has_an_effect_in_deterministic_mode() {
     if deterministic::bench().is_some() {
         inject_every_fault("--deterministic", is_of_network);
@@ -147,11 +148,13 @@ fn every_network_fault_has_an_effect_in_deterministic_mode() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn every_network_fault_has_an_effect_in_real_time() {
     inject_every_fault("", is_of_network);
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn every_storage_fault_has_an_effect_in_deterministic_mode() {
     if deterministic::bench().is_some() {
         inject_every_fault("--deterministic", is_of_storage);
@@ -159,11 +162,13 @@ fn every_storage_fault_has_an_effect_in_deterministic_mode() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn every_storage_fault_has_an_effect_in_real_time() {
     inject_every_fault("", is_of_storage);
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn every_other_fault_has_an_effect_in_deterministic_mode() {
     if deterministic::bench().is_some() {
         inject_every_fault("--deterministic", is_other);
@@ -171,11 +176,13 @@ fn every_other_fault_has_an_effect_in_deterministic_mode() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn every_other_fault_has_an_effect_in_real_time() {
     inject_every_fault("", is_other);
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn every_trigger_fires_in_deterministic_mode() {
     if deterministic::bench().is_some() {
         fire_every_trigger("--deterministic");
@@ -183,6 +190,7 @@ fn every_trigger_fires_in_deterministic_mode() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn every_trigger_fires_in_real_time() {
     fire_every_trigger("");
 }

@@ -30,6 +30,7 @@ fn a_cluster_shrinks_to_one_voter_which_must_serve_and_grows_again() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_other_nodes_keep_serving_while_one_is_prepared() {
     let Some(bench) = bench() else { return };
     // n3 gets no further until a write has been replicated, at its first start and after each wipe.
@@ -50,6 +51,7 @@ fn the_other_nodes_keep_serving_while_one_is_prepared() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn no_node_is_wiped_while_a_removed_one_may_count_on_its_vote() {
     let Some(bench) = bench() else { return };
     let admin = format!("{MEMBERS}rejoin_arguments = 'join'");
@@ -58,6 +60,7 @@ fn no_node_is_wiped_while_a_removed_one_may_count_on_its_vote() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_refusal_costs_no_waiting_but_silence_is_a_finding() {
     let Some(bench) = bench() else { return };
     let (admin, program) = (format!("restart = '4s'\n{MEMBERS}"), "remove chosen optional then 1s");
@@ -69,6 +72,7 @@ fn a_refusal_costs_no_waiting_but_silence_is_a_finding() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_leader_that_must_keep_its_vote_gets_no_request_about_itself() {
     let Some(bench) = bench() else { return };
     let admin = format!("{MEMBERS}removes_leader = false");
@@ -79,6 +83,7 @@ fn a_leader_that_must_keep_its_vote_gets_no_request_about_itself() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_whose_removal_was_refused_must_not_exit() {
     let Some(bench) = bench() else { return };
     let admin = format!(
@@ -168,6 +173,7 @@ fn a_leader_without_a_majority_must_step_down_if_a_limit_is_stated() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_transfer_for_the_final_reads_is_repeated_if_it_changes_nothing() {
     let Some(bench) = bench() else { return };
     let admin = "[admin]\ntransfer = { put = '/transfer/{member.id}' }";
@@ -179,6 +185,7 @@ fn a_transfer_for_the_final_reads_is_repeated_if_it_changes_nothing() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_stop_must_not_crash_and_must_end_in_the_promised_time() {
     let Some(bench) = bench() else { return };
     let (promise, program) = (promising("stops_in_time"), "terminate leader then 2s");
@@ -202,6 +209,7 @@ fn a_node_may_abort_after_one_failed_call_but_not_with_a_segmentation_fault() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_must_not_acknowledge_an_entry_whose_write_has_failed() {
     let Some(bench) = bench().filter(|it| it.has_family("io")) else { return };
     let program = "fail-one-write chosen then 1s\nkill chosen at-once for 100ms then 2s";
@@ -211,6 +219,7 @@ fn a_node_must_not_acknowledge_an_entry_whose_write_has_failed() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_must_not_take_a_failed_read_for_an_empty_log() {
     let Some(bench) = bench().filter(|it| it.has_family("io")) else { return };
     assert_eq!(run(&bench, "correct", IO, "run read-error-decides"), PASS);
@@ -227,6 +236,7 @@ const LATE: &str =
     "sequence {\nkill n2+n3 on first-start for 3s\n}\nsequence {\npause chosen for 300ms\n}";
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_cluster_must_form_although_its_nodes_start_late_if_that_is_claimed() {
     let Some(bench) = bench() else { return };
     assert_eq!(run(&bench, "correct", FIRST_START, LATE), PASS);
@@ -237,12 +247,14 @@ fn a_cluster_must_form_although_its_nodes_start_late_if_that_is_claimed() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_cluster_that_does_not_form_without_faults_either_is_a_setup_error() {
     let Some(bench) = bench() else { return };
     assert_finds(run(&bench, "correct join", FIRST_START, LATE), 4, "run/environment");
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_must_survive_a_crash_in_its_first_boot() {
     let Some(bench) = bench() else { return };
     let program = "wait on first-start\nkill all on step just-after create journal at-boot\nsequence {\npause chosen for 300ms\n}";
@@ -257,6 +269,7 @@ fn a_node_must_survive_a_crash_in_its_first_boot() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_member_must_be_reached_at_its_new_address() {
     let Some(bench) = bench() else { return };
     let admin = format!(
@@ -278,6 +291,7 @@ fn members_are_compared_only_between_requests() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_follower_s_members_are_compared_without_an_index_and_without_itself() {
     let Some(bench) = bench() else { return };
     for (variant, keys) in [("forgetful", ""), ("forgetful modest", "omits_self = true")] {
@@ -297,6 +311,7 @@ fn a_removed_node_that_keeps_deposing_leaders_prevents_a_pass() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_learner_must_keep_up_even_if_its_promotion_would_repair_it() {
     let Some(bench) = bench() else { return };
     // The store sends its log to every node, so one without a vote can be described as a learner.
@@ -308,6 +323,7 @@ fn a_learner_must_keep_up_even_if_its_promotion_would_repair_it() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_cluster_that_has_shrunk_must_fail_over() {
     let Some(bench) = bench() else { return };
     let program = "start remove minority for 1s\nkill leader until write anyway";
@@ -328,6 +344,7 @@ fn a_committed_removal_must_last_unless_the_server_may_change_its_members() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_new_voter_must_vote_although_it_has_missed_its_addition() {
     let Some(bench) = bench() else { return };
     let admin = format!("{MEMBERS}rejoin = 'start-empty-then-add'\nrejoin_arguments = 'join'");

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::harness::{Bench, WHITEWATER, finish, one_core, signal, until};
 
 #[test]
+#[ignore = "in .ci/run"]
 fn an_interrupted_comparison_reports_its_finished_runs() {
     let (_slots, bench) = (one_core(), Bench::new());
     let line = format!(

@@ -43,6 +43,7 @@ fn assert_tried_and_passed(bench: &Bench, file: &str) {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_correct_server_passes_with_streamed_lines_long_polls_and_a_shim() {
     if !has_python() {
         return;
@@ -62,6 +63,7 @@ fn a_correct_server_passes_with_streamed_lines_long_polls_and_a_shim() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn try_names_the_wrong_response() {
     if !has_python() {
         return;
@@ -88,6 +90,7 @@ fn try_names_the_wrong_response() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_watch_that_floods_or_never_ends_its_line_is_cut_off() {
     if !has_python() {
         return;
@@ -108,6 +111,7 @@ fn a_watch_that_floods_or_never_ends_its_line_is_cut_off() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_report_marks_the_violation_and_its_witness_fails_alone() {
     let bench = Bench::new();
     for (workload, mutant, shown) in [
@@ -161,6 +165,7 @@ fn a_release_that_ignores_the_holder_is_found() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_declared_times_of_a_lease_decide_the_verdict() {
     let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
     for (habit, times, anomaly) in [
@@ -181,6 +186,7 @@ fn the_declared_times_of_a_lease_decide_the_verdict() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_poll_that_is_never_woken_is_found() {
     let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
     for defect in ["never-wakes", "wakes-when-empty"] {
@@ -192,6 +198,7 @@ fn a_poll_that_is_never_woken_is_found() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_report_has_the_calls_and_their_errors() {
     if !has_python() {
         return;
@@ -210,6 +217,7 @@ fn a_report_has_the_calls_and_their_errors() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_watch_that_never_works_ends_the_run_before_its_faults() {
     let Some(bench) = has_python().then(Bench::new) else { return };
     let _slots = small_cluster();

@@ -39,6 +39,7 @@ fn run_with_data(bench: &Bench, habit: &str, cold_keys: u32, value_bytes: u32) -
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn data_that_a_server_refuses_is_left_out_with_a_note() {
     for (habit, note) in
         [("refuses-long", "values of more than"), ("numbers-only", "values other than numbers")]
@@ -55,6 +56,7 @@ fn data_that_a_server_refuses_is_left_out_with_a_note() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn one_unrelated_error_does_not_leave_long_values_out() {
     let Some(bench) = deterministic::bench() else { return };
     run_with_data(&bench, "stumbles --deterministic", 20, 256).expect(0);
@@ -63,6 +65,7 @@ fn one_unrelated_error_does_not_leave_long_values_out() {
 
 /// On a busy machine a long value can be left out for being slow, so these runs use virtual time.
 #[test]
+#[ignore = "in .ci/run"]
 fn a_damaged_lost_or_undeleted_value_is_a_violation_and_the_history_stays_small() {
     let Some(bench) = deterministic::bench() else { return };
     run(&bench, "cuts-long --deterministic").expect(1);
@@ -77,6 +80,7 @@ fn a_damaged_lost_or_undeleted_value_is_a_violation_and_the_history_stays_small(
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn data_that_is_acknowledged_but_cannot_be_read_prevents_a_pass() {
     let Some(bench) = deterministic::bench() else { return };
     for (habit, what) in [("fails-long", "a value of 4096 bytes"), ("fails-deleted", "a delete")] {

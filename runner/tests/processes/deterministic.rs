@@ -151,6 +151,7 @@ fn a_replay_says_where_and_why_it_diverged() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_replay_stops_before_a_crash_and_leaves_nothing_behind() {
     let Some(bench) = bench() else { return };
     let server =
@@ -193,6 +194,7 @@ fn nothing_survives_a_killed_runner() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn what_cannot_be_controlled_is_refused_without_a_verdict() {
     let Some(bench) = bench() else { return };
     for flag in ["--tier namespaces", "--slo served>=99%"] {
@@ -214,6 +216,7 @@ fn what_cannot_be_controlled_is_refused_without_a_verdict() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn writes_to_the_home_folder_are_private_so_that_a_first_run_replays() {
     let Some(bench) = bench() else { return };
     let home = tempfile::tempdir().unwrap();
@@ -232,6 +235,7 @@ fn writes_to_the_home_folder_are_private_so_that_a_first_run_replays() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_replay_has_the_date_of_its_original() {
     let Some(bench) = bench() else { return };
     let server = bench.script(&format!("date -u +%F\nexec {WHITEWATER} \"$@\""));
@@ -266,6 +270,7 @@ fn a_test_can_have_several_runs() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_seed_repeats_watches_and_leases() {
     let Some(bench) = bench() else { return };
     let [first, second] = [(); 2].map(|()| {

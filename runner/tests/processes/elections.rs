@@ -59,6 +59,7 @@ fn pretend(bench: &Bench, mode: &str, client: &str, command: &str) -> Outcome {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_correct_server_passes_without_a_client_and_the_verdict_says_so() {
     let bench = Bench::new();
     let target = target(&bench, "");
@@ -74,6 +75,7 @@ fn a_correct_server_passes_without_a_client_and_the_verdict_says_so() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn election_bugs_are_found_without_a_client() {
     let Some(bench) = deterministic::bench() else { return };
     let run = |mutant: &str, program: &str| {
@@ -88,6 +90,7 @@ fn election_bugs_are_found_without_a_client() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_leader_that_is_never_replaced_is_a_violation() {
     for effect in ["pause", "isolate"] {
         let Some(bench) = deterministic::bench() else { return };
@@ -99,6 +102,7 @@ fn a_leader_that_is_never_replaced_is_a_violation() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_brief_second_leader_shows_in_the_log_of_a_server_without_tcp() {
     const NODE: &str = r#"
 import sys, time
@@ -123,6 +127,7 @@ status.log = { leads = '(?i)leader in (?<term>\d+)', follows = "follower" }
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn nodes_that_use_only_the_ipv6_loopback_are_reached_and_partitioned() {
     if std::net::TcpListener::bind("[::1]:0").is_err() {
         return eprintln!("skipped: no IPv6 loopback");
@@ -136,6 +141,7 @@ fn nodes_that_use_only_the_ipv6_loopback_are_reached_and_partitioned() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_cluster_that_cannot_keep_a_leader_is_no_environment_error() {
     let outcome =
         pretend(&Bench::new(), "unstable", CLIENT, "run --seed 1 --rate 30 --clients 4 --target")
@@ -144,6 +150,7 @@ fn a_cluster_that_cannot_keep_a_leader_is_no_environment_error() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn try_tells_mistakes_in_the_file_from_bugs_in_the_server() {
     for (mode, is_in_server, part) in [
         ("accepts", false, "add ok = { status = 202 }"),

@@ -27,6 +27,7 @@ pub(crate) fn plant(bench: &Bench, message: &str) {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn only_the_real_fix_is_called_fixed() {
     let Some(bench) = bench() else { return };
     let (_slots, line) = (one_core(), "compare --failure last-failed --json");
@@ -71,6 +72,7 @@ fn only_the_real_fix_is_called_fixed() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_bisection_skips_a_broken_commit_and_leaves_the_checkout_alone() {
     let Some(bench) = bench() else { return };
     fs::write(bench.path("r.toml"), REPRODUCER).unwrap();
@@ -96,6 +98,7 @@ fn a_bisection_skips_a_broken_commit_and_leaves_the_checkout_alone() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_test_runs_a_reproducer_with_the_seeds_that_its_rate_requires() {
     if !whitewater_processes::internal::is_traced() && bench().is_none() {
         return;
@@ -109,6 +112,7 @@ fn a_test_runs_a_reproducer_with_the_seeds_that_its_rate_requires() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_deterministic_pairs_of_one_plan_have_different_seeds() {
     let Some(bench) = bench() else { return };
     shell(&bench, "cc -o node node.c");

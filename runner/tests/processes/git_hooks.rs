@@ -62,6 +62,7 @@ fn compare(bench: &Bench, worktree: &str, trigger: &str, flags: &str, exit: i32)
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn comparisons_and_bisections_change_no_byte_of_the_repository() {
     let Some(bench) = repository() else { return };
     let (_slots, commit) = (one_core(), format!("{COMMIT} mine"));

@@ -13,6 +13,7 @@ fn cells(bench: &Bench) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_cell_counts_only_if_its_fault_was_inside_the_recovery() {
     let Some(bench) = deterministic::bench() else { return };
     let _slots = one_core();
@@ -48,6 +49,7 @@ fn a_cell_counts_only_if_its_fault_was_inside_the_recovery() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_lean_run_hits_several_kinds_of_recovery_and_its_command_repeats_it() {
     let Some(bench) = deterministic::bench() else { return };
     let _slots = one_core();

@@ -47,6 +47,7 @@ pub(crate) fn target(bench: &Bench, sections: &str) -> String {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_correct_server_passes_and_a_stale_read_is_found() {
     let bench = Bench::new();
     let target = target(&bench, CLIENT);

@@ -69,6 +69,7 @@ fn provide_example(bench: &Bench) -> Option<()> {
 }
 
 #[test]
+#[ignore = "in .ci/acceptance"]
 fn every_command_exits_as_the_guide_says() {
     let steps: Vec<Step> = pages().iter().flat_map(|page| steps(page)).collect();
     assert!(steps.len() > 10, "only {} steps were found in the guide", steps.len());

@@ -18,6 +18,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+use crate::tiers::{count_clusters, runs_in};
+
 /// The binary under test.
 pub(crate) const WHITEWATER: &str = env!("CARGO_BIN_EXE_whitewater");
 /// Longer than anything in these tests takes on a loaded machine.
@@ -92,6 +94,10 @@ impl Bench {
 
     /// Builds a command that uses this runs directory.
     pub(crate) fn command(&self, arguments: &str) -> Command {
+        // These leave no run folder.
+        count_clusters(
+            ["try ", "cluster ", "bench "].iter().filter(|it| arguments.starts_with(*it)).count(),
+        );
         let mut command = self.program(WHITEWATER);
         command.args(arguments.split_whitespace());
         command
@@ -167,6 +173,12 @@ impl Bench {
         fs::write(&script, format!("#!/bin/sh\n{text}\n")).unwrap();
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
         script
+    }
+}
+
+impl Drop for Bench {
+    fn drop(&mut self) {
+        count_clusters(runs_in(self.folder.path()));
     }
 }
 

@@ -94,6 +94,7 @@ impl Drop for Site {
 }
 
 #[test]
+#[ignore = "in .ci/acceptance"]
 fn etcd_survives_every_family_that_works_on_hosts() {
     let Ok(etcd) = std::env::var("WHITEWATER_TEST_ETCD") else {
         return eprintln!("skipped: WHITEWATER_TEST_ETCD is not set");
@@ -119,6 +120,7 @@ fn etcd_survives_every_family_that_works_on_hosts() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_stale_read_behind_a_firewall_is_found_and_the_data_is_fetched() {
     let Some(site) = Site::start() else { return };
     site.call("try t.toml").expect(0);
@@ -131,6 +133,7 @@ fn a_stale_read_behind_a_firewall_is_found_and_the_data_is_fetched() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn nothing_remains_if_the_runner_is_killed_or_falls_silent() {
     let Some(site) = Site::start() else { return };
     for (sent, exit) in [(Signal::SIGKILL, -1), (Signal::SIGSTOP, 4)] {
@@ -143,6 +146,7 @@ fn nothing_remains_if_the_runner_is_killed_or_falls_silent() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_lost_host_is_an_environment_error() {
     let Some(site) = Site::start() else { return };
     let run = site.run_into_faults();
@@ -160,6 +164,7 @@ fn a_lost_host_is_an_environment_error() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn hosts_that_cannot_be_used_are_explained() {
     let local = "command = 'env'\nlist = ['127.0.9.1', '127.0.9.2', '127.0.9.3']";
     for (section, flags, exit, part) in [
@@ -186,6 +191,7 @@ fn hosts_that_cannot_be_used_are_explained() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_agent_the_folder_and_the_firewall_command_are_those_of_the_target_file() {
     let Some(site) = Site::start() else { return };
     let agent = format!("agent = '{WHITEWATER}'\n");
@@ -201,6 +207,7 @@ fn the_agent_the_folder_and_the_firewall_command_are_those_of_the_target_file() 
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_second_runner_moves_to_other_ports_and_gets_no_terminal() {
     let Some(site) = Site::start() else { return };
     let text = fs::read_to_string(site.bench.path("t.toml")).unwrap();

@@ -18,6 +18,7 @@ fn check(bench: &Bench, name: &str) -> Value {
 
 /// Also covers the proxy tier, in which servers are given proxy addresses for their peers.
 #[test]
+#[ignore = "in .ci/run"]
 fn clean_journals_replay_identically_and_a_missed_objective_exits_with_5() {
     let bench = Bench::new();
     // No node is killed twice, so each boot includes the warm-up or the recovery.

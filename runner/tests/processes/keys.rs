@@ -32,6 +32,7 @@ fn run(bench: &Bench, script: &str, keys: &str, flags: &str) -> Outcome {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn nodes_start_one_by_one_only_if_the_order_says_so() {
     let Some(bench) = bench() else { return };
     let script = "[ $1 = 1 ] && sleep 1 && touch ../up; [ -e ../up ] || exit 1";
@@ -44,6 +45,7 @@ fn nodes_start_one_by_one_only_if_the_order_says_so() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_that_shows_no_sign_of_joining_prevents_a_pass() {
     let Some(bench) = bench() else { return };
     // The second node forwards only when it gets a request, forwards to a closed port, or has its own data.
@@ -57,6 +59,7 @@ fn a_node_that_shows_no_sign_of_joining_prevents_a_pass() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn clients_and_peers_reach_a_node_that_listens_only_on_localhost() {
     let Some(bench) = bench() else { return };
     let script = r#"words="$1 $2 $(echo $3 | sed 's/[0-9.]*:/127.0.0.1:/g')""#;
@@ -64,6 +67,7 @@ fn clients_and_peers_reach_a_node_that_listens_only_on_localhost() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_gets_its_stop_signal_and_its_time_to_stop() {
     let Some(bench) = bench() else { return };
     let script = "trap 'sleep 2; echo flushed; kill $!; exit' INT\nserve & wait";
@@ -76,6 +80,7 @@ fn a_node_gets_its_stop_signal_and_its_time_to_stop() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_logged_line_is_a_violation_only_if_it_is_listed() {
     let Some(bench) = bench() else { return };
     let script = "echo the replicas differ";
@@ -85,6 +90,7 @@ fn a_logged_line_is_a_violation_only_if_it_is_listed() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn an_unsynced_setup_file_survives_only_if_the_first_boot_is_synced() {
     let Some(bench) = bench().filter(|it| it.has_family("power")) else { return };
     let script = "[ -e ../booted ] || { touch ../booted; echo settings > setup; }\ngrep -q settings setup || exit 1";
@@ -95,6 +101,7 @@ fn an_unsynced_setup_file_survives_only_if_the_first_boot_is_synced() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_status_is_polled_at_its_interval() {
     let Some(bench) = bench() else { return };
     for (every, expected_ms) in [("100ms", 100), ("400ms", 400)] {
@@ -112,6 +119,7 @@ fn the_status_is_polled_at_its_interval() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_vote_without_a_campaign_is_found_only_in_a_complete_source() {
     let Some(bench) = bench() else { return };
     let trace = r#"campaign() { echo '{"event":"campaign","term":'$1'}' >> "$TRACE"; }
@@ -130,6 +138,7 @@ fn a_vote_without_a_campaign_is_found_only_in_a_complete_source() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_declared_event_that_never_appears_is_reported() {
     let Some(bench) = bench() else { return };
     let script = r#"echo '{"event":"term","term":1}' >> "$TRACE""#;

@@ -89,6 +89,7 @@ fn a_run_records_its_lines_and_is_the_same_as_without_them() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_breakpoint_does_not_remove_the_handler_of_a_blocked_signal() {
     let Some(bench) = bench() else { return };
     let first = "#include <signal.h>
@@ -121,6 +122,7 @@ fn a_server_without_lines_runs_and_says_what_to_do() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_comparison_names_the_changed_lines_that_no_run_reached() {
     let Some(bench) = bench() else { return };
     let commit =
@@ -143,6 +145,7 @@ fn a_comparison_names_the_changed_lines_that_no_run_reached() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_diff_is_matched_through_links_and_refused_if_it_is_of_another_version() {
     let Some(bench) = bench() else { return };
     shell(&bench, "mkdir real; mv node.c real; ln -s real link; cc -g -o linked link/node.c");
@@ -163,6 +166,7 @@ fn a_diff_is_matched_through_links_and_refused_if_it_is_of_another_version() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_stored_failure_that_has_turned_into_another_prevents_a_pass() {
     let Some(bench) = bench() else { return };
     for (name, restart) in [

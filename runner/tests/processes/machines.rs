@@ -20,6 +20,7 @@ fn call_after(bench: &Bench, setup: &str, arguments: &str) -> Option<Outcome> {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn doctor_and_a_run_give_the_same_advice_about_loopback_addresses() {
     let (bench, _slots) = (Bench::new(), small_cluster());
     let run = format!("run --nodes 1 --faults none --time 3s {LIGHT_LOAD}");
@@ -52,6 +53,7 @@ fn a_second_seccomp_listener_is_explained() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_campaign_without_deterministic_mode_runs_in_real_time() {
     let (bench, _slots) = (Bench::new(), large_cluster());
     let scenario = "[scenarios.exact]\ndeterministic = true\nline_coverage = true\nnodes = 1\n\

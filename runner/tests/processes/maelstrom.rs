@@ -30,6 +30,7 @@ fn run(bench: &Bench, file: &str, time: &str) -> Outcome {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_correct_node_passes_under_effective_partitions_and_pauses() {
     let Some((bench, file)) = described("") else { return };
     let verdict = run(&bench, &file, "15s").expect(0).json();
@@ -72,6 +73,7 @@ fn two_leaders_in_one_term_are_detected_from_messages() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_with_transactions_is_checked_at_its_level_or_the_one_on_the_command_line() {
     let Some((bench, file)) = described("") else { return };
     let line = format!("--target {file} --nodes 3 --time 2s --faults none --workload txn");

@@ -51,6 +51,7 @@ mod sim;
 mod sql;
 mod stores;
 mod stuck;
+mod tiers;
 mod timeline;
 mod triage;
 mod wrapper;

@@ -320,26 +320,31 @@ fn run_cases(cases: &[Case]) {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn servers_that_start_or_stop_badly_are_reported() {
     run_cases(&starts());
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn wrong_responses_are_reported() {
     run_cases(&answers());
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn undeclared_ports_are_reported() {
     run_cases(&talkers());
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn misbehaving_shims_are_reported() {
     run_cases(&shims());
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn each_workload_finds_its_bug() {
     run_cases(&workloads());
 }

@@ -51,6 +51,7 @@ fn leader_local_read_is_a_stale_read() {
 
 /// Every write exposes this mutant.
 #[test]
+#[ignore = "in .ci/run"]
 fn a_mutation_test_finds_a_mutant_in_one_run_and_the_page_links_to_its_report() {
     let (_slots, bench) = (one_core(), Bench::new());
     let row = bench.call("power --aimed --mutants ack-on-append --json --runs 1").expect(0).json();
@@ -63,6 +64,7 @@ fn a_mutation_test_finds_a_mutant_in_one_run_and_the_page_links_to_its_report() 
 /// This mutant needs a race, which about one election in fifteen has. So the test repeats the faults of its targeted run on
 /// the virtual clock, until the first violation.
 #[test]
+#[ignore = "in .ci/run"]
 fn a_vote_that_a_slow_disk_delays_into_a_later_election_is_found() {
     let Some(bench) = deterministic::bench() else { return };
     let mut plan: Value =

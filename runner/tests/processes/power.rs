@@ -23,11 +23,13 @@ fn only_a_power_loss_shows_that_nothing_is_synced(bench: &Bench, mode: &str) {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn only_a_power_loss_shows_that_nothing_is_synced_in_real_time() {
     only_a_power_loss_shows_that_nothing_is_synced(&Bench::new(), "");
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn only_a_power_loss_shows_that_nothing_is_synced_in_deterministic_mode() {
     let Some(bench) = deterministic::bench() else { return };
     only_a_power_loss_shows_that_nothing_is_synced(&bench, "--deterministic");

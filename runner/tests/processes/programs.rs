@@ -12,6 +12,7 @@ fn run(bench: &Bench, program: &str, flags: &str) -> Outcome {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_manuals_example_exposes_its_bug_and_replays_without_its_file() {
     let Some(bench) = deterministic::bench() else { return };
     let example = include_str!("../../../docs/programs.md")
@@ -28,6 +29,7 @@ fn the_manuals_example_exposes_its_bug_and_replays_without_its_file() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn nothing_commits_while_the_followers_syncs_are_held() {
     for (mode, effect) in modes().flat_map(|mode| [(mode, "hang-disk"), (mode, "halt-thread")]) {
         let bench = Bench::new();
@@ -55,6 +57,7 @@ fn nothing_commits_while_the_followers_syncs_are_held() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_catches_up_while_idle_after_its_snapshot_was_held_open() {
     let program = "
         start down: kill chosen for 2s
@@ -68,6 +71,7 @@ fn a_node_catches_up_while_idle_after_its_snapshot_was_held_open() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_kill_lands_inside_a_write() {
     for mode in modes() {
         let bench = Bench::new();
@@ -79,6 +83,7 @@ fn a_kill_lands_inside_a_write() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_program_that_did_not_happen_as_written_does_not_pass() {
     let bench = Bench::new();
     run(&bench, "wait on restart within 200ms", "").expect(3);
@@ -106,6 +111,7 @@ fn the_verdict_and_the_report_name_the_line_that_had_no_effect() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_search_learns_from_stored_runs_and_its_command_names_what_it_has_learned() {
     let bench = Bench::new();
     let read = |name| -> serde_json::Value {

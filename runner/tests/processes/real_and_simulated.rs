@@ -106,6 +106,7 @@ fn all_nodes_recover(bench: &Bench) {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_plan_injects_the_same_faults_on_real_processes_and_in_the_simulator() {
     let (_slots, bench) = (one_core(), Bench::new());
     let path = bench.path("plan.json");

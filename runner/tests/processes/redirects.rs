@@ -17,6 +17,7 @@ cas = { post = "/keys/{key}", body = '{"old":{old|json},"new":{new|json}}', swap
 const RUN: &str = "--nodes 1 --time 3s --faults none --rate 400 --clients 4 --seed 1";
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_redirect_that_took_effect_is_a_violation_only_if_a_rule_denies_that() {
     let (bench, _slots) = (Bench::new(), small_cluster());
     FILES.iter().for_each(|(name, text)| fs::write(bench.path(name), text).unwrap());

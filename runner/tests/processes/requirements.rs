@@ -60,6 +60,7 @@ fn prepared(bench: &Bench, name: &str, need: &str, keys: &str, line: &str) -> Co
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn after_start_is_suggested_when_needed_and_run_when_set() {
     if !has_python() {
         return;
@@ -110,6 +111,7 @@ fn after_start_is_suggested_when_needed_and_run_when_set() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn setup_steps_run_in_order_and_after_start_runs_after_every_start() {
     if !has_python() {
         return;
@@ -137,6 +139,7 @@ fn setup_steps_run_in_order_and_after_start_runs_after_every_start() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn only_the_setup_command_that_failed_is_repeated() {
     if !has_python() {
         return;
@@ -149,6 +152,7 @@ fn only_the_setup_command_that_failed_is_repeated() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_first_suggestion_for_a_slow_server_is_a_longer_restart_time() {
     if !has_python() {
         return;
@@ -163,6 +167,7 @@ fn the_first_suggestion_for_a_slow_server_is_a_longer_restart_time() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn unreadable_connections_are_not_blamed_on_the_target_file() {
     if has_python() {
         let (_slots, bench) = (small_cluster(), Bench::new());
@@ -180,6 +185,7 @@ fn unreadable_connections_are_not_blamed_on_the_target_file() {
 
 /// A Unix socket in a data folder is reachable only through the same mount as the node's.
 #[test]
+#[ignore = "in .ci/run"]
 fn a_status_command_sees_the_emulated_disk_under_power_faults() {
     let (_slots, bench) = (small_cluster(), Bench::new());
     let families = bench.call("faults --json").expect(0).stdout;

@@ -36,6 +36,7 @@ fn assert_prints(outcome: Outcome, exit: i32, text: &str) {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn an_error_with_a_success_status_is_shown_and_is_a_violation_only_if_it_is_forbidden() {
     let Some(bench) = deterministic::bench() else { return };
     assert_prints(run(&bench, "busy", "", PLAIN), 0, r#"{"status": "busy"}"#);
@@ -46,6 +47,7 @@ fn an_error_with_a_success_status_is_shown_and_is_a_violation_only_if_it_is_forb
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn successes_of_a_new_shape_are_not_called_an_outage() {
     let Some(bench) = deterministic::bench() else { return };
     let outcome = run(&bench, "changes", "[times]\nliveness = '3s'", &PLAIN.replace("3s", "12s"));
@@ -65,6 +67,7 @@ fn a_wrong_response_is_quoted_in_the_terminal_and_in_the_report() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_value_that_is_cut_or_stops_the_server_is_a_finding_but_a_quota_is_not() {
     let Some(bench) = deterministic::bench() else { return };
     let data = |bytes: u32| {
@@ -78,6 +81,7 @@ fn a_value_that_is_cut_or_stops_the_server_is_a_finding_but_a_quota_is_not() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn try_finds_a_wrong_claim_about_a_response() {
     let (bench, _slots) = (Bench::new(), small_cluster());
     let rule = "[[errors]]\nbody = 'leader'\nmeans = 'not-leader'";
@@ -95,6 +99,7 @@ fn try_finds_a_wrong_claim_about_a_response() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_files_for_ci_follow_the_expectation_of_a_control() {
     let Some(bench) = deterministic::bench() else { return };
     for (habit, exit) in [("forgets", 0), ("none", 3)] {
@@ -119,6 +124,7 @@ fn the_files_for_ci_follow_the_expectation_of_a_control() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_write_that_only_inserts_is_not_blamed_for_stale_reads() {
     let Some(bench) = deterministic::bench() else { return };
     let outcome = run(&bench, "inserts", "", PLAIN);
@@ -130,6 +136,7 @@ fn a_write_that_only_inserts_is_not_blamed_for_stale_reads() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_delete_must_say_rightly_whether_its_key_existed() {
     let Some(bench) = deterministic::bench() else { return };
     let delete = "delete = { delete = '/{key}', existed = '/existed' }";
@@ -140,6 +147,7 @@ fn a_delete_must_say_rightly_whether_its_key_existed() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_successful_read_that_no_rule_fits_is_shown() {
     let Some(bench) = deterministic::bench() else { return };
     let path = target(&bench, "busy", "");

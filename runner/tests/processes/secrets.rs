@@ -55,6 +55,7 @@ fn a_run_stores_placeholders_and_keeps_its_data() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_replay_takes_secrets_from_its_own_environment() {
     let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
     call(&bench, &format!("{RUN} --deterministic"), Some(&token())).expect(0);

@@ -71,6 +71,7 @@ fn target(bench: &Bench, (from, to): (&str, &str)) -> String {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn it_needs_no_script_and_leaves_no_process() {
     if !has_python() {
         return;
@@ -93,6 +94,7 @@ fn it_needs_no_script_and_leaves_no_process() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn try_names_each_mistake() {
     if !has_python() {
         return;
@@ -122,6 +124,7 @@ fn try_names_each_mistake() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn certificates_without_extensions_are_accepted_or_explained() {
     if !has_python() {
         return;

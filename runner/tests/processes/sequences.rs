@@ -45,6 +45,7 @@ fn coverage(bench: &Bench) -> Value {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn crashes_land_in_snapshots_and_the_report_lists_their_steps() {
     modes().for_each(crash_in_snapshots);
 }
@@ -102,6 +103,7 @@ fn a_held_leader_gets_a_long_tail_and_its_messages_arrive_later() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_sequence_changes_the_load_and_crashes_a_node_at_each_step_of_its_catch_up() {
     modes().for_each(crash_in_catch_up);
 }

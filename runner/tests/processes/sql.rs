@@ -29,6 +29,7 @@ fn processes_in(bench: &Bench) -> usize {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn postgresql_keeps_its_transactions_serializable_across_kills() {
     if !has_postgres() {
         return;
@@ -41,6 +42,7 @@ fn postgresql_keeps_its_transactions_serializable_across_kills() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn invalid_sql_ends_a_run_with_its_location() {
     if !has_postgres() {
         return;

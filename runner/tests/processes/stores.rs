@@ -111,6 +111,7 @@ fn check_engine(engine: &str) -> String {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn sqlite_loses_data_only_without_syncs() {
     if is_installed("sqlite", "import sqlite3") {
         assert!(check_engine("sqlite").contains("unsynced sectors of data.db"));
@@ -118,6 +119,7 @@ fn sqlite_loses_data_only_without_syncs() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn lmdb_loses_data_only_without_syncs() {
     if is_installed("lmdb", "import lmdb") {
         assert!(check_engine("lmdb").contains("data.mdb was left alone"));
@@ -125,6 +127,7 @@ fn lmdb_loses_data_only_without_syncs() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn rocksdb_loses_data_only_without_syncs() {
     if is_installed("rocksdb", "import rocksdict") {
         assert!(check_engine("rocksdb").contains(".log survived"));
@@ -132,6 +135,7 @@ fn rocksdb_loses_data_only_without_syncs() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn redb_loses_data_only_without_syncs() {
     if is_installed("redb", "import shutil; assert shutil.which('redb-store')") {
         assert!(check_engine("redb").contains("unsynced sectors of data.redb"));
@@ -139,6 +143,7 @@ fn redb_loses_data_only_without_syncs() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_store_that_ignores_or_retries_a_failed_sync_is_caught() {
     if is_installed("log", "pass") {
         for policy in ["ignore", "retry"] {
@@ -148,6 +153,7 @@ fn a_store_that_ignores_or_retries_a_failed_sync_is_caught() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_store_that_panics_at_a_failed_sync_passes() {
     if !is_installed("log", "pass") {
         return;

@@ -54,6 +54,7 @@ fn run_pause(
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_leader_that_is_never_replaced_is_a_violation_with_the_default_bound() {
     let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
     let flags =
@@ -83,12 +84,14 @@ fn a_short_pause_is_kept_until_it_is_a_violation() {
 
 /// If the machine stalls, the wait gets longer, and the verdict stays.
 #[test]
+#[ignore = "in .ci/run"]
 fn a_short_pause_is_kept_beyond_the_bound_in_real_time() {
     let Some(bench) = has_python().then(Bench::new) else { return };
     assert_eq!(pause_briefly(&bench, ""), 1);
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn the_fault_phase_lasts_until_enough_writes_have_succeeded() {
     let Some(bench) = has_python().then(Bench::new) else { return };
     let pause = json!({"fault": "pause-follower", "duration_ms": 50});

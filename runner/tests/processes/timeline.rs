@@ -134,6 +134,7 @@ fn the_cluster_must_serve_while_a_member_is_removed() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_whose_addition_is_acknowledged_but_ignored_is_named() {
     let Some(bench) = bench() else { return };
     // With rare polls, the time runs out between a request and the next status.
@@ -153,6 +154,7 @@ fn a_node_that_is_wiped_to_undo_a_fault_starts_its_terms_again() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn only_a_custom_fault_that_disrupts_its_node_excuses_an_outage() {
     let Some(bench) = bench() else { return };
     let with = |disrupts| {
@@ -168,6 +170,7 @@ fn only_a_custom_fault_that_disrupts_its_node_excuses_an_outage() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn only_a_custom_fault_that_may_exit_excuses_a_crash() {
     let Some(bench) = bench() else { return };
     let with = |may_exit| {
@@ -187,6 +190,7 @@ fn reads_from_followers_pass_only_if_they_are_declared_stale() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_custom_fault_is_sent_to_the_kind_of_node_that_it_names() {
     let Some(bench) = bench() else { return };
     for (nodes, response) in [("leader", "returned 200"), ("follower", "returned 421")] {
@@ -206,6 +210,7 @@ fn a_failed_stop_request_is_sent_again_and_otherwise_prevents_a_pass() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_write_is_given_the_whole_bound_before_its_server_is_called_stuck() {
     let Some(bench) = bench() else { return };
     let with = |variant| run(&bench, variant, "", "kill chosen at-once for 6s then 2s");
@@ -214,6 +219,7 @@ fn a_write_is_given_the_whole_bound_before_its_server_is_called_stuck() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_target_that_needs_five_nodes_passes_unless_a_smaller_size_was_asked_for() {
     let Some(bench) = bench() else { return };
     let _slots = one_core();
@@ -261,6 +267,7 @@ fn a_target_that_needs_five_nodes_passes_unless_a_smaller_size_was_asked_for() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_node_that_never_responds_is_a_violation_and_a_slow_one_is_not() {
     let Some(bench) = bench() else { return };
     let target = "restart = '4s'\n[faults.backup]\nstart = { put = '/backup' }";

@@ -20,6 +20,7 @@ seeds = 1
 "#;
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
     let Some(bench) = bench() else { return };
     let crash = r#"fputs("fatal error: the lock file <exists>\n", stderr); return 3"#;

@@ -71,6 +71,17 @@ fn every_file_starts_with_a_module_comment() {
 }
 
 #[test]
+fn a_script_runs_every_ignored_test() {
+    let tiers = [r#"#[ignore = "in .ci/run"]"#, r#"#[ignore = "in .ci/acceptance"]"#];
+    assert_no_source("see CONTRIBUTING.md for the tiers of tests", |path, text| {
+        let is_run = |line| path.starts_with("runner/tests/processes/") && tiers.contains(&line);
+        // That one has a step of its own in .ci/acceptance.
+        path != "server/raft/tests/model/main.rs"
+            && text.lines().map(str::trim).any(|it| it.starts_with("#[ignore") && !is_run(it))
+    });
+}
+
+#[test]
 fn no_file_is_a_grab_bag() {
     assert_no_source("vague file or folder names", |path, _| {
         let mut names = path.trim_end_matches(".rs").split('/');

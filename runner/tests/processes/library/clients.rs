@@ -85,6 +85,7 @@ pub(super) async fn admin(leader: &Node, request: AdminRequest) -> Result<(), Cl
 }
 
 #[tokio::test]
+#[ignore = "in .ci/run"]
 async fn status_and_admin_requests_in_rust_drive_their_faults_inside_a_runtime() {
     let bench = Bench::new();
     let outcome = decided(&bench, || {

@@ -63,6 +63,7 @@ impl Leases for Grpc {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_correct_server_passes_and_a_mutant_does_not() {
     let bench = Bench::new();
     let watches: fn(ChaosTest) -> ChaosTest = ChaosTest::watches::<Grpc>;

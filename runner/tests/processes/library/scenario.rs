@@ -93,6 +93,7 @@ fn the_final_reads_cover_the_keys_of_a_script() {
 }
 
 #[test]
+#[ignore = "in .ci/run"]
 fn a_script_that_cannot_go_on_does_not_pass() {
     let (bench, _slots) = (Bench::new(), small_cluster());
     let run = |script| {
