@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::process::{Child, Command};
-use std::thread;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -170,7 +169,7 @@ fn with_a_paused_server(bench: &Bench, server: &str) -> (Child, Vec<u32>) {
 fn nothing_survives_a_kill_9_of_the_runner_and_the_run_can_be_checked() {
     // Servers started by a script, especially in a new session, are not the runner's children.
     let starts = ["", "setsid"].map(|start| {
-        thread::spawn(move || {
+        crate::tiers::spawn(move || {
             let (_slots, bench) = (small_cluster(), Bench::new());
             let script = bench.script(&format!("{start} {WHITEWATER} \"$@\"\ntrue"));
             let (mut child, pids) =
@@ -193,7 +192,7 @@ fn nothing_survives_a_kill_9_of_the_runner_and_the_run_can_be_checked() {
 #[test]
 fn a_signal_ends_the_run_cleanly() {
     let signals = [(Signal::SIGINT, 130), (Signal::SIGTERM, 143)].map(|(how, code)| {
-        thread::spawn(move || {
+        crate::tiers::spawn(move || {
             let (_slots, bench) = (small_cluster(), Bench::new());
             let (child, _) = with_a_paused_server(&bench, "");
             // `timeout` signals both the process and its group. That must count as one request.
