@@ -1,5 +1,8 @@
 //! Starts the cluster under the faults of its first start.
 
+use std::future::poll_fn;
+use std::task::Poll;
+
 use tokio::sync::mpsc;
 use whitewater_checker::internal::StoredFault;
 use whitewater_checker::store::run_folder::TRACES;
@@ -27,19 +30,22 @@ pub(super) async fn start(
     }
     cluster.set_founding(true);
     let mut interpreter = Interpreter::for_first_start(block, clients, monotonic_ns());
-    // The faults that are due at once decide which nodes start late.
-    backend.step(&mut interpreter);
+    let (updates, mut inbox) = mpsc::unbounded_channel::<FaultUpdate>();
+    let traces = context.folder.join(TRACES);
+    let mut running = Box::pin(backend.run(&mut interpreter, &context.recorder, &traces, &updates));
+    // The first poll injects the faults that are due at once, which decide which nodes start late. It also arms the triggers,
+    // because a fast server has created its files before the last node has started.
+    let is_over = poll_fn(|task| Poll::Ready(running.as_mut().poll(task).is_ready())).await;
     for node in cluster.numbers().filter(|_| !has_procedure) {
         cluster.prepared(node).await;
         if !backend.holds_back(node) {
             start::start_node(context, node)?;
         }
     }
-    let (updates, mut inbox) = mpsc::unbounded_channel::<FaultUpdate>();
-    let faults = async {
-        backend
-            .run(&mut interpreter, &context.recorder, &context.folder.join(TRACES), &updates)
-            .await;
+    let faults = async move {
+        if !is_over {
+            running.await;
+        }
         backend.heal().await
     };
     let report = async {
