@@ -92,6 +92,8 @@ fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
                 }
                 // The server reads its files when it restarts.
                 "io-read" => vec![fault("kill-random", FAULT_MS), fault(name, 50)],
+                // It creates files only for a snapshot, which the usual load may not reach in time.
+                "io-step" => vec![fault(name, FAULT_MS)],
                 _ => return vec![fault(name, FAULT_MS)],
             };
             both.iter_mut().for_each(|it| it["roles"] = json!(["chosen"]));
