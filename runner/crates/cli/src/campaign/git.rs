@@ -1,7 +1,9 @@
 //! Reads the user's git repository, and makes clones of it for everything that writes.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -68,6 +70,14 @@ pub(crate) fn query(folder: &Path, words: &[&str]) -> Result<String, GitError> {
 pub(crate) fn query_bytes(folder: &Path, words: &[&str]) -> Result<Vec<u8>, GitError> {
     // Even a query would otherwise refresh the index, or download what a partial clone lacks.
     output_of(folder, words, &[("GIT_OPTIONAL_LOCKS", "0"), ("GIT_NO_LAZY_FETCH", "1")])
+}
+
+/// The paths of the submodules of the revision that is checked out in a [`PrivateClone`].
+pub(crate) fn submodules(clone: &Path) -> Result<Vec<PathBuf>, GitError> {
+    let entries = query_bytes(clone, &["--git-dir=.git", "ls-files", "-z", "--stage"])?;
+    let own = entries.split(|it| *it == 0).filter(|it| it.starts_with(b"160000 "));
+    let paths = own.filter_map(|it| it.splitn(2, |it| *it == b'\t').nth(1));
+    Ok(paths.map(|it| OsStr::from_bytes(it).into()).collect())
 }
 
 /// Says how to get the rest of the history, if the repository lacks some.

@@ -9,6 +9,7 @@ mod diff;
 mod exact;
 mod failure;
 mod focus;
+mod relocation;
 #[cfg(test)]
 mod revision_tests;
 mod side;

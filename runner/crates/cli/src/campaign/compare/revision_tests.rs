@@ -76,6 +76,24 @@ fn an_untracked_file_that_names_the_checkout_leads_to_the_revision() {
 }
 
 #[test]
+fn a_shared_folder_behind_a_link_is_copied_too() {
+    let all = Repositories::new("sh env/install; ls env/");
+    all.shell(
+        r#"cd -P .; mkdir shared; ln -s ../shared repo/env; ln -s repo alias; ln -s .. repo/up
+        echo "cat $PWD/alias/old; touch $PWD/shared/one $PWD/repo/env/two" >shared/install"#,
+    );
+    assert_eq!(all.build("repo", "v1").unwrap(), "one\ninstall\none\ntwo\n");
+}
+
+#[test]
+fn a_submodule_that_git_has_left_behind_does_not_replace_the_revisions() {
+    let all = Repositories::new("echo vendor/* vendor/lib/*");
+    all.shell("git clone -q repo lib; cd repo; git submodule -q add ../lib vendor/lib; git commit -qm lib; git tag v2
+        git checkout -q HEAD~1 2>/dev/null; touch vendor/local; test -f vendor/lib/new");
+    assert_eq!(all.build("repo", "v2").unwrap(), "vendor/lib vendor/local vendor/lib/*\n");
+}
+
+#[test]
 fn every_kind_of_checkout_can_be_built() {
     let all = Repositories::new("git checkout -qf; git describe; cat old; git tag built");
     all.shell("git -C repo config uploadpack.allowFilter true");

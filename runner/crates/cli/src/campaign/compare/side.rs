@@ -248,7 +248,7 @@ impl BuildCache {
         Ok(ResolvedSide { program, revision: Some(revision.into()), target_file })
     }
 
-    fn untracked_files(&self) -> anyhow::Result<UntrackedFiles> {
+    fn untracked_files(&self, source: &Path) -> anyhow::Result<UntrackedFiles> {
         let checkout = PathBuf::from(git::query(&self.here, &["rev-parse", "--show-toplevel"])?);
         // Our own output may be redirected into the checkout.
         let own =
@@ -263,12 +263,14 @@ impl BuildCache {
             here: &self.here.canonicalize()?,
             program,
             own: own.into_iter().flat_map(Path::canonicalize).collect(),
+            submodules: git::submodules(source)?.iter().map(|it| checkout.join(it)).collect(),
         })
     }
 
     /// `file` is the place of the target file in the revision.
     fn build_target(&self, folder: &Path, file: &Path, quiet: bool) -> anyhow::Result<PathBuf> {
-        let (source, untracked) = (folder.join(SOURCE), self.untracked_files()?);
+        let source = folder.join(SOURCE);
+        let untracked = self.untracked_files(&source)?;
         let list = fs::read(folder.join(PROVIDED)).unwrap_or_default();
         let mut provided: Vec<Provided> = serde_json::from_slice(&list).unwrap_or_default();
         let mut build = || -> anyhow::Result<PathBuf> {

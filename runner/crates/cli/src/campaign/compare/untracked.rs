@@ -1,8 +1,7 @@
 //! Gives a revision the files of the user's checkout that git does not track, such as a virtual environment.
 //!
-//! They are copies, because a build would write through a link into the checkout. Where a copy names the checkout's path, it
-//! names the revision's instead. Otherwise a copied `pip` would install into the user's environment, and an editable install
-//! would run today's code.
+//! They are copies, because a build would write through a link into the checkout. The paths in them are
+//! [relocated](Relocation).
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -13,9 +12,9 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use regex::bytes::{Captures, Regex};
 use serde::{Deserialize, Serialize};
 
+use super::relocation::Relocation;
 use crate::campaign::git::query_bytes;
 
 /// A larger file or folder is not copied for each revision.
@@ -32,6 +31,8 @@ pub(super) struct UntrackedFiles {
     files: BTreeMap<PathBuf, Metadata>,
     /// The topmost files and folders among them.
     pub(super) names: Vec<PathBuf>,
+    /// The canonical path and the name of each folder that is outside the checkout, and is copied in the place of a link.
+    followed: Vec<(PathBuf, PathBuf)>,
     /// The output of builds, and what is too large to copy. A revision gets links to them after its build.
     linked: Vec<PathBuf>,
     /// What its build does not get although it might need it, each with the reason.
@@ -47,6 +48,8 @@ pub(super) struct Places<'a> {
     pub(super) program: Option<PathBuf>,
     /// Whitewater's own files and folders.
     pub(super) own: Vec<PathBuf>,
+    /// The submodules of the revision. Git leaves one behind when it checks out a commit without it, and that is other code.
+    pub(super) submodules: Vec<PathBuf>,
 }
 
 /// The length, the mode, and the time of the last write in seconds and nanoseconds.
@@ -103,11 +106,17 @@ impl UntrackedFiles {
         if places.program.as_ref().is_some_and(|it| it.starts_with(&path)) {
             return self.linked.push(name.into());
         }
+        // A virtual environment may be shared with another worktree. A build must not install into it.
+        let outside = path.canonicalize().ok().filter(|it| {
+            it.is_dir() && !it.starts_with(&self.checkout) && !self.checkout.starts_with(it)
+        });
+        let top = outside.as_ref().unwrap_or(&path);
         let (mut open, mut found, mut bytes) = (vec![name.to_owned()], Vec::new(), 0);
         while let Some(next) = open.pop() {
-            let path = self.checkout.join(&next);
-            let is_wanted =
-                !places.own.contains(&path) && !LEFT_OUT.iter().any(|it| path.ends_with(it));
+            let path = PathBuf::from_iter(top.iter().chain(next.iter().skip(name.iter().count())));
+            let is_wanted = !places.own.contains(&path)
+                && !places.submodules.iter().any(|it| self.checkout.join(&next).starts_with(it))
+                && !LEFT_OUT.iter().any(|it| next.ends_with(it));
             // A file may have been removed since it was listed.
             let Some(file) = path.symlink_metadata().ok().filter(|_| is_wanted) else { continue };
             bytes += file.len();
@@ -128,6 +137,7 @@ impl UntrackedFiles {
             }
         }
         self.names.extend(found.iter().any(|it| !it.1.is_dir()).then(|| name.into()));
+        self.followed.extend(outside.filter(|_| !found.is_empty()).map(|it| (it, name.into())));
         self.files.extend(found);
     }
 
@@ -162,9 +172,11 @@ impl UntrackedFiles {
             let path = revision.join(outdated.path());
             fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
         }
-        let mention = mention_of(&self.checkout);
+        let mut folders = vec![(self.checkout.clone(), revision.to_owned())];
+        folders.extend(self.followed.iter().map(|it| (it.0.clone(), revision.join(&it.1))));
+        let relocation = Relocation::new(folders);
         for (path, file) in self.files.iter().filter(|it| is_vacant(revision, it.0)) {
-            self.copy(path, file, revision, &mention).with_context(|| {
+            self.copy(path, file, revision, &relocation).with_context(|| {
                 format!("copy the untracked {} to {}", path.display(), revision.display())
             })?;
             if !file.is_dir() {
@@ -179,7 +191,7 @@ impl UntrackedFiles {
         path: &Path,
         file: &Metadata,
         revision: &Path,
-        mention: &Regex,
+        relocation: &Relocation,
     ) -> io::Result<()> {
         let (from, to) = (self.checkout.join(path), revision.join(path));
         fs::create_dir_all(to.parent().unwrap_or(revision))?;
@@ -188,15 +200,11 @@ impl UntrackedFiles {
         } else if file.is_symlink() {
             let written = from.read_link()?;
             let real = from.canonicalize().unwrap_or_else(|_| written.clone());
-            let link = match real.strip_prefix(&self.checkout) {
-                Ok(inside) => revision.join(inside),
-                Err(_) => real,
-            };
-            return symlink(link, to);
+            return symlink(relocation.copy_of(&real).unwrap_or(real), to);
         }
         let mut copy = File::create_new(to)?;
         match file.len() <= TEXT_BYTES_MAX {
-            true => io::copy(&mut &*relocated(fs::read(from)?, mention, revision), &mut copy)?,
+            true => io::copy(&mut &*relocation.rewrite(fs::read(from)?), &mut copy)?,
             false => io::copy(&mut File::open(from)?, &mut copy)?,
         };
         copy.set_permissions(file.permissions())?;
@@ -233,40 +241,4 @@ fn stays_inside(revision: &Path, path: &Path) -> bool {
 
 fn is_vacant(revision: &Path, path: &Path) -> bool {
     revision.join(path).symlink_metadata().is_err() && stays_inside(revision, path)
-}
-
-/// Matches a path with the bytes around it, which show that it is not part of another path. It may follow a flag such as `-I`.
-fn mention_of(folder: &Path) -> Regex {
-    let path = regex::escape(&folder.to_string_lossy());
-    let pattern = format!(r"(?-u)(^|[\s=:;,'\x22(\[!]|\s-[A-Z]|file://)(?u:{path})($|[^\w.+@~-])");
-    Regex::new(&pattern).expect("the path is escaped")
-}
-
-fn relocated(mut text: Vec<u8>, mention: &Regex, to: &Path) -> Vec<u8> {
-    // A path of another length would corrupt a binary file.
-    if !text.contains(&0) {
-        let moved =
-            |found: &Captures<'_>| [&found[1], to.as_os_str().as_bytes(), &found[2]].concat();
-        text = mention.replace_all(&text, moved).into_owned();
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_checkouts_own_path_is_replaced() {
-        let moved = |text: &str| {
-            String::from_utf8(relocated(text.into(), &mention_of("/src".as_ref()), "/new".as_ref()))
-                .unwrap()
-        };
-        for text in ["#!/src/.venv/bin/python", "/src\n", "cc -I/src/a '/src'", "A=/src/a:/src"] {
-            assert_eq!(moved(text), text.replace("/src", "/new"));
-        }
-        for text in ["/usr/src/a", "./src", "/src-old", "/src2", "${HOME}/src", "\0 /src"] {
-            assert_eq!(moved(text), text);
-        }
-    }
 }
