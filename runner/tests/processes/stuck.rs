@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::deterministic;
-use crate::harness::{Bench, Outcome, finish, lines, room_for};
+use crate::harness::{Bench, Outcome, all_cores, finish, lines, room_for};
 use crate::misbehaviour::has_python;
 
 const TARGET: &str = r#"
@@ -87,6 +87,8 @@ fn a_short_pause_is_kept_until_it_is_a_violation() {
 #[ignore = "in .ci/run"]
 fn a_short_pause_is_kept_beyond_the_bound_in_real_time() {
     let Some(bench) = has_python().then(Bench::new) else { return };
+    // That has a limit, which other tests beside this one could exceed.
+    let _slots = all_cores();
     assert_eq!(pause_briefly(&bench, ""), 1);
 }
 
