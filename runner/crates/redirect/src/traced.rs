@@ -19,8 +19,8 @@ pub const ASK_HOST: u64 = 1;
 pub const SET_SUPERVISOR: u64 = 3;
 /// Changes the clocks of a process.
 pub const CHANGE_CLOCKS: u64 = 4;
-/// Passes two sockets of a proxy and the number of their link. If neither has data waiting, the tracer forwards the data for
-/// the first socket as if the proxy had written it to the second, until the proxy gets data again.
+/// Passes two sockets of a proxy, the number of their link and its latency in nanoseconds. If neither has data waiting, the
+/// tracer forwards the data for the first socket as if the proxy had written it to the second, until the proxy gets data again.
 pub const BYPASS: u64 = 5;
 /// Ends every bypass of the link with this number.
 pub const END_BYPASS: u64 = 6;

@@ -5,6 +5,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{LazyLock, OnceLock};
+use std::time::Duration;
 
 use tokio::net::TcpStream;
 use whitewater_redirect::traced::{self, BYPASS, BYPASSED_BYTES, END_BYPASS, encode};
@@ -17,10 +18,11 @@ pub(super) struct Bypass {
 
 impl Bypass {
     /// The tracer declines if either socket still has data. The proxy then simply gets the next data too.
-    pub(super) fn begin(&self, from: &TcpStream, to: &TcpStream) {
+    pub(super) fn begin(&self, from: &TcpStream, to: &TcpStream, latency: Duration) {
         static LINKS: AtomicU32 = AtomicU32::new(0);
         let link = *self.link.get_or_init(|| LINKS.fetch_add(1, Ordering::Relaxed));
-        let request = encode(&[from.as_raw_fd().into(), to.as_raw_fd().into(), link.into()]);
+        let [from, to] = [from, to].map(|it| it.as_raw_fd().into());
+        let request = encode(&[from, to, link.into(), latency.as_nanos() as i64]);
         traced::request(BYPASS, &request).expect("only a traced process asks");
     }
 

@@ -395,8 +395,10 @@ impl<'a> Pump<'a> {
         {
             // The rule stays borrowed, as for a write.
             let rule = self.rules.borrow();
-            if *rule == Rule::Pass {
-                self.direction.bypass.begin(self.from, self.to);
+            if *rule == self.direction.healthy() {
+                let latency =
+                    if let Rule::Slow { delay, .. } = *rule { delay } else { Duration::ZERO };
+                self.direction.bypass.begin(self.from, self.to, latency);
                 self.reads = 0;
             }
         }

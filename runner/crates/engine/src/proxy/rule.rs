@@ -120,10 +120,15 @@ pub struct Direction {
 impl Direction {
     /// Activates a rule. Once this returns, no traffic that the rule forbids can pass.
     pub fn set(&self, rule: Rule) {
-        let rule = rule.and(self.latency.get().copied().unwrap_or_default());
-        if self.rule.send_replace(rule) == Rule::Pass && rule != Rule::Pass {
+        let rule = rule.and(self.healthy());
+        if self.rule.send_replace(rule) != rule {
             self.bypass.end();
         }
+    }
+
+    /// The rule while there is no fault.
+    pub(super) fn healthy(&self) -> Rule {
+        self.latency.get().copied().unwrap_or_default()
     }
 
     /// Delays all traffic from now on, in addition to any fault.

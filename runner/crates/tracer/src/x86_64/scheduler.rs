@@ -72,6 +72,7 @@ impl Tracer<'_> {
             .min(self.network.retransmit(self.now)?)
             .min(self.settings.stop_at());
         self.wake_ready()?;
+        let timer = timer.min(self.network.next_arrival());
         match self.pick() {
             Ok(index) => Ok(Some(index)),
             Err(NEVER) if timer == NEVER => Err(Error::Deadlock),

@@ -90,6 +90,7 @@ impl Tracer<'_> {
     /// Reacts to what the threads have done without stopping, such as writes. Returns whether that may have made
     /// further descriptors ready.
     pub(super) fn catch_up(&mut self) -> Result<bool, Error> {
+        self.network.advance_to(self.now)?;
         let mut has_relayed = false;
         for (source, events) in self.poller.changes()? {
             match source {

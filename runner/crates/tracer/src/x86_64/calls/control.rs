@@ -55,7 +55,7 @@ impl Tracer<'_> {
                 Vec::new()
             }
             traced::END_BYPASS => {
-                self.network.end_bypasses(decode::<1>(&request)[0] as usize);
+                self.network.end_bypasses(decode::<1>(&request)[0] as usize)?;
                 Vec::new()
             }
             _ => Vec::new(),
@@ -67,12 +67,13 @@ impl Tracer<'_> {
         Ok(Step::Return(reply.len() as i64))
     }
 
-    fn begin_bypass(&mut self, thread: &Thread, [from, to, link]: [i64; 3]) -> nix::Result<()> {
+    fn begin_bypass(&mut self, thread: &Thread, request: [i64; 4]) -> nix::Result<()> {
+        let [from, to, link, latency_ns] = request;
         let [inlet, outlet] =
             [from, to].map(|it| self.network.find(&thread.process.describe(it as u64)));
         let unread = rustix::io::ioctl_fionread(thread.process.duplicate(from as u64)?);
         if let (Some(inlet), Some(outlet), Ok(0)) = (inlet, outlet, unread) {
-            self.network.begin_bypass(inlet, outlet, link as usize);
+            self.network.begin_bypass([inlet, outlet], link as usize, latency_ns);
         }
         Ok(())
     }

@@ -71,6 +71,7 @@ impl Network {
     }
 
     fn reset(&mut self, id: SocketId) -> io::Result<()> {
+        self.end_bypass(id)?;
         let socket = self.socket(id);
         // If data is lost with the inbox, its reader must not see a normal end.
         let is_complete = socket.stream.has_received_fin
@@ -94,6 +95,7 @@ impl Network {
         let (peer, is_orphan) = (stream.peer, stream.is_orphan);
         stream.has_sent_fin = true;
         if has_peer {
+            self.end_bypass(peer)?;
             self.socket(peer).stream.has_received_fin = true;
             self.deliver(peer)?;
         }
@@ -135,12 +137,7 @@ impl Network {
             is_drained = length < wanted;
             match window {
                 _ if length == 0 => {}
-                Some(_) => {
-                    let receiver = self.route(peer, length);
-                    let socket = self.sockets.get_mut(&receiver).expect("it has a window");
-                    socket.stream.inbox.extend(&self.scratch[..length]);
-                    self.deliver(receiver)?;
-                }
+                Some(_) => self.route(peer, length)?,
                 None => break,
             }
         }
@@ -157,7 +154,7 @@ impl Network {
     }
 
     /// Makes a program's Unix socket show what has arrived.
-    fn deliver(&mut self, id: SocketId) -> io::Result<()> {
+    pub(super) fn deliver(&mut self, id: SocketId) -> io::Result<()> {
         let Some(socket) = self.sockets.get_mut(&id) else { return Ok(()) };
         let (Some(end), stream) = (&mut socket.end, &mut socket.stream) else { return Ok(()) };
         while !stream.inbox.is_empty() {

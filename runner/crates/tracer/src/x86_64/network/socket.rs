@@ -77,12 +77,14 @@ pub(super) struct Stream {
     pub(super) bypass: Option<Bypass>,
 }
 
-/// Where the data for a proxy's socket goes instead.
-#[derive(Clone, Copy)]
+/// Where the data for a proxy's socket, the inlet, goes instead.
 pub(super) struct Bypass {
     /// The socket to which the proxy would write it.
     pub(super) outlet: SocketId,
     pub(super) link: usize,
+    pub(super) latency_ns: i64,
+    /// Each piece with the time of its arrival, which is also in `Network::arrivals`.
+    pub(super) in_flight: VecDeque<(i64, Vec<u8>)>,
 }
 
 impl Socket {

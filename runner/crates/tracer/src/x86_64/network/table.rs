@@ -45,6 +45,10 @@ pub(in crate::x86_64) struct Network {
     pub(super) scratch: Vec<u8>,
     /// See [`BYPASSED_BYTES`].
     pub(super) bypassed: &'static [AtomicI64; BYPASSED_LINKS_MAX],
+    /// When data in flight on a bypass arrives, and its inlet. The bypass may have ended since.
+    pub(super) arrivals: BTreeSet<(i64, SocketId)>,
+    /// The virtual time at which the tracer last caught up.
+    pub(super) now: i64,
 }
 
 impl Network {
@@ -54,6 +58,8 @@ impl Network {
         counts.set_len(8 * BYPASSED_LINKS_MAX as u64)?;
         Ok(Self {
             bypassed: kernel::share(&counts, 0)?,
+            arrivals: BTreeSet::new(),
+            now: 0,
             hub: Hub::new()?,
             poller,
             sockets: BTreeMap::new(),
