@@ -31,6 +31,7 @@ mod json_fields;
 mod keys;
 mod library;
 mod line_coverage;
+mod links;
 mod machines;
 mod maelstrom;
 mod misbehaviour;

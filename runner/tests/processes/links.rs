@@ -1,0 +1,50 @@
+//! The tracer and the proxies take turns at carrying a link's data. A server must not be able to tell.
+
+use std::fs;
+
+use serde_json::json;
+
+use crate::deterministic;
+use crate::line_coverage::call;
+use crate::misbehaviour::{FILES, has_python};
+
+const TARGET: &str = r#"
+ports = ["http", "stream"]
+command = "python3 {here}/streams.py {id} {dir} {all.http} {all.stream}"
+[client.http]
+read = { get = "/keys/{key}", value = "/value" }
+write = { put = "/keys/{key}", body = "{value}" }
+"#;
+const FAULTS: [&str; 3] = ["partition-hold", "link-delay-random", "link-reset-random"];
+
+#[test]
+#[ignore = "in .ci/run"]
+fn streams_stay_whole_and_have_the_links_latency_while_faults_come_and_go() {
+    let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
+    let own = [("t.toml", TARGET), ("streams.py", include_str!("../targets/streams.py"))];
+    FILES.iter().chain(&own).for_each(|(name, text)| fs::write(bench.path(name), text).unwrap());
+    let fault = |(name, id)| json!({"id": id, "fault": name, "at_ms": 500 * id, "duration_ms": 200, "pick": id});
+    for link_ms in [0, 5] {
+        let plan = json!({
+            "schema_version": 3, "seed": 1, "nodes": 3, "time_ms": 2_000, "latency": {"link_ms": link_ms},
+            "families": [], "extras": ["partition", "link"], "faults": Vec::from_iter(FAULTS.iter().zip(1..).map(fault)),
+            "workload": {
+                "name": "register", "clients": 2, "keys": 2, "rate": 20, "operation_deadline_ms": 1_000,
+                "operations_per_key": 300, "unknown_per_key": 20, "without": ["cas"],
+            },
+            "requirements": {"operations_ok_min": {}, "faults": FAULTS.map(|it| json!({"fault": it}))},
+        });
+        fs::write(bench.path("plan.json"), plan.to_string()).unwrap();
+        call(&bench, "run --deterministic --target t.toml --plan plan.json").expect(0);
+        let logs = ["n1", "n2", "n3"].map(|it| bench.read(&format!("logs/{it}.log"))).concat();
+        let streams = Vec::from_iter(logs.lines().filter_map(|it| it.strip_prefix("stream ")));
+        let mut delays_ms = Vec::new();
+        for stream in &streams {
+            let delays = stream.strip_prefix("whole ").unwrap_or_else(|| panic!("{streams:?}"));
+            delays_ms.extend(delays.split(' ').map(|it| it.parse::<u64>().unwrap()));
+        }
+        assert!(streams.len() > 100, "{streams:?}");
+        assert_eq!(delays_ms.iter().min(), Some(&link_ms));
+        assert!(delays_ms.iter().max() >= Some(&190), "the hold must delay a line: {streams:?}");
+    }
+}
