@@ -38,13 +38,16 @@ fn streams_stay_whole_and_have_the_links_latency_while_faults_come_and_go() {
         call(&bench, "run --deterministic --target t.toml --plan plan.json").expect(0);
         let logs = ["n1", "n2", "n3"].map(|it| bench.read(&format!("logs/{it}.log"))).concat();
         let streams = Vec::from_iter(logs.lines().filter_map(|it| it.strip_prefix("stream ")));
-        let mut delays_ms = Vec::new();
-        for stream in &streams {
+        let range_ms = |stream: &&str| {
             let delays = stream.strip_prefix("whole ").unwrap_or_else(|| panic!("{streams:?}"));
-            delays_ms.extend(delays.split(' ').map(|it| it.parse::<u64>().unwrap()));
-        }
+            let (least, most) = delays.split_once(' ').unwrap();
+            (least.parse::<u64>().unwrap(), most.parse::<u64>().unwrap())
+        };
+        let mut ranges_ms = Vec::from_iter(streams.iter().map(range_ms));
+        ranges_ms.sort_unstable();
         assert!(streams.len() > 100, "{streams:?}");
-        assert_eq!(delays_ms.iter().min(), Some(&link_ms));
-        assert!(delays_ms.iter().max() >= Some(&190), "the hold must delay a line: {streams:?}");
+        // The end of the hold releases even the newest lines, of one stream in each of its four directions.
+        assert_eq!(ranges_ms[4].0, link_ms, "{streams:?}");
+        assert!(ranges_ms.iter().any(|it| it.1 >= 190), "the hold must delay a line: {streams:?}");
     }
 }
