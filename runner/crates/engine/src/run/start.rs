@@ -18,6 +18,7 @@ const FORM_HINT: &str = "check this step, or increase `[times] restart` if it ne
 
 /// Why the cluster did not start. A `location` is a position in the target file.
 #[derive(Debug, thiserror::Error)]
+#[cfg_attr(not(feature = "cli"), expect(unreachable_pub, reason = "only `try` returns it"))]
 pub enum StartError {
     #[error(
         "{}{}",
