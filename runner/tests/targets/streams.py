@@ -18,7 +18,10 @@ LINES = 30
 def send(address: tuple[str, int]) -> None:
     while True:
         time.sleep(0.01)
-        with contextlib.suppress(OSError), socket.create_connection(address) as connection:
+        with (
+            contextlib.suppress(OSError),
+            socket.create_connection(address) as connection,
+        ):
             for number in range(LINES):
                 time.sleep(0.002)
                 # The FIN directly follows the last line, and must not overtake it.
@@ -39,7 +42,9 @@ def receive(connection: socket.socket) -> None:
 
 def listen(listener: socket.socket) -> None:
     while True:
-        threading.Thread(target=receive, args=[listener.accept()[0]], daemon=True).start()
+        threading.Thread(
+            target=receive, args=[listener.accept()[0]], daemon=True
+        ).start()
 
 
 def main() -> None:
