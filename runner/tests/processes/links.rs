@@ -1,4 +1,4 @@
-//! The tracer and the proxies take turns at carrying a link's data. A server must not be able to tell.
+//! A server's streams stay whole when the tracer and the proxies take turns at carrying a link's data.
 
 use std::fs;
 
