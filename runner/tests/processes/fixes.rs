@@ -7,8 +7,8 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use whitewater::{ChaosTest, Server, Verdict};
 
-use crate::harness::{Bench, finish, one_core, signal, until};
-use crate::line_coverage::{BRIEF, NODE, bench, call, shell};
+use crate::harness::{Bench, call_inside, finish, one_core, shell, signal, until};
+use crate::line_coverage::{BRIEF, NODE, bench};
 
 pub(crate) const COMMIT: &str = "git -c user.name=t -c user.email=t@localhost -c commit.gpgsign=false commit --allow-empty -qam";
 pub(crate) const REPRODUCER: &str = r#"format = 1
@@ -32,21 +32,25 @@ fn only_the_real_fix_is_called_fixed() {
     let Some(bench) = bench() else { return };
     let (_slots, line) = (one_core(), "compare --failure last-failed --json");
     plant(&bench, "no lock");
-    call(&bench, &format!("run {BRIEF}")).expect(1);
+    call_inside(&bench, &format!("run {BRIEF}")).expect(1);
     // The build of B overwrites A, on which the reproducer must be made.
     plant(&bench, "bad lock");
-    let answer = call(&bench, line).expect(1).json();
+    let answer = call_inside(&bench, line).expect(1).json();
     assert_eq!(answer["b"]["others"], json!({ "processes/panic/bad-lock": 1 }), "{answer}");
-    let text = call(&bench, "compare --failure last-failed").expect(1).stdout;
+    let text = call_inside(&bench, "compare --failure last-failed").expect(1).stdout;
     for part in ["NOT FIXED  B has another", "`--known processes/panic/bad-lock`", "never in A's"] {
         assert!(text.contains(part), "{text}");
     }
     plant(&bench, "no lock 2");
     let known = format!("{line} --known processes/panic");
-    assert_eq!(call(&bench, &known).expect(1).json()["b"]["failed"], 1, "a known bug is not fixed");
+    assert_eq!(
+        call_inside(&bench, &known).expect(1).json()["b"]["failed"],
+        1,
+        "a known bug is not fixed"
+    );
     fs::write(bench.path("node.c"), NODE).unwrap();
     assert_eq!(
-        call(&bench, &format!("{line} --time-budget 1ms")).expect(3).json()["answer"],
+        call_inside(&bench, &format!("{line} --time-budget 1ms")).expect(3).json()["answer"],
         "cannot-tell"
     );
     let child = bench.command(line).current_dir(bench.path("")).spawn().unwrap();
@@ -60,14 +64,14 @@ fn only_the_real_fix_is_called_fixed() {
     let runs =
         || fs::read_dir(format!("{}/b", interrupted["folder"].as_str().unwrap())).unwrap().count();
     let before = runs();
-    let answer = call(&bench, &format!("{line} --resume")).expect(0).json();
+    let answer = call_inside(&bench, &format!("{line} --resume")).expect(0).json();
     assert_eq!([&answer["a"]["failed"], &answer["b"]["passed"]], [5, 25], "{answer}");
     assert!((6..25).contains(&(runs() - before)), "the finished runs are not executed again");
     plant(&bench, "no lock");
     let regression = format!("run --reproducer {}", answer["reproducer"].as_str().unwrap());
-    call(&bench, &regression).expect(1);
+    call_inside(&bench, &regression).expect(1);
     shell(&bench, "sed -i '1i promises.persistent = false' t.toml");
-    let weakened = call(&bench, &regression).expect(2);
+    let weakened = call_inside(&bench, &regression).expect(2);
     assert!(format!("{weakened:?}").contains("no longer promises `persistent`"), "{weakened:?}");
 }
 
@@ -84,7 +88,7 @@ fn a_bisection_skips_a_broken_commit_and_leaves_the_checkout_alone() {
             "{COMMIT} culprit; echo x >>node.c; {COMMIT} broken; git checkout -q HEAD~1 node.c; {COMMIT} mended; {COMMIT} last; echo mine >node.c"
         ),
     );
-    let outcome = call(&bench, "compare --failure r.toml --bisect --a HEAD~4").expect(0);
+    let outcome = call_inside(&bench, "compare --failure r.toml --bisect --a HEAD~4").expect(0);
     assert!(
         outcome.stdout.contains(" culprit.") && outcome.stdout.contains("does not build"),
         "{outcome:?}"
@@ -93,7 +97,8 @@ fn a_bisection_skips_a_broken_commit_and_leaves_the_checkout_alone() {
         &bench,
         "grep -qx mine node.c; test ! -e node; test $(git worktree list | wc -l) = 1; test ! -e .git/BISECT_LOG",
     );
-    let swapped = call(&bench, "compare --failure r.toml --bisect --a HEAD --b HEAD~4").expect(2);
+    let swapped =
+        call_inside(&bench, "compare --failure r.toml --bisect --a HEAD --b HEAD~4").expect(2);
     assert!(swapped.stderr.contains("does not come before"), "{swapped:?}");
 }
 
@@ -116,8 +121,9 @@ fn a_test_runs_a_reproducer_with_the_seeds_that_its_rate_requires() {
 fn the_deterministic_pairs_of_one_plan_have_different_seeds() {
     let Some(bench) = bench() else { return };
     shell(&bench, "cc -o node node.c");
-    call(&bench, &format!("compare --a node --b node --runs 2 --fail-fast {BRIEF}")).expect(0);
-    let runs = call(&bench, "ls --json").stdout;
+    call_inside(&bench, &format!("compare --a node --b node --runs 2 --fail-fast {BRIEF}"))
+        .expect(0);
+    let runs = call_inside(&bench, "ls --json").stdout;
     let seed = |it| serde_json::from_str::<serde_json::Value>(it).unwrap()["seed"].as_u64();
     assert_eq!(BTreeSet::from_iter(runs.lines().filter_map(seed)), [1, 2].into());
 }

@@ -3,8 +3,8 @@
 use std::fs;
 
 use crate::fixes::{COMMIT, REPRODUCER, plant};
-use crate::harness::{Bench, WHITEWATER, one_core};
-use crate::line_coverage::{BRIEF, bench, shell};
+use crate::harness::{Bench, WHITEWATER, one_core, shell};
+use crate::line_coverage::{BRIEF, bench};
 
 /// Runs `$TOP/command`, and lists the user's files before and after it.
 const HOOK: &str = r#"#!/bin/sh

@@ -182,6 +182,21 @@ impl Drop for Bench {
     }
 }
 
+/// Like [`Bench::call`], but with the bench as the working folder and with a cache of its own.
+pub(crate) fn call_inside(bench: &Bench, line: &str) -> Outcome {
+    let (_slots, mut command) = (room_for(line), bench.command(line));
+    command.current_dir(bench.path("")).env("XDG_CACHE_HOME", bench.path("cache"));
+    finish(command.spawn().unwrap(), line)
+}
+
+/// Runs a script in the bench. Its git commands cannot reach the repository of a hook that runs the tests.
+pub(crate) fn shell(bench: &Bench, script: &str) {
+    let mut command = Command::new("sh");
+    whitewater_processes::internal::remove_git_variables(&mut command);
+    let status = command.args(["-ec", script]).current_dir(bench.path("")).status();
+    assert!(status.unwrap().success(), "{script}");
+}
+
 pub(crate) fn signal(child: &Child, signal: Signal) {
     kill(Pid::from_raw(child.id().cast_signed()), signal).unwrap();
 }

@@ -1,12 +1,11 @@
 //! Line coverage of an unmodified executable, and the changed lines of a comparison.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::{Value, json};
 
 use crate::deterministic;
-use crate::harness::{Bench, Outcome, finish, room_for};
+use crate::harness::{Bench, call_inside, shell};
 use crate::misbehaviour::FILES;
 
 /// A node that notes its start, and then becomes the Python server.
@@ -58,25 +57,12 @@ pub(crate) fn bench() -> Option<Bench> {
     Some(bench)
 }
 
-pub(crate) fn call(bench: &Bench, line: &str) -> Outcome {
-    let (_slots, mut command) = (room_for(line), bench.command(line));
-    command.current_dir(bench.path("")).env("XDG_CACHE_HOME", bench.path("cache"));
-    finish(command.spawn().unwrap(), line)
-}
-
-pub(crate) fn shell(bench: &Bench, script: &str) {
-    let mut command = Command::new("sh");
-    whitewater_processes::internal::remove_git_variables(&mut command);
-    let status = command.args(["-ec", script]).current_dir(bench.path("")).status();
-    assert!(status.unwrap().success(), "{script}");
-}
-
 #[test]
 fn a_run_records_its_lines_and_is_the_same_as_without_them() {
     let Some(bench) = bench() else { return };
-    call(&bench, &format!("run {BRIEF}")).expect(0);
+    call_inside(&bench, &format!("run {BRIEF}")).expect(0);
     let without = ["history.jsonl", "turns.txt"].map(|it| bench.read(it));
-    call(&bench, &format!("run {BRIEF} --line-coverage")).expect(0);
+    call_inside(&bench, &format!("run {BRIEF} --line-coverage")).expect(0);
     assert!(without == ["history.jsonl", "turns.txt"].map(|it| bench.read(it)));
     let lcov = bench.read("lines.lcov");
     assert!(lcov.contains("DA:5,1\nDA:8,1\nDA:9,0\nDA:11,1\n"), "{lcov}");
@@ -105,7 +91,7 @@ fn a_breakpoint_does_not_remove_the_handler_of_a_blocked_signal() {
         }";
     fs::write(bench.path("first.c"), first).unwrap();
     shell(&bench, "cc -g -o traps node.c first.c");
-    call(&bench, &format!("run {BRIEF} --server ./traps --line-coverage")).expect(0);
+    call_inside(&bench, &format!("run {BRIEF} --server ./traps --line-coverage")).expect(0);
     assert!(bench.read("lines.lcov").contains("first.c"));
 }
 
@@ -114,10 +100,10 @@ fn a_server_without_lines_runs_and_says_what_to_do() {
     let Some(bench) = bench() else { return };
     shell(&bench, "cc -s -o stripped node.c");
     let outcome =
-        call(&bench, &format!("run {BRIEF} --server ./stripped --line-coverage")).expect(0);
+        call_inside(&bench, &format!("run {BRIEF} --server ./stripped --line-coverage")).expect(0);
     assert!(outcome.stderr.contains("is an interpreter; use the coverage tool"), "{outcome:?}");
     assert!(bench.read("report.html").contains("There is no line coverage"));
-    let outcome = call(&bench, "run --line-coverage").expect(2);
+    let outcome = call_inside(&bench, "run --line-coverage").expect(2);
     assert!(outcome.stderr.contains("--deterministic"), "{outcome:?}");
 }
 
@@ -136,7 +122,8 @@ fn a_comparison_names_the_changed_lines_that_no_run_reached() {
     fs::write(bench.path("node.c"), changed).unwrap();
     shell(&bench, commit);
     let outcome =
-        call(&bench, &format!("compare --a HEAD~1 --b HEAD --runs 2 --json {FLAGS}")).expect(0);
+        call_inside(&bench, &format!("compare --a HEAD~1 --b HEAD --runs 2 --json {FLAGS}"))
+            .expect(0);
     let result = outcome.json();
     let lines = result["changed_lines"]["files"]["node.c"].as_array().unwrap();
     let runs: Vec<_> = lines.iter().map(|it| (it["number"].clone(), it["runs"].clone())).collect();
@@ -154,7 +141,8 @@ fn a_diff_is_matched_through_links_and_refused_if_it_is_of_another_version() {
         let diff = format!("+++ b/{file}\n@@ -1,0 +{number} @@\n+{line}\n");
         fs::write(bench.path("diff"), diff).unwrap();
         let sides = "--a ./linked --b ./linked --diff diff --runs 1 --json";
-        call(&bench, &format!("compare {sides} {BRIEF}")).expect(0).json()["changed_lines"].take()
+        call_inside(&bench, &format!("compare {sides} {BRIEF}")).expect(0).json()["changed_lines"]
+            .take()
     };
     assert_eq!(compare("real/node.c", 9)["files"]["real/node.c"][0]["runs"], 0);
     assert!(compare("real/node.c", 8)["missing"].as_str().unwrap().contains("real/node.c:8"));
@@ -181,8 +169,9 @@ fn a_stored_failure_that_has_turned_into_another_prevents_a_pass() {
             ),
         );
     }
-    call(&bench, &format!("run {FLAGS} --server ./crashes --fail-fast")).expect(1);
-    let outcome = call(&bench, &format!("compare --a ./crashes --b ./forgets --runs 1 {FLAGS}"));
+    call_inside(&bench, &format!("run {FLAGS} --server ./crashes --fail-fast")).expect(1);
+    let outcome =
+        call_inside(&bench, &format!("compare --a ./crashes --b ./forgets --runs 1 {FLAGS}"));
     assert!(outcome.stderr.contains("fails on B in another way"), "{outcome:?}");
     outcome.expect(3);
 }

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use crate::deterministic;
-use crate::line_coverage::call;
+use crate::harness::call_inside;
 use crate::misbehaviour::{FILES, has_python};
 
 const TARGET: &str = r#"
@@ -35,7 +35,7 @@ fn streams_stay_whole_and_have_the_links_latency_while_faults_come_and_go() {
             "requirements": {"operations_ok_min": {}, "faults": FAULTS.map(|it| json!({"fault": it}))},
         });
         fs::write(bench.path("plan.json"), plan.to_string()).unwrap();
-        call(&bench, "run --deterministic --target t.toml --plan plan.json").expect(0);
+        call_inside(&bench, "run --deterministic --target t.toml --plan plan.json").expect(0);
         let logs = ["n1", "n2", "n3"].map(|it| bench.read(&format!("logs/{it}.log"))).concat();
         let streams = Vec::from_iter(logs.lines().filter_map(|it| it.strip_prefix("stream ")));
         let range_ms = |stream: &&str| {

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Bench, Outcome, finish, one_core};
-use crate::line_coverage::shell;
+use crate::harness::{Bench, Outcome, finish, one_core, shell};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/recordings");
 const BYTES_MAX: u64 = 10_000_000;

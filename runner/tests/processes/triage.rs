@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::line_coverage::{NODE, bench, call};
+use crate::harness::call_inside;
+use crate::line_coverage::{NODE, bench};
 
 const CAMPAIGN: &str = r#"
 [scenarios.default]
@@ -26,7 +27,7 @@ fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
     let crash = r#"fputs("fatal error: the lock file <exists>\n", stderr); return 3"#;
     fs::write(bench.path("node.c"), NODE.replace("puts(\"restarted\")", crash)).unwrap();
     fs::write(bench.path("whitewater.toml"), CAMPAIGN).unwrap();
-    let outcome = call(&bench, "nightly --night n1 --profile once").expect(1);
+    let outcome = call_inside(&bench, "nightly --night n1 --profile once").expect(1);
     for file in ["runs/index.html", "runs/nights/n1/shard-1-of-1.md"] {
         let text = fs::read_to_string(bench.path(file)).unwrap();
         for part in [
@@ -41,8 +42,8 @@ fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
     let next = outcome.stdout.lines().find_map(|it| it.trim().strip_prefix("next")).unwrap();
     fs::remove_file(bench.path("builds")).unwrap();
     // The command begins with `cargo run --` if Cargo has started this test.
-    call(&bench, &next[next.find("run --plan").unwrap()..]).expect(1);
-    call(&bench, "shrink --budget 1s");
+    call_inside(&bench, &next[next.find("run --plan").unwrap()..]).expect(1);
+    call_inside(&bench, "shrink --budget 1s");
     assert_eq!(
         fs::read_to_string(bench.path("builds")).unwrap(),
         "\n",
@@ -53,7 +54,8 @@ fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
     fs::create_dir(bench.path("reproducers")).unwrap();
     let blind = crate::fixes::REPRODUCER.replace("processes/panic/no-lock", "vote-once/two-votes");
     fs::write(bench.path("reproducers/votes.toml"), blind).unwrap();
-    let outcome = call(&bench, "nightly --night n2 --profile once --time-budget 1h").expect(3);
+    let outcome =
+        call_inside(&bench, "nightly --night n2 --profile once --time-budget 1h").expect(3);
     for part in ["UNDECIDED  reproducers/votes.toml", "is fixed: 20 seeds of its reproducer passed"]
     {
         assert!(outcome.stdout.contains(part), "{outcome:?}");
