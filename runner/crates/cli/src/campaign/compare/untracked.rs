@@ -110,7 +110,22 @@ impl UntrackedFiles {
         let outside = path.canonicalize().ok().filter(|it| {
             it.is_dir() && !it.starts_with(&self.checkout) && !self.checkout.starts_with(it)
         });
-        let top = outside.as_ref().unwrap_or(&path);
+        let Some(found) = self.walk(name, outside.as_ref().unwrap_or(&path), places) else {
+            self.warnings.push(format!("{}, which is larger than 1 GiB", name.display()));
+            return self.linked.push(name.into());
+        };
+        self.names.extend(found.iter().any(|it| !it.1.is_dir()).then(|| name.into()));
+        self.followed.extend(outside.filter(|_| !found.is_empty()).map(|it| (it, name.into())));
+        self.files.extend(found);
+    }
+
+    /// Lists what is to be copied of the file or folder `name`, whose content is at `top`. Returns `None` if that is too much.
+    fn walk(
+        &mut self,
+        name: &Path,
+        top: &Path,
+        places: &Places<'_>,
+    ) -> Option<Vec<(PathBuf, Metadata)>> {
         let (mut open, mut found, mut bytes) = (vec![name.to_owned()], Vec::new(), 0);
         while let Some(next) = open.pop() {
             let path = PathBuf::from_iter(top.iter().chain(next.iter().skip(name.iter().count())));
@@ -121,8 +136,7 @@ impl UntrackedFiles {
             let Some(file) = path.symlink_metadata().ok().filter(|_| is_wanted) else { continue };
             bytes += file.len();
             if bytes > COPY_BYTES_MAX {
-                self.warnings.push(format!("{}, which is larger than 1 GiB", name.display()));
-                return self.linked.push(name.into());
+                return None;
             } else if is_build_cache(&path) {
                 self.linked.push(next);
             } else if file.is_dir() {
@@ -136,9 +150,7 @@ impl UntrackedFiles {
                 found.push((next, file));
             }
         }
-        self.names.extend(found.iter().any(|it| !it.1.is_dir()).then(|| name.into()));
-        self.followed.extend(outside.filter(|_| !found.is_empty()).map(|it| (it, name.into())));
-        self.files.extend(found);
+        Some(found)
     }
 
     fn children(&mut self, folder: &Path) -> Vec<PathBuf> {
