@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::sys::socket::{Backlog, listen};
+use nix::sys::socket::{Backlog, Shutdown, listen, shutdown};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
@@ -90,6 +91,13 @@ fn bound(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
+/// Stops listening. Dropping the socket is not enough: a process that another thread is starting has a copy of it until
+/// its `exec`, and the kernel would go on accepting connections for that copy.
+pub(super) fn close_now(listener: TcpListener) {
+    // This only fails if the socket does not listen.
+    let _ = shutdown(listener.as_raw_fd(), Shutdown::Read);
+}
+
 /// The proxy's listener, which only exists while the server listens. Without it the kernel refuses
 /// connections.
 struct Gate {
@@ -105,7 +113,7 @@ impl Gate {
     fn settle(&mut self) {
         let is_open = self.path.blocking().is_some() || self.servers.is_open(self.path.target);
         if !is_open {
-            self.listener = None;
+            self.listener.take().into_iter().for_each(close_now);
         } else if self.listener.is_none() {
             let socket = bound(self.address);
             self.listener = socket.and_then(|socket| socket.listen(BACKLOG.into())).ok();
@@ -304,5 +312,36 @@ impl Listening {
     async fn becomes(&self, address: SocketAddr, is_open: bool) {
         // `self` owns the sender, so the wait cannot fail.
         let _ = self.open.subscribe().wait_for(|open| open.contains(&address) == is_open).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::AsFd;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_closed_gate_refuses_and_reopens_while_a_child_has_a_copy_of_its_listener() {
+        let reserved = bound("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = reserved.local_addr().unwrap();
+        let path = Path {
+            target: address,
+            source: None,
+            forward: Arc::default(),
+            backward: Arc::default(),
+        };
+        let mut gate = Gate { address, listener: None, path, servers: Arc::default() };
+        let mut copies = Vec::new();
+        for _ in 0..2 {
+            gate.servers.set(address, true);
+            gate.settle();
+            copies.push(gate.listener.as_ref().unwrap().as_fd().try_clone_to_owned().unwrap());
+            TcpStream::connect(address).await.unwrap();
+            gate.servers.set(address, false);
+            gate.settle();
+            let refusal = TcpStream::connect(address).await.unwrap_err();
+            assert_eq!(refusal.kind(), io::ErrorKind::ConnectionRefused);
+        }
     }
 }

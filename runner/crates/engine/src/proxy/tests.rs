@@ -293,7 +293,8 @@ async fn connections_are_refused_while_the_server_is_down() {
     let mut stream = TcpStream::connect(address).await.unwrap();
     for _ in 0..20 {
         let (far, _) = server.accept().await.unwrap();
-        drop((server, far));
+        link::close_now(server);
+        drop(far);
         let ended = tokio::time::timeout(DEADLINE, stream.read(&mut [0])).await.unwrap();
         assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
         assert_eq!(refusal(TcpStream::connect(address).await), ErrorKind::ConnectionRefused);
@@ -310,7 +311,7 @@ async fn connections_are_refused_while_the_server_is_down() {
         stream = tokio::time::timeout(DEADLINE, back).await.expect("the server is reachable again");
     }
     // During a block, a caller cannot find out that the server is down.
-    drop(server);
+    link::close_now(server);
     let direction = network.direction(A, B).unwrap();
     direction.set(Rule::Block);
     let dials: Vec<_> = (0..3).map(|_| tokio::spawn(TcpStream::connect(address))).collect();
