@@ -30,6 +30,7 @@ mod filter;
 mod handover;
 mod kernel;
 mod listener;
+mod stopping;
 mod supervisor;
 #[doc(hidden)]
 pub mod traced;
@@ -39,4 +40,5 @@ pub use filter::Calls;
 pub use handover::{hand_over, pair, receive_descriptor, send_descriptor};
 pub use kernel::{WaitEvent, resume_traced, wait_event};
 pub use kernel::{connections_dropped, kill_on_input, packets};
+pub use stopping::is_stopped;
 pub use supervisor::{Answer, Answers, Dial, Dials, Halt, Syncs, supervise};

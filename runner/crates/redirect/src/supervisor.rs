@@ -30,6 +30,7 @@ use crate::address::{Destination, LENGTH_MAX};
 use crate::file_call::{self, FileCall, FileEffect};
 use crate::filter::{Architecture, Calls, FileSyscall};
 use crate::kernel::{self, Notification};
+use crate::stopping::stop;
 use crate::{handover, listener};
 
 /// How often to ask whether a call is still held.
@@ -260,6 +261,7 @@ impl Supervisor {
         let _ = match response {
             Response::Continue => listener::answer(&self.listener, id, None),
             Response::Answer(error) => listener::answer(&self.listener, id, Some(error)),
+            Response::Signal(thread, Signal::SIGSTOP) => stop(thread),
             Response::Signal(thread, signal) => kill(thread, signal).map_err(Into::into),
         };
     }

@@ -120,7 +120,9 @@ impl Syncs for HaltAtRename {
 
 #[test]
 fn a_halted_process_stops_directly_before_or_after_its_call() {
-    for (halt, left) in [(Halt::Before as fn(_) -> _, "a"), (Halt::After, "to/a")] {
+    // The signal races with the next call, which would win only once in a while.
+    let after = std::iter::repeat_n((Halt::After as fn(_) -> _, "to/a"), 500);
+    for (halt, left) in after.chain([(Halt::Before as _, "a")]) {
         let folder =
             Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("halt-{}", std::process::id()));
         fs::create_dir_all(folder.join("to")).unwrap();

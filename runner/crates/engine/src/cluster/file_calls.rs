@@ -2,7 +2,6 @@
 //! durability step that the nemesis is waiting for.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -10,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use whitewater_checker::internal::{DurabilityStep, StepCoverage};
 use whitewater_processes::monotonic_ns;
-use whitewater_redirect::{Answer, FileEffect, Halt, Syncs};
+use whitewater_redirect::{Answer, FileEffect, Halt, Syncs, is_stopped};
 use whitewater_schedule::cluster::durability::{
     CrashPoint, DurabilitySteps, Side, StepWait, file_pattern,
 };
@@ -135,12 +134,6 @@ impl FileCalls {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// A thread only stops once it has returned from its call. A traced one has the state `t`.
-fn is_stopped(thread: u32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{thread}/stat")).unwrap_or_default();
-    stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['T', 't']))
 }
 
 struct NodeCalls {
