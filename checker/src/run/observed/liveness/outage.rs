@@ -7,11 +7,12 @@ use whitewater_history::internal::{MILLISECOND, seconds};
 use super::conduct::{Conduct, IDLE_LEADER, NO_ELECTION, NO_LEADER};
 use super::{has_requests, invoked_during};
 use crate::recording::cluster_fact::ClusterFact;
+use crate::recording::fact::Fact;
 use crate::recording::fault::FaultRecord;
 use crate::recording::legacy::fault_words;
 use crate::recording::spans::{Span, between, intersection};
 use crate::recording::starvation::unproven;
-use crate::run::observed::Observed;
+use crate::run::observed::{Observed, facts};
 use crate::run::raft::Leadership;
 use crate::timeline::Stretch;
 
@@ -49,6 +50,9 @@ impl Outage<'_> {
     /// long for a pass.
     pub(super) fn verdict(&self) -> Option<Result<Finding, Finding>> {
         let Some(broken) = self.check() else { return self.later().map(Err) };
+        if let Some(unproven) = self.never_worked() {
+            return Some(Err(unproven));
+        }
         if let Some(stalls) = self.conduct().overload(self.observed, self.stretch.span) {
             return Some(Err(unproven(broken, &stalls)));
         }
@@ -57,6 +61,24 @@ impl Outage<'_> {
         Some(match (discounted.check(), stalls) {
             (None, Some(stalls)) => Err(unproven(broken, &stalls)),
             (proven, _) => discounted.only_slow().map_or(Ok(proven.unwrap_or(broken)), Err),
+        })
+    }
+
+    /// The undecided finding if the runner gave up before any fault, because these requests never
+    /// succeeded. It waits about as long as the bound, so the verdict would otherwise be a matter of luck.
+    fn never_worked(&self) -> Option<Finding> {
+        let Observed { target, faults, .. } = self.observed;
+        let is_given_up = |(_, fact)| matches!(fact, Fact::Environment { .. });
+        let is_in_doubt = !self.is_ended
+            && !self.is_over
+            && target.is_some()
+            && faults.iter().all(|it| it.started_at_ns.is_none())
+            && facts(self.observed.history()?).any(is_given_up);
+        is_in_doubt.then(|| {
+            let headline = format!("No {} ever succeeded.", self.noun);
+            let explanation = "No fault had been injected, so the target file may not fit the server. \
+                               Check the node logs, and the file's client section.";
+            self.finding("too-little-service", &headline, explanation.to_owned())
         })
     }
 

@@ -153,6 +153,31 @@ fn without_writes(write: &str, other: &str, bounds: LivenessBounds) -> Assessmen
 }
 
 #[test]
+fn writes_that_never_worked_in_a_run_that_could_not_begin_prove_nothing() {
+    let state = |working_s: u64, is_given_up: bool, change: fn(&mut Observed)| {
+        let mut events = Events::default();
+        events.phase(0, "warm-up");
+        for at_ns in (0..30 * S).step_by(S as usize / 5) {
+            let outcome = if at_ns < working_s * S { "ok" } else { "info" };
+            events.operation((at_ns, at_ns + S / 10), "read null ok");
+            events.operation((at_ns + 1, at_ns + S / 10), &format!("write 7 {outcome}"));
+        }
+        let mut source = events.source();
+        let given_up = Fact::Environment { reason: "0 ok write".into() }.event();
+        source.history.nemesis.extend(is_given_up.then_some((0, given_up)));
+        let (history, target) = (Some(source), Some(TargetOutline::default()));
+        let mut run = Observed { history, target, ..observed((0, 0), &Nodes::default(), PROMISES) };
+        change(&mut run);
+        liveness(&run).state
+    };
+    assert_eq!(state(0, true, |_| {}), CheckState::Undecided);
+    assert_eq!(state(1, true, |_| {}), CheckState::Broken);
+    assert_eq!(state(0, false, |_| {}), CheckState::Broken);
+    assert_eq!(state(0, true, |it| it.target = None), CheckState::Broken);
+    assert_eq!(state(0, true, |it| add_fault(it, 0..1, cut_off(&[1]))), CheckState::Broken);
+}
+
+#[test]
 fn reads_and_cas_mismatches_are_no_progress_for_writes() {
     let transaction = r#"txn [["append","k",1]]"#;
     for (write, other) in [
