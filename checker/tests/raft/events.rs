@@ -313,7 +313,8 @@ fn a_check_without_its_events_names_them() {
 
 #[test]
 fn a_boot_has_the_membership_of_its_snapshot() {
-    let change = "1 config index=5 voters=[1,2]; 1 apply index=5; 1 restart; 1 boot last_index=9";
+    let change = "1 config index=5 voters=[1,2]; 1 apply index=9; 1 term term=1; 1 restart; \
+                  1 boot last_index=9";
     let script = format!("{change} snapshot_index=7 voters=[1,2<|,3>]");
     detects("members-agree/members-rolled-back", &[Complete], &script);
     is_clean(BOTH, &format!("{change} snapshot_index=4 voters=[1,2,3]"));
@@ -321,6 +322,26 @@ fn a_boot_has_the_membership_of_its_snapshot() {
         BOTH,
         &format!("{change} snapshot_index=7 voters=[1,2,3]; 2 config index=8 voters=[1,2,3]"),
     );
+}
+
+#[test]
+fn an_entry_that_no_node_traced_may_be_a_change() {
+    let is_rolled_back = |before: &str, after: &str| {
+        let script = format!(
+            "1 config index=5 voters=[1,2]; 1 apply index=5; {before}; 1 restart; B last_index=9; {after}"
+        );
+        let script = script.replace('B', "1 boot snapshot_index=5 last_term=2 voters=[1,2,3]");
+        let script = script.replace('A', "append entry_term=2").replace('T', "term term=3");
+        signatures(&check_events(&declared(&[Complete]), &records(&script), &[]))
+            .contains(&"members-agree/members-rolled-back".to_owned())
+    };
+    assert!(is_rolled_back("1 A index=9; 1 T", "1 T"));
+    assert!(!is_rolled_back("1 A index=8; 1 T", "1 T"), "both lines of the entry may be lost");
+    assert!(!is_rolled_back("1 A index=9", "1 T"), "the `config` line may have been next");
+    assert!(is_rolled_back("1 T", "2 A index=9; 2 T"), "another node has the same entry");
+    assert!(!is_rolled_back("1 T", "2 append entry_term=3 index=9; 2 T"), "it was replaced");
+    let again = "1 A index=10; 1 T; 1 restart; B last_index=10";
+    assert!(!is_rolled_back("1 T", again), "the entry is still in the log");
 }
 
 #[test]

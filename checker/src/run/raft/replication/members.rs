@@ -6,8 +6,9 @@ use hashbrown::HashSet;
 use whitewater_history::internal::Heading;
 use whitewater_raft::{Index, Membership, NodeId};
 
+use super::members_booted::BootMembers;
 use super::members_followed::FollowedMembers;
-use super::members_kept::{BootMembers, PolledMembers};
+use super::members_kept::PolledMembers;
 use crate::recording::raft_event::Guarantee::Complete;
 use crate::recording::raft_event::{EventKind, Source};
 use crate::run::raft::election::leaders::{list, voters};

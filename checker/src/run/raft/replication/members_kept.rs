@@ -1,11 +1,10 @@
-//! Finds memberships that a restart has rolled back, in a third-party server's status polls and boots.
+//! Finds memberships that a restart has rolled back, in a third-party server's status polls.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_raft::event::Role;
 use whitewater_raft::{Index, Membership, NodeId};
 
-use crate::recording::raft_event::EventKind;
 use crate::run::raft::election::leaders::voters;
 use crate::run::raft::finding::{Draft, Evidence, Findings};
 use crate::run::raft::node::Line;
@@ -48,7 +47,7 @@ pub(super) fn in_force_at(line: &Line<'_>) -> Index {
     line.event.commit.max(line.event.applied).unwrap_or(0)
 }
 
-fn rolled_back(before: &Sighting, after: &Sighting) -> Draft {
+pub(super) fn rolled_back(before: &Sighting, after: &Sighting) -> Draft {
     let explanation = format!(
         "The voters of n{} were {} (index {}). After a restart they were {} (index {}), although the \
          cluster had made no such change. Majorities of different memberships may have no node in \
@@ -145,68 +144,6 @@ impl PolledMembers {
             self.unchanged_from = in_force_at(line);
             self.agreed.clear();
             self.suspects.clear();
-        }
-    }
-}
-
-/// Compares the voters of each boot with the last change that the node's snapshot covers.
-#[derive(Debug, Default)]
-pub(super) struct BootMembers {
-    /// Every change that any node has traced.
-    changes: Vec<(Index, Membership)>,
-    /// Each node's latest change that it has not applied yet.
-    pending: BTreeMap<NodeId, Sighting>,
-    applied: BTreeMap<NodeId, Sighting>,
-    /// The boots with other voters than before, at the last index of their log.
-    suspects: Vec<(Sighting, Sighting)>,
-    has_lost_lines: bool,
-    pub(super) restarts: u64,
-}
-
-impl BootMembers {
-    pub(super) fn on_line(&mut self, line: &Line<'_>) {
-        let (node, event) = (line.record.node, line.event);
-        self.has_lost_lines |= !line.is_whole();
-        let pending = self.pending.get(&node).map(|change| change.index);
-        match event.kind {
-            EventKind::Config => {
-                let change = Sighting::new(line, event.index);
-                self.has_lost_lines |= event.index.is_none();
-                self.changes.extend(change.clone().map(|it| (it.index, it.voters)));
-                self.pending.extend(change.map(|it| (node, it)));
-            }
-            EventKind::Apply if pending <= event.index => {
-                self.applied.extend(self.pending.remove_entry(&node));
-            }
-            EventKind::Append if pending < event.first_index.or(event.index) => {}
-            EventKind::Append | EventKind::Truncate | EventKind::SnapshotInstalled => {
-                self.pending.remove(&node);
-            }
-            EventKind::Boot => {
-                self.pending.remove(&node);
-                let before =
-                    self.applied.get(&node).filter(|it| Some(it.index) <= event.snapshot_index);
-                let last = event.last_index.map(|it| it.max(event.snapshot_index.unwrap_or(0)));
-                let Some((before, now)) = before.zip(Sighting::new(line, last)) else { return };
-                self.restarts += 1;
-                if before.voters != now.voters {
-                    self.suspects.push((before.clone(), now));
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Reports the boots whose voters no later entry of their log can have set. The node itself may
-    /// have crashed before it traced such an entry, so the changes of all nodes count.
-    pub(super) fn end(&self, found: &mut Findings) {
-        for (before, boot) in self.suspects.iter().filter(|_| !self.has_lost_lines) {
-            let explains = |(index, voters): &(Index, Membership)| {
-                (before.index..=boot.index).contains(index) && *voters == boot.voters
-            };
-            if !self.changes.iter().any(explains) {
-                found.add(rolled_back(before, boot));
-            }
         }
     }
 }

@@ -6,5 +6,6 @@ pub(super) mod durability;
 pub(super) mod log_matching;
 pub(super) mod majority;
 pub(super) mod members;
+mod members_booted;
 mod members_followed;
 mod members_kept;
