@@ -65,7 +65,8 @@ impl Outage<'_> {
     }
 
     /// The undecided finding if the runner gave up before any fault, because these requests never
-    /// succeeded. It waits about as long as the bound, so the verdict would otherwise be a matter of luck.
+    /// succeeded. The runner waits about as long as the liveness bound, so without this rule a few
+    /// milliseconds would decide between a setup error and a violation.
     fn never_worked(&self) -> Option<Finding> {
         let Observed { target, faults, .. } = self.observed;
         let is_given_up = |(_, fact)| matches!(fact, Fact::Environment { .. });

@@ -9,7 +9,7 @@ use crate::recording::raft_event::EventKind;
 use crate::run::raft::finding::{Evidence, Findings};
 use crate::run::raft::node::Line;
 
-/// The entries that are known not to be untraced changes.
+/// The log entries whose `config` line, if they have one, cannot have been lost.
 ///
 /// A node can be killed after it has stored a change, and before its `config` line. An entry therefore counts only if a
 /// node has traced it, and then another line.
