@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use rayon::prelude::*;
 
-use super::context::{CheckContext, Evidence};
+use super::context::{CheckContext, Decision, Evidence};
 use super::machine::{Machine, Problem};
 use super::search::{Budget, Strategy, search_by};
 use super::witness::{Confirmed, Object};
@@ -113,9 +113,14 @@ impl Tried<'_> {
         if self.truth || case.labels.len() > EXPLAIN_ALL_UP_TO && !is_chosen() {
             return;
         }
+        self.explain(key, &decision);
+    }
+
+    fn explain(&self, key: usize, decision: &Decision) {
+        let (case, method) = (self.case, decision.method);
         let until = Instant::now() + Duration::from_secs(20);
         let budget = &self.setting.budget.until(until + Duration::from_secs(5));
-        match (CheckContext { budget, ..*self.setting }).explain(self.own, &decision, until) {
+        match (CheckContext { budget, ..*self.setting }).explain(self.own, decision, until) {
             Confirmed::Finding(finding) => findings::holds(&finding, key, case),
             Confirmed::Unconfirmed(why) => panic!("{why}: {method} on\n{}", case.text()),
         }
@@ -247,6 +252,27 @@ fn random_histories_of_every_model() {
         let few = histories / 20;
         assert!(counts.iter().all(|count| *count > few), "{}: one-sided", model.word());
     }
+}
+
+/// Two copies of 1 are ahead of 2, and only one dequeue can have removed a copy. Leaving out one
+/// enqueue of 1 also leaves out the other, after which the first fits again.
+#[test]
+fn the_blamed_operation_fits_nowhere_in_the_order() {
+    let [ok, unknown] = [Ending::Answered, Ending::Unknown];
+    let shape = [(0, 0), (0, 1), (1, 2), (1, NEVER_RETURNS), (2, NEVER_RETURNS)];
+    let labels = [
+        (Word::Add(1), ok),
+        (Word::Add(1), ok),
+        (Word::Take(2), ok),
+        (Word::TakeAny, unknown),
+        (Word::Add(2), unknown),
+    ];
+    let case = &Case::of_shape(queue::KIND, &shape, &labels, 0);
+    let history = source(case.text()).history;
+    with_setting(&history, case.model, |setting| {
+        let own = setting.operations(0);
+        Tried { setting, own, case, truth: false }.explain(0, &setting.decide(own));
+    });
 }
 
 #[test]

@@ -126,6 +126,11 @@ fn find_blocked<O: Object>(opinion: &Confirmer<'_, O>, operations: &[u32]) -> Op
             operations.iter().copied().filter(|&index| index != operation).collect();
         // Also leave out operations that depend on the blocked one.
         let Some(rest) = object.close(&rest) else { continue };
+        // That may have removed the real conflict, for example a second enqueue of the same element.
+        // The operation then fits into the order, and is not the one to blame.
+        if rest.len() + 1 < operations.len() && fits(opinion, &problem, &rest, operation) {
+            continue;
+        }
         let rest = problem.only(&rest);
         let Some(decision) = opinion.decide(&rest) else {
             let found = search(&rest, &budget.at_most(ORDER_STEPS));
@@ -142,6 +147,18 @@ fn find_blocked<O: Object>(opinion: &Confirmer<'_, O>, operations: &[u32]) -> Op
         }
     }
     best
+}
+
+/// Whether `rest` is known to be linearizable together with `operation`.
+fn fits<O: Object>(
+    opinion: &Confirmer<'_, O>,
+    problem: &Problem<O::Machine>,
+    rest: &[u32],
+    operation: u32,
+) -> bool {
+    let mut together = [rest, &[operation]].concat();
+    together.sort_unstable();
+    opinion.decide(&problem.only(&together)).is_some_and(|decision| decision.linearizable)
 }
 
 fn last_returned(history: &History, operations: &[u32]) -> u32 {
