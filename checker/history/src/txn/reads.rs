@@ -233,15 +233,9 @@ impl Observer<'_, '_> {
                 return false;
             };
             let previous = all.write(write).previous;
-            if previous != NONE && is_new(&previous) && !all.has_failed(all.writer(write)) {
-                self.report(Anomaly::Reordered { read, write });
-            }
-            let last = self.found.orders[key as usize].last().copied();
-            if let Some(aborted) = last.filter(|&last| all.has_failed(all.writer(last)))
-                && all.is_ok(all.writer(write))
-            {
-                self.report(Anomaly::DirtyUpdate { read, aborted, write });
-            }
+            let lacks_previous = previous != NONE && is_new(&previous);
+            let before = self.found.orders[key as usize].last().copied();
+            self.check_append(read, write, before, lacks_previous);
             self.see(read, write);
             self.found.positions[write as usize] = self.longest[key as usize].len() as u32;
             self.found.orders[key as usize].push(write);
@@ -250,12 +244,35 @@ impl Observer<'_, '_> {
         true
     }
 
-    /// Reports why a list does not fit the key's order.
+    /// Checks an append that a list shows directly after `before`. `lacks_previous` is true if the
+    /// writer's previous append to the key does not come earlier in that list.
+    fn check_append(
+        &mut self,
+        read: StepId,
+        write: u32,
+        before: Option<u32>,
+        lacks_previous: bool,
+    ) {
+        let all = self.all;
+        if lacks_previous && !all.has_failed(all.writer(write)) {
+            self.report(Anomaly::Reordered { read, write });
+        }
+        if let Some(aborted) = before.filter(|&before| all.has_failed(all.writer(before)))
+            && all.is_ok(all.writer(write))
+        {
+            self.report(Anomaly::DirtyUpdate { read, aborted, write });
+        }
+    }
+
+    /// Reports why a list does not fit the key's order, and every anomaly that it shows by itself.
+    /// Which of two conflicting lists is the misfit depends on the other transactions. A witness
+    /// file leaves those out, and must still show the same anomaly.
     fn report_misfit(&mut self, read: StepId, key: u32, list: &[Value]) {
+        let (all, own) = (self.all, self.own[key as usize]);
         let mut seen = HashSet::new();
-        let mut first_difference = None;
+        let (mut first_difference, mut last) = (None, None);
         for (position, &value) in list.iter().enumerate() {
-            let Some(write) = self.all.find(key, value) else {
+            let Some(write) = all.find(key, value) else {
                 return self.report_garbage(read, value);
             };
             if !seen.insert(write) {
@@ -264,16 +281,42 @@ impl Observer<'_, '_> {
             let known = self.found.orders[key as usize].get(position).copied();
             if known != Some(write) {
                 first_difference = first_difference.or(known.map(|known| [known, write]));
-                if self.all.has_failed(self.all.writer(write)) {
+                if all.has_failed(all.writer(write)) {
                     self.report(Anomaly::Aborted { read, write });
                 }
             }
+            // The shared prefix was checked when it entered the order.
+            if first_difference.is_some() {
+                let previous = all.write(write).previous;
+                self.check_append(read, write, last, previous != NONE && !seen.contains(&previous));
+            }
+            last = Some(write);
         }
         if let Some(writes) = first_difference
             && let Some(other) = self.found.seen_by[writes[0] as usize]
         {
             self.report(Anomaly::Incompatible { reads: [other, read], writes });
         }
+        if seen.contains(&own.next) {
+            self.report(Anomaly::Future { read, write: own.next });
+        } else if let Some(write) =
+            last.filter(|_| own.latest == NONE && !self.allows_dirty_reads())
+        {
+            self.check_version(read, write);
+        }
+    }
+
+    /// Checks that a read of another transaction's write saw a version that may be visible: the last
+    /// write of a transaction that did not fail. A read of a failed write is reported elsewhere.
+    fn check_version(&mut self, read: StepId, write: u32) -> bool {
+        if self.all.has_failed(self.all.writer(write)) {
+            return false;
+        }
+        let is_last = self.all.write(write).next == NONE;
+        if !is_last {
+            self.report(Anomaly::Intermediate { read, write });
+        }
+        is_last
     }
 
     fn see(&mut self, read: StepId, write: u32) {
@@ -287,13 +330,8 @@ impl Observer<'_, '_> {
 
     fn external_read(&mut self, read: Read, key: u32) {
         let (all, Read { at, version }) = (self.all, read);
-        if let Some(write) = all.creator(version) {
-            if all.has_failed(all.writer(write)) {
-                return;
-            }
-            if all.write(write).next != NONE {
-                return self.report(Anomaly::Intermediate { read: at, write });
-            }
+        if all.creator(version).is_some_and(|write| !self.check_version(at, write)) {
+            return;
         }
         self.found.reads.push(read);
         let own = &mut self.own[key as usize];

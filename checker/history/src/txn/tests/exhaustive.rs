@@ -1,5 +1,7 @@
 //! All histories with a few steps on two keys.
 
+use rayon::prelude::*;
+
 use super::case::{Case, Op, Txn};
 use super::{assert_agrees, setting};
 use crate::history::Outcome;
@@ -82,10 +84,13 @@ fn assert_all_agree(is_register: bool) {
     let (mut total, mut violating) = (0, 0);
     for _ in 0..setting("WHITEWATER_EXHAUSTIVE", 3) {
         shapes = shapes.iter().flat_map(extensions).collect();
-        for case in shapes.iter().flat_map(with_outcomes).flat_map(|case| with_results(&case)) {
-            total += 1;
-            violating += u32::from(!assert_agrees(&case, Level::default()).is_empty());
-        }
+        let cases = shapes.par_iter().flat_map_iter(with_outcomes);
+        let cases = cases.flat_map_iter(|case| with_results(&case));
+        let (checked, failing) = cases
+            .map(|case| (1, u64::from(!assert_agrees(&case, Level::default()).is_empty())))
+            .reduce(|| (0_u64, 0), |one, other| (one.0 + other.0, one.1 + other.1));
+        total += checked;
+        violating += failing;
     }
     println!("{total} histories, {violating} of them not strictly serializable");
     assert!(0 < violating && violating < total);
@@ -99,4 +104,50 @@ fn all_small_list_histories_agree_with_brute_force() {
 #[test]
 fn all_small_register_histories_agree_with_brute_force() {
     assert_all_agree(true);
+}
+
+/// The first reader fixes the order of the list, so the last one's first read is the misfit. The
+/// witness has no first reader, and there the read with the anomaly is the misfit.
+#[test]
+fn a_list_that_does_not_fit_the_order_still_shows_its_own_anomaly() {
+    let put = |value| Op::Put { key: 0, value };
+    let get = |result: &[u32]| Op::Get { key: 0, result: result.to_vec() };
+    let (ok, failed) = (Outcome::Ok, Outcome::Fail);
+    let cases = [
+        (
+            "G1b",
+            vec![
+                (ok, vec![put(1), put(2)]),
+                (ok, vec![get(&[1])]),
+                (ok, vec![get(&[2]), get(&[1])]),
+            ],
+        ),
+        (
+            "future-read",
+            vec![(ok, vec![get(&[1])]), (ok, vec![get(&[2]), get(&[1]), put(1), put(2)])],
+        ),
+        (
+            "dirty-update",
+            vec![
+                (failed, vec![put(1)]),
+                (ok, vec![put(2)]),
+                (ok, vec![get(&[1, 2])]),
+                (ok, vec![get(&[2]), get(&[1, 2])]),
+            ],
+        ),
+    ];
+    for (anomaly, txns) in cases {
+        let txn = |((outcome, ops), process): (_, u64)| Txn {
+            process,
+            start: 10 * process + 1,
+            end: 10 * process + 5,
+            outcome,
+            ops,
+        };
+        let mut case =
+            Case { is_register: vec![false], txns: txns.into_iter().zip(0..).map(txn).collect() };
+        assert!(assert_agrees(&case, Level::default()).contains(&anomaly.to_owned()), "{anomaly}");
+        case.txns.remove(case.txns.len() - 2);
+        assert!(assert_agrees(&case, Level::default()).contains(&anomaly.to_owned()), "{anomaly}");
+    }
 }
