@@ -214,7 +214,7 @@ pub struct Phases<'a> {
     certain: Option<String>,
     /// When the current phase went on past its time.
     extended_ns: Option<u64>,
-    /// The operation counts at the start of the fault phase, and later of the recovery.
+    /// The operation counts at the start of the fault phase, and later of the recovery and of each sweep.
     since: Tally,
     /// The highest commit index at the start of the recovery.
     committed: Option<u64>,
@@ -359,12 +359,8 @@ impl<'a> Phases<'a> {
                 self.log.incomplete.push(slow);
                 Some(self.quiesce(now_ns, shared, history))
             }
-            // Do not wait for the deadline if the cluster no longer serves anything.
             Awaited::Changes | Awaited::Reads(_) if !input.is_idle => {
-                self.give_up_reason(&input).map(|reason| {
-                    self.log.incomplete.push(format!("in the final phase, {reason}"));
-                    self.quiesce(now_ns, shared, history)
-                })
+                self.end_silent_sweep(&input, shared, history)
             }
             Awaited::Changes => {
                 self.write_failures = std::mem::take(&mut shared.failures);
@@ -684,9 +680,30 @@ impl<'a> Phases<'a> {
     ) -> PhaseInstruction {
         shared.unanswered = 0;
         shared.work = Work::list(list);
+        self.since = shared.tally.clone();
         self.served.1 = now_ns;
         let until_ns = now_ns + self.plan.final_ms() * MILLISECOND;
         self.order(PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS)), next, until_ns)
+    }
+
+    /// Does not wait for a sweep's deadline if nothing has succeeded for too long.
+    fn end_silent_sweep(
+        &mut self,
+        input: &PhaseInput,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> Option<PhaseInstruction> {
+        let reason = self.give_up_reason(input)?;
+        let has_served = shared.tally.total().ok > self.since.total().ok;
+        // If other keys were written, the silence may only mean that the remaining ones are stuck.
+        // Stop retrying those, and go on to the final reads when the open writes have ended.
+        if matches!(self.awaited, Awaited::Changes) && has_served && !input.has_lost_majority {
+            shared.unanswered = unanswered(shared);
+            shared.work = Work::Nothing;
+            return None;
+        }
+        self.log.incomplete.push(format!("in the final phase, {reason}"));
+        Some(self.quiesce(input.now_ns, shared, history))
     }
 
     /// Prepares the next final reads, which start at `from_ns`.

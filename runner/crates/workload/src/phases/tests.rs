@@ -20,6 +20,8 @@ struct Cluster {
     pace_ns: u64,
     /// Clients never become idle in this phase.
     busy_in: &'static str,
+    /// The clients retry one final write until they are told to stop.
+    has_stuck_key: bool,
     is_calm: bool,
     is_lost: bool,
     trouble: Vec<String>,
@@ -50,6 +52,7 @@ impl Default for Cluster {
             serves_until: "no phase",
             pace_ns: 1,
             busy_in: "no phase",
+            has_stuck_key: false,
             is_calm: true,
             is_lost: false,
             trouble: Vec::new(),
@@ -124,17 +127,23 @@ impl Cluster {
                 self.serves_until = "for good";
             }
             let has_clients = !["", "start"].contains(&&*phase);
+            let is_stuck = |work: &Work| match work {
+                Work::List(list) => list.iter().any(|it| !it.operation.action.is_read_only()),
+                _ => false,
+            };
+            let is_stuck = self.has_stuck_key && is_stuck(&shared.work);
             if has_clients
+                && !(is_stuck && unanswered(&shared) == 1)
                 && self.serves_until != "for good"
                 && self.now_ns.is_multiple_of(self.pace_ns)
             {
                 let ok = Outcome::Ok(None);
                 kinds(&plan.workload).iter().for_each(|(kind, _)| shared.tally.count(kind, &ok));
                 if let Work::List(list) = &mut shared.work {
-                    list.clear();
+                    list.truncate(usize::from(is_stuck));
                 }
             }
-            let sight = self.sight(&phase, shared.work == Work::Load);
+            let sight = self.sight(&phase, shared.work == Work::Load || is_stuck);
             match phases.step(sight, &mut shared, &mut History(self)) {
                 PhaseInstruction::Do(order) => {
                     if order == PhaseCommand::Work(None) {
@@ -320,6 +329,16 @@ fn a_run_ends_early_if_the_cluster_cannot_serve() {
         "{log:?}"
     );
     assert!(log.phases[5].1 - log.phases[4].1 < 12 * SECOND, "{:?}", log.phases);
+}
+
+#[test]
+fn a_key_that_refuses_every_write_does_not_prevent_the_final_reads() {
+    let mut cluster = Cluster { has_stuck_key: true, ..Cluster::default() };
+    let (_, log) = cluster.execute();
+    assert!(log.incomplete.is_empty(), "{log:?}");
+    assert_eq!(log.notes, ["the final write failed for 1 keys"]);
+    let sweep = PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS));
+    assert_eq!(cluster.orders.iter().filter(|it| **it == sweep).count(), 2);
 }
 
 /// Lost elements only show when the queue is drained, so an undrained queue proves nothing.
