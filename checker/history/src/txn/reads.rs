@@ -306,8 +306,8 @@ impl Observer<'_, '_> {
         }
     }
 
-    /// Checks that a read of another transaction's write saw a version that may be visible: the last
-    /// write of a transaction that did not fail. A read of a failed write is reported elsewhere.
+    /// Returns whether other transactions may see `write`: its transaction did not fail, and did not
+    /// write the key again. Reports an intermediate read. An aborted read is reported elsewhere.
     fn check_version(&mut self, read: StepId, write: u32) -> bool {
         if self.all.has_failed(self.all.writer(write)) {
             return false;

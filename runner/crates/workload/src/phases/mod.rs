@@ -214,7 +214,7 @@ pub struct Phases<'a> {
     certain: Option<String>,
     /// When the current phase went on past its time.
     extended_ns: Option<u64>,
-    /// The operation counts at the start of the fault phase, and later of the recovery and of each sweep.
+    /// The operation counts at the start of the fault phase, the recovery, or the final writes or reads.
     since: Tally,
     /// The highest commit index at the start of the recovery.
     committed: Option<u64>,
@@ -686,7 +686,7 @@ impl<'a> Phases<'a> {
         self.order(PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS)), next, until_ns)
     }
 
-    /// Does not wait for a sweep's deadline if nothing has succeeded for too long.
+    /// Ends the final writes or reads before their deadline if nothing has succeeded for too long.
     fn end_silent_sweep(
         &mut self,
         input: &PhaseInput,

@@ -20,7 +20,7 @@ struct Cluster {
     pace_ns: u64,
     /// Clients never become idle in this phase.
     busy_in: &'static str,
-    /// The clients retry one final write until they are told to stop.
+    /// The clients retry one final write until the list of writes is withdrawn.
     has_stuck_key: bool,
     is_calm: bool,
     is_lost: bool,
