@@ -12,7 +12,9 @@ use std::ops::RangeInclusive;
 use rayon::prelude::*;
 use serde_json::json;
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
+use whitewater_checker::recording::observation::ProcessChange;
 use whitewater_checker::run::ranking;
 use whitewater_raft::event::{Event, Record};
 use whitewater_schedule::nemesis::{Fault, Targeting};
@@ -483,4 +485,27 @@ fn check_main_finding(
         });
     }
     None
+}
+
+/// With many failing syncs, a fault often begins between a server's exit and its restart.
+#[test]
+fn a_restart_that_a_fault_postpones_happens_when_the_fault_ends() {
+    let text = "tear-write n1 for 600ms then 300ms optional\n".repeat(10);
+    let (faults, program) = whitewater_schedule::program::for_tests::read(&text).unwrap();
+    let usual = Batch::for_tests(None, "register", 20_000).plan(1).unwrap();
+    let plan = Plan { faults, program, nodes: 3, is_calm: true, ..usual };
+    let mut conditions = Conditions::for_plan(&plan);
+    conditions.disks.failing_in_a_million = 20_000;
+    let mut world =
+        World::new(ServerSetup { plan: &plan, mutant: None, conditions, journals: None });
+    world.run_to_end();
+
+    let Recording { faults, processes, .. } = &world.recording;
+    let mut effects = faults.iter().flat_map(|it| &it.record.effects);
+    assert!(effects.any(|it| it.contains("already exited")), "{faults:?}");
+    let own = Vec::from_iter(processes.iter().filter(|it| it.node == "n1"));
+    for pair in own.windows(2).filter(|it| matches!(it[0].change, ProcessChange::Exited { .. })) {
+        // The longest delay of a restart, and then a whole fault.
+        assert!(pair[1].time_ns - pair[0].time_ns < 2_000 * MILLISECOND, "{pair:?}");
+    }
 }

@@ -251,12 +251,16 @@ impl World<'_> {
         self.queue.push(at_ns, SimEvent::Restart(host));
     }
 
-    /// Restarts a server as a supervisor would, unless a fault is keeping it down.
+    /// Restarts a server as a supervisor would, or leaves that to the fault that keeps it down.
     pub(super) fn restart(&mut self, host: usize) {
         let node = node_of(host);
-        if self.nemesis.faults.active_acts.desired_state(node) != DesiredState::Down {
+        let active = &mut self.nemesis.faults.active_acts;
+        if active.desired_state(node) != DesiredState::Down {
             // A simulated start never fails immediately.
             let _ = FaultBackend::start(self, node);
+        } else if !self.hosts[host].is_up() {
+            // A fault that began after the exit has not killed the server, and would not start it.
+            active.deferred_restarts.insert(node);
         }
     }
 
