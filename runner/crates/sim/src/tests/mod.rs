@@ -386,10 +386,9 @@ fn every_kind_of_trigger_fires_and_injects_its_fault_at_once() {
     }
 }
 
-/// No plan is known to expose this mutant. It needs a follower that is cut off from the leader while
-/// nothing is written, and a write and a read within the rest of the old lease. The script
-/// tests of the Raft core show that its rule causes a stale read.
-const NEVER_FOUND: Mutant = Mutant::LeaseNoVoteRefusal;
+/// No known plan exposes this mutant in most simulated seeds, because it needs a write and a read
+/// within the rest of the old lease. `.ci/acceptance` finds it in real runs of a fault program.
+const WITHOUT_PLAN: Mutant = Mutant::LeaseNoVoteRefusal;
 
 /// Mutants that only a few seeds expose. Each must have a small plan that does.
 const RARELY_FOUND: [Mutant; 14] = [
@@ -430,13 +429,13 @@ fn a_mutants_report_starts_with_a_check_from_its_spec() {
 
 fn check_detection(spec: &MutantSpec) -> Result<(), WrongDetection> {
     let (mutant, (seed, time_ms)) = (spec.name, exposing_run(spec.mutant));
-    if spec.mutant != NEVER_FOUND && !RARELY_FOUND.contains(&spec.mutant) {
+    if spec.mutant != WITHOUT_PLAN && !RARELY_FOUND.contains(&spec.mutant) {
         // A change to the server or the schedule alters the run of a seed, so the next three count too.
         let found = check_main_finding(spec, seed..=seed + 3, time_ms);
         return found.unwrap_or(Err(WrongDetection::Missed { mutant, time_ms }));
     }
     let has_plan = small_plans::leading_check(mutant).is_some_and(|it| spec.leads.contains(&it));
-    if spec.mutant != NEVER_FOUND && !has_plan {
+    if spec.mutant != WITHOUT_PLAN && !has_plan {
         return Err(WrongDetection::NoPlan { mutant });
     }
     check_main_finding(spec, seed..=seed + 1, time_ms).unwrap_or(Ok(()))
