@@ -4,7 +4,6 @@
 //! cluster then does not start, cannot spare a node, or lacks one that a command names. None of this can make it unsafe,
 //! so any other finding stands.
 
-use std::fs;
 use std::path::PathBuf;
 
 use whitewater_checker::Verdict;
@@ -56,11 +55,9 @@ pub(super) fn check(
         }
         _ => return Ok(()),
     };
-    let aside = run.path.with_file_name(REJECTED);
-    // Only the logs have had their secrets removed. If the folder cannot be moved, it stays as an unfinished run.
-    let _ = (removal::remove_tree(&run.join(DATA)), removal::remove_tree(&aside));
-    let folder = if fs::rename(&run.path, &aside).is_ok() { aside } else { run.path.clone() };
-    Err(UnfitSize { nodes, trouble, folder })
+    // Only the logs have had their secrets removed.
+    let _ = removal::remove_tree(&run.join(DATA));
+    Err(UnfitSize { nodes, trouble, folder: run.set_aside(REJECTED) })
 }
 
 /// Mentions the attempt in the repeated run's record. A note in its history would make a deterministic replay differ.

@@ -98,6 +98,16 @@ impl RunFolder {
             .is_ok_and(|folder| matches!(folder.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
+    /// Moves the run to `name` beside the runs, in place of an earlier one, and returns its path.
+    /// If it cannot be moved, it stays as an unfinished run.
+    pub(crate) fn set_aside(&self, name: &str) -> PathBuf {
+        let aside = self.path.with_file_name(name);
+        // The runs of a campaign share a target, so they often get here at the same moment.
+        let _held = lock_parent(&aside);
+        let _ = remove_tree(&aside);
+        if fs::rename(&self.path, &aside).is_ok() { aside } else { self.path.clone() }
+    }
+
     pub fn join(&self, name: impl AsRef<Path>) -> PathBuf {
         self.path.join(name)
     }
@@ -230,7 +240,13 @@ impl Store {
     /// Clears a folder that is in the way of a link. Archivers that follow links leave a copy of a
     /// run there. The copy is deleted, or becomes the run if the original is missing.
     fn clear_link_path(&self, link_path: &Path) -> anyhow::Result<()> {
-        if !link_path.symlink_metadata().is_ok_and(|it| it.is_dir()) {
+        let is_folder = || link_path.symlink_metadata().is_ok_and(|it| it.is_dir());
+        if !is_folder() {
+            return Ok(());
+        }
+        // A run that started at the same moment may be clearing it.
+        let _held = lock_parent(link_path);
+        if !is_folder() {
             return Ok(());
         }
         let moved =
@@ -289,6 +305,12 @@ impl Store {
     }
 }
 
+/// Waits until no other run is replacing a folder beside `path`, and keeps them waiting until the
+/// file is dropped. On a file system without locks, nothing waits.
+fn lock_parent(path: &Path) -> Option<File> {
+    File::open(path.parent()?).ok().filter(|folder| folder.lock().is_ok())
+}
+
 /// Whether the run qualifies as `last-failed`. Campaign controls do not, because they are expected
 /// to fail.
 fn is_failure(record: &RunRecord) -> bool {
@@ -310,6 +332,7 @@ fn is_copy(folder: &Path, run: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Barrier;
     use std::time::Duration;
 
     use super::*;
@@ -318,6 +341,16 @@ mod tests {
     pub(super) fn store() -> (Store, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();
         (Store::new(folder.path().join("runs")), folder)
+    }
+
+    /// Calls `work` for all items at the same moment, each in its own thread.
+    fn at_once<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+        let barrier = Barrier::new(items.len());
+        let work = |item| (barrier.wait(), work(item)).1;
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = items.iter().map(|it| scope.spawn(move || work(it))).collect();
+            threads.into_iter().map(|it| it.join().unwrap()).collect()
+        })
     }
 
     #[test]
@@ -391,6 +424,40 @@ mod tests {
         fs::create_dir(&latest).unwrap();
         let error = store.link(LATEST, &run).unwrap_err().to_string();
         assert!(error.contains("move it away"), "{error}");
+    }
+
+    #[test]
+    fn runs_that_are_set_aside_at_once_leave_one_whole_folder() {
+        let (store, _folder) = store();
+        for _ in 0..50 {
+            let runs = [(); 4].map(|()| store.create(Timestamp::UNIX_EPOCH, 1).unwrap());
+            let aside = runs[0].path.with_file_name("aside");
+            for folder in at_once(&runs, |run| run.set_aside("aside")) {
+                assert_eq!(folder, aside);
+            }
+            assert!(aside.join(LOGS).is_dir() && runs.iter().all(|run| !run.path.exists()));
+        }
+    }
+
+    /// A campaign starts several runs in a folder that was restored from an archive.
+    #[test]
+    fn runs_that_start_at_once_all_get_past_a_copy() {
+        let time: Timestamp = "2026-11-24T06:40:00Z".parse().unwrap();
+        for _ in 0..50 {
+            let (store, _folder) = store();
+            let run = store.create(time, 1).unwrap();
+            let record = RunRecord { id: run.id.clone(), ..RunRecord::default() };
+            fs::write(run.join(RUN), serde_json::to_vec(&record).unwrap()).unwrap();
+            let latest = store.root().join(LATEST);
+            fs::remove_file(&latest).unwrap();
+            fs::create_dir(&latest).unwrap();
+            fs::copy(run.join(RUN), latest.join(RUN)).unwrap();
+            for created in at_once(&[(); 4], |()| store.create(time, 1)) {
+                created.unwrap();
+            }
+            assert!(latest.is_symlink() && run.join(RUN).is_file());
+            assert_eq!(store.list().unwrap().len(), 5);
+        }
     }
 
     /// A job that is killed at its time limit leaves a run without a record, and its archive
