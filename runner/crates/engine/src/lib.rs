@@ -11,8 +11,10 @@
 //! This crate is a part of `whitewater`, and any release may change it.
 
 #![doc(hidden)]
-// Without the command line, a part of the engine is unused.
-#![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports))]
+#![cfg_attr(
+    not(feature = "cli"),
+    allow(dead_code, unused_imports, reason = "only the command line uses a part of the engine")
+)]
 
 pub mod clients;
 pub mod cluster;
