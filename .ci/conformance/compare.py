@@ -4,7 +4,8 @@
 Usage: compare.py TRACE FOLDER [SUITE...]
 
 TRACE is the tracer's example `trace`. FOLDER keeps the logs, and finished suites are not repeated.
-It needs Debian's libpython3.X-testsuite, golang-go and iproute2.
+It needs Debian's libpython3.X-testsuite and iproute2, and Go 1.24 with the sources of its tests.
+Debian 12's Go lacks the time zones that those tests read.
 It fails if fewer than 97% of the tests agree, or if differences.txt does not explain a difference.
 """
 
@@ -72,12 +73,12 @@ def run_go(suite: str, wrapper: list[str], folder: Path) -> str:
         subprocess.run(["go", "test", "-c", "-o", program, suite], check=True)
     root = subprocess.check_output(["go", "env", "GOROOT"], text=True).strip()
     source = Path(root, "src", suite)
-    names = output_of([*NATIVE, program, "-test.list=^Test"], source)
+    listing = output_of([*NATIVE, program, "-test.list=^Test"], source)
+    names = re.findall(r"^Test\w+$", listing, re.MULTILINE)
+    if not names:
+        sys.exit(f"{program} lists no tests; it printed:\n{listing}")
     command = [*wrapper, program, "-test.v", "-test.short"]
-    return "".join(
-        output_of([*command, f"-test.run=^{name}$"], source)
-        for name in re.findall(r"^Test\w+$", names, re.MULTILINE)
-    )
+    return "".join(output_of([*command, f"-test.run=^{name}$"], source) for name in names)
 
 
 def passed(suite: str, mode: str, wrapper: list[str], folder: Path) -> set[str]:
