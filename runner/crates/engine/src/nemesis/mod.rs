@@ -20,8 +20,8 @@ use whitewater_schedule::cluster::{
 };
 use whitewater_schedule::nemesis::{
     ActiveActs, AdminError, AdminResponse, BackendError, DesiredState, DirectedLink, FaultBackend,
-    FaultUpdate, Healer, Interpreter, Supervisor, TriggerEvent, TriggerEventKind, TriggerKind,
-    admin_request,
+    FaultSupport, FaultUpdate, Healer, Interpreter, Supervisor, TriggerEvent, TriggerEventKind,
+    TriggerKind, admin_request,
 };
 use whitewater_schedule::timing::Timing;
 use whitewater_target::internal::AdminFeatures;
@@ -474,6 +474,10 @@ impl FaultBackend for &RealBackend {
 
     fn rejoin(&self) -> Rejoin {
         self.operator.as_ref().map_or(Rejoin::WithData, |operator| operator.rejoin())
+    }
+
+    fn disturbs_joins(&self) -> bool {
+        FaultSupport::for_target(self.cluster.target()).disturbs_joins
     }
 
     fn custom_fault(&self, name: &str) -> Option<CustomFault> {

@@ -234,6 +234,11 @@ pub trait FaultBackend {
         Rejoin::WithData
     }
 
+    /// Whether generated faults may hit while a node joins without data.
+    fn disturbs_joins(&self) -> bool {
+        true
+    }
+
     /// The fault of this name in the target file.
     fn custom_fault(&self, _name: &str) -> Option<CustomFault> {
         None

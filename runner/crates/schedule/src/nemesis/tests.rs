@@ -26,6 +26,9 @@ pub(super) struct FakeBackend {
     poll_every_ms: u64,
     /// How long a node takes to respond after it is started.
     pub(super) starts_ms: u64,
+    /// How long a node takes to learn the term after it is started.
+    pub(super) joins_ms: u64,
+    pub(super) survives_joining: bool,
     down: BTreeMap<u32, String>,
     stopped: BTreeMap<u32, ()>,
     rules: BTreeMap<DirectedLink, Rule>,
@@ -112,6 +115,9 @@ impl FaultBackend for FakeBackend {
         let answer = |node: &u32| {
             let role = if *node == 1 { "leader" } else { "follower" };
             let mut status = NodeStatus { role: role.into(), term: 1, ..NodeStatus::default() };
+            let joins =
+                |(at_ms, it): &(u64, u32)| it == node && self.now_ns < (at_ms + self.joins_ms) * MS;
+            status.term -= u64::from(self.starts.iter().any(joins));
             self.membership.iter().for_each(|it| it.add_to(&mut status, *node, self.now_ns));
             if self.lags_until_ms > 0 {
                 let lags = *node == 3 && self.now_ns < self.lags_until_ms * MS;
@@ -246,6 +252,10 @@ impl FaultBackend for FakeBackend {
 
     fn rejoin(&self) -> Rejoin {
         self.membership.as_ref().map_or(Rejoin::WithData, |it| it.rejoin)
+    }
+
+    fn disturbs_joins(&self) -> bool {
+        self.survives_joining || self.rejoin() == Rejoin::WithData
     }
 }
 

@@ -7,6 +7,7 @@ use whitewater_checker::internal::timeline::{ChangeOutcome, MemberChange};
 use whitewater_target::{Members, Rejoin};
 
 use super::context::{Context, Observation, Operation};
+use super::join::JoinWatch;
 use super::removal::RemovalWatch;
 use super::requests::{Requests, STATUS_DEADLINE_NS};
 use crate::cluster::ProcessState;
@@ -36,6 +37,8 @@ pub(super) struct Move {
     requested: Vec<MemberChange>,
     /// For a node that is going to be wiped: which nodes have its removal.
     removal: Option<RemovalWatch>,
+    /// For a node that was started without data, and must not be disturbed yet.
+    join: Option<JoinWatch>,
     effects: Vec<String>,
 }
 
@@ -68,6 +71,7 @@ impl Move {
             streak: Streak::default(),
             requested: Vec::new(),
             removal: None,
+            join: None,
             effects: Vec::new(),
         }
     }
@@ -88,7 +92,10 @@ impl Move {
         }
         let features = context.backend.admin_features();
         let Some(change) = place.next_change(wanted, features.demotes) else {
-            return Break(Some(self.arrived(now_ns)));
+            // The change itself is complete, so it does not fail when the time is up.
+            let is_over = |it: &mut JoinWatch| it.is_over(self.streak.leader, context.backend);
+            let has_arrived = now_ns >= self.until_ns || self.join.as_mut().is_none_or(is_over);
+            return Break(has_arrived.then(|| self.arrived(now_ns)));
         };
         let has_added = self.requested.contains(&MemberChange::Add);
         if has_added && change == MemberChange::Remove && wanted == Place::Learner {
@@ -222,7 +229,15 @@ impl Move {
             (Place::Removed, _) => members.rejoining.insert(node, Rejoining::Started),
             _ => members.rejoining.remove(&node),
         };
-        if is_wiped { self.start(context) } else { Continue(()) }
+        if !is_wiped {
+            return Continue(());
+        }
+        if !context.backend.disturbs_joins() {
+            let now_ns = context.backend.now_ns();
+            self.join = Some(JoinWatch::new(node, now_ns));
+            self.until_ns = now_ns + self.requests.within_ns;
+        }
+        self.start(context)
     }
 
     /// Every removed node is stopped first. One that has missed later changes could count the empty node's vote.

@@ -5,6 +5,7 @@ mod address;
 mod context;
 mod healer;
 mod impatient;
+mod join;
 mod member;
 mod removal;
 mod replacement;
