@@ -25,6 +25,7 @@ pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence
 pub use crate::run::observed::scenario::SCENARIO;
 pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;
+pub use crate::run::observed::stuck::LOCK_EXPIRY_NS;
 pub use crate::run::ranking::matching::{Names, violation_signatures_as};
 pub use crate::run::ranking::{is_covered, violation_signatures};
 pub use crate::store::run_folder::advice::RunAdvice;

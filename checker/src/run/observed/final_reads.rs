@@ -26,6 +26,7 @@ use whitewater_history::internal::SharedSort;
 use whitewater_history::internal::{Assessment, Heading, grouped};
 
 use super::began_ns;
+use super::stuck::writes;
 use crate::store::run_folder::HISTORY;
 
 /// Every acknowledged write is still reflected at the end of the run.
@@ -73,7 +74,11 @@ impl NoFinalReads {
 /// The history and the start time of its final reads.
 fn at_the_end(history: Option<&History>) -> Result<(&History, u64), NoFinalReads> {
     let history = history.ok_or(NoFinalReads::NoHistory)?;
-    Ok((history, began_ns(history, "final").ok_or(NoFinalReads::Interrupted)?))
+    let phase_ns = began_ns(history, "final").ok_or(NoFinalReads::Interrupted)?;
+    // While final writes are repeated, their keys are read too. Those reads may precede a write, so they are not final.
+    let written = writes(history.invoked_during((phase_ns, u64::MAX)).iter());
+    let written_ns = written.filter(|it| it.outcome == Outcome::Ok).map(|it| it.completed_at_ns);
+    Ok((history, written_ns.max().unwrap_or(phase_ns)))
 }
 
 fn is_final(operation: &Operation, final_ns: u64) -> bool {
@@ -487,6 +492,17 @@ mod tests {
         assert_eq!(lost(&format!("{added}\nread [1,3] ok\nread [1,3] ok n2")), 0);
         assert_eq!(lost(&format!("{added}\nread [1] ok\nread [1,2,3] ok n2")), 1);
         assert_eq!(lost(&format!("{added}\nread [1] ok\nread [1,3] ok")), 0, "the node caught up");
+    }
+
+    #[test]
+    fn a_read_before_a_final_write_is_not_a_final_read() {
+        let state = |script: &str| {
+            let history = written::script(&format!("write 1 ok\nfinal\n{script}")).history;
+            agreement(Some(&history), &BTreeSet::new(), FinalReads::Current).state
+        };
+        let repeated = "read 1 ok n3\nwrite 2 ok\nread 2 ok n1";
+        assert_eq!(state(&format!("{repeated}\nread 2 ok n2")), CheckState::Holds);
+        assert_eq!(state(&format!("{repeated}\nread 1 ok n2")), CheckState::Broken);
     }
 
     #[test]

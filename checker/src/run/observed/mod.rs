@@ -23,7 +23,7 @@ mod recovery;
 pub(crate) mod scenario;
 pub(crate) mod step_down;
 pub mod strength;
-mod stuck;
+pub(crate) mod stuck;
 mod term_zero;
 mod terms;
 #[cfg(test)]

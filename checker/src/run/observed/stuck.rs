@@ -18,8 +18,10 @@ use crate::recording::bounds::{UNDECIDED_CHANCE, VIOLATION_CHANCE};
 
 /// A read within this time of a write attempt counts as simultaneous.
 const BESIDE_NS: u64 = 1_000_000_000;
+/// When final writes are repeated, the reads wait for the failing writes. Two reads can be two timeouts apart.
+const ROUND_MAX_NS: u64 = 7_000_000_000;
 /// Most abandoned locks expire within this time.
-const EXPIRES_NS: u64 = 15_000_000_000;
+pub const LOCK_EXPIRY_NS: u64 = 15_000_000_000;
 /// The minimum number of failed writes after the last fault was healed.
 const LATE_MIN: usize = 3;
 /// The maximum number of further keys that a finding lists.
@@ -43,7 +45,7 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
     let finding = first.finding(history, &keys[1..]);
     // Keep the keys that were stuck for longer than a lock lives. Each of them makes chance a less
     // likely explanation.
-    let lasting = keys.iter().take_while(|it| it.served_ns >= EXPIRES_NS);
+    let lasting = keys.iter().take_while(|it| it.served_ns >= LOCK_EXPIRY_NS);
     let chance = lasting.map(|it| it.chance).reduce(|all, one| all * one);
     if chance.is_some_and(|chance| chance < VIOLATION_CHANCE) {
         return Some((CheckState::Broken, finding));
@@ -58,7 +60,7 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
         None => format!(
             "Reads were served for only {} of that time, and a lock may take {} to expire",
             seconds(first.served_ns),
-            seconds(EXPIRES_NS)
+            seconds(LOCK_EXPIRY_NS)
         ),
     };
     let explanation = format!("{} {doubt}.", finding.explanation);
@@ -133,8 +135,10 @@ impl Stuck {
         served.sort_unstable();
         let is_between = |at_ns: &u64| (span_ns.0..=span_ns.1).contains(at_ns);
         served.retain(is_between);
-        let pauses = served.windows(2).map(|pair| pair[1] - pair[0]);
-        let served_ns = pauses.filter(|it| *it <= 2 * BESIDE_NS).sum();
+        let gap_max_ns =
+            |from_ns| if from_ns < outage_ns.end { 2 * BESIDE_NS } else { ROUND_MAX_NS };
+        let is_up = |pair: &&[u64]| pair[1] - pair[0] <= gap_max_ns(pair[0]);
+        let served_ns = served.windows(2).filter(is_up).map(|pair| pair[1] - pair[0]).sum();
         Some(Stuck { key, span_ns, served_ns, tries_ns, late, chance: 1.0 })
     }
 
@@ -313,6 +317,30 @@ mod tests {
             CheckState::Undecided,
             "reads of the key failed"
         );
+    }
+
+    /// Each round of repeated final writes waits for a write that times out.
+    #[test]
+    fn slow_rounds_after_the_recovery_show_a_stuck_key() {
+        let state = |round_s: usize, healed_s: u64| {
+            let mut events = Events::default();
+            for at_s in (2..=60).step_by(round_s) {
+                let controls = (0..8).map(|key| format!("write {at_s} ok n1 b{key}"));
+                let own = ["read 0 ok n1 a".to_owned(), format!("write {at_s} info n1 a")];
+                for (index, line) in (0..).zip(controls.chain(own)) {
+                    let at_ns = at_s * S + 2 * index;
+                    events.operation((at_ns, at_ns + 1), &line);
+                }
+            }
+            stuck(&events.source().history, healed_s * S).unwrap().0
+        };
+        assert_eq!(state(3, 1), CheckState::Broken);
+        assert_eq!(
+            state(3, 50),
+            CheckState::Undecided,
+            "a fault may have stopped the lock's timer"
+        );
+        assert_eq!(state(10, 1), CheckState::Undecided, "the key's server may have been down");
     }
 
     #[test]
