@@ -11,6 +11,8 @@ use super::patience::Patience;
 use super::quota::QuotaWatch;
 use super::{Operation, Tally};
 
+/// The tries of each final operation.
+pub(super) const FINAL_TRIES: u32 = 3;
 /// The most failed final operations that are described in the report.
 const FAILURES_SHOWN_MAX: usize = 3;
 
@@ -82,6 +84,12 @@ impl SharedWorkload {
 impl Work {
     pub fn list(operations: Vec<Operation>) -> Self {
         let task = |operation| Task { operation, tried: 0 };
+        Work::List(operations.into_iter().map(task).collect())
+    }
+
+    /// A list whose operations are tried only once.
+    pub(crate) fn last_tries(operations: Vec<Operation>) -> Self {
+        let task = |operation| Task { operation, tried: FINAL_TRIES - 1 };
         Work::List(operations.into_iter().map(task).collect())
     }
 }

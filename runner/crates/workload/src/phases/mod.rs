@@ -6,6 +6,7 @@
 //! simulator's event queue.
 
 mod extension;
+mod retries;
 
 use std::collections::BTreeMap;
 
@@ -205,6 +206,10 @@ pub struct Phases<'a> {
     unread: usize,
     /// Descriptions of the first few final writes that have failed.
     write_failures: Vec<String>,
+    /// Whether enough operations succeeded after the last fault.
+    has_recovered: bool,
+    /// When each round of repeated final writes began.
+    rounds_ns: Vec<u64>,
     /// The number of successful operations, and the time of the latest one.
     served: (u64, u64),
     is_cut_short: bool,
@@ -248,10 +253,12 @@ enum Awaited {
     /// serve nothing, but the final reads query it.
     CatchingUp,
     Changes,
-    /// The quiet period. The value is the number of final writes that failed.
-    Rest(usize),
-    /// The final reads. The value is the number of final writes that failed.
-    Reads(usize),
+    /// The pause before the final writes that have failed are tried again.
+    Retry,
+    /// The quiet period.
+    Rest,
+    /// The final reads.
+    Reads,
     Agreement,
     FinalPoll,
     /// Waiting for active faults to be healed, so that every injected fault is recorded.
@@ -269,6 +276,8 @@ impl<'a> Phases<'a> {
             rotates_leader: false,
             unread: 0,
             write_failures: Vec::new(),
+            has_recovered: false,
+            rounds_ns: Vec::new(),
             served: (0, 0),
             is_cut_short: false,
             awaited: Awaited::Beginning,
@@ -353,21 +362,22 @@ impl<'a> Phases<'a> {
             }
             Awaited::CatchingUp => self.final_writes(&input, is_late, shared),
             // Without all final reads a lost write could go unseen, so the run is incomplete.
-            Awaited::Changes | Awaited::Reads(_) if is_late => {
+            Awaited::Changes | Awaited::Reads if is_late => {
                 let seconds = self.plan.final_ms() / 1_000;
                 let slow = format!("the final writes and reads took longer than {seconds} s");
                 self.log.incomplete.push(slow);
                 Some(self.quiesce(now_ns, shared, history))
             }
-            Awaited::Changes | Awaited::Reads(_) if !input.is_idle => {
+            Awaited::Changes | Awaited::Reads if !input.is_idle => {
                 self.end_silent_sweep(&input, shared, history)
             }
             Awaited::Changes => {
                 self.write_failures = std::mem::take(&mut shared.failures);
-                self.next_reader(unanswered(shared), now_ns + self.rest_ns, now_ns, shared)
+                self.after_writes(now_ns, shared)
             }
-            Awaited::Rest(unchanged) => self.final_reads(unchanged, now_ns, shared),
-            Awaited::Reads(unchanged) => self.after_reads(unchanged, now_ns, shared, history),
+            Awaited::Retry => self.after_writes(now_ns, shared),
+            Awaited::Rest => self.final_reads(now_ns, shared),
+            Awaited::Reads => self.after_reads(now_ns, shared, history),
             Awaited::Agreement => self.await_agreement(input, is_late),
             Awaited::FinalPoll => Some(PhaseInstruction::Over(Ending::Complete)),
             Awaited::Calm => {
@@ -609,6 +619,7 @@ impl<'a> Phases<'a> {
         if !has_served {
             notes.push("too few operations succeeded after the last fault".into());
         }
+        self.has_recovered = has_served;
         // In a cluster that has not recovered, a stuck watch or lock would only be a consequence.
         if shared.coordination.is_active() && has_served {
             self.until_ns =
@@ -652,7 +663,7 @@ impl<'a> Phases<'a> {
         self.log.notes.extend(behind);
         let changes;
         (changes, self.reads) = shared.generator.final_operations();
-        Some(self.sweep(changes, Awaited::Changes, now_ns, shared))
+        Some(self.sweep(Work::list(changes), Awaited::Changes, now_ns, shared))
     }
 
     /// Describes each member that is behind or has lost its vote. The verdict is left to the `liveness` check.
@@ -673,13 +684,13 @@ impl<'a> Phases<'a> {
     /// Shares a list of operations among all clients.
     fn sweep(
         &mut self,
-        list: Vec<Operation>,
+        list: Work,
         next: Awaited,
         now_ns: u64,
         shared: &mut SharedWorkload,
     ) -> PhaseInstruction {
         shared.unanswered = 0;
-        shared.work = Work::list(list);
+        shared.work = list;
         self.since = shared.tally.clone();
         self.served.1 = now_ns;
         let until_ns = now_ns + self.plan.final_ms() * MILLISECOND;
@@ -696,9 +707,8 @@ impl<'a> Phases<'a> {
         let reason = self.give_up_reason(input)?;
         let has_served = shared.tally.total().ok > self.since.total().ok;
         // If other keys were written, the silence may only mean that the remaining ones are stuck.
-        // Stop retrying those, and go on to the final reads when the open writes have ended.
+        // Withdraw the list, and go on when the open writes have ended.
         if matches!(self.awaited, Awaited::Changes) && has_served && !input.has_lost_majority {
-            shared.unanswered = unanswered(shared);
             shared.work = Work::Nothing;
             return None;
         }
@@ -709,36 +719,33 @@ impl<'a> Phases<'a> {
     /// Prepares the next final reads, which start at `from_ns`.
     fn next_reader(
         &mut self,
-        unchanged: usize,
         from_ns: u64,
         now_ns: u64,
         shared: &mut SharedWorkload,
     ) -> Option<PhaseInstruction> {
-        (self.awaited, self.until_ns) = (Awaited::Rest(unchanged), from_ns);
+        (self.awaited, self.until_ns) = (Awaited::Rest, from_ns);
         match self.reads.first().and_then(|read| read.node).filter(|_| self.rotates_leader) {
             Some(node) => Some(PhaseInstruction::Do(PhaseCommand::Lead(node))),
-            None => self.final_reads(unchanged, now_ns, shared),
+            None => self.final_reads(now_ns, shared),
         }
     }
 
     fn after_reads(
         &mut self,
-        unchanged: usize,
         now_ns: u64,
         shared: &mut SharedWorkload,
         history: &mut impl HistoryWriter,
     ) -> Option<PhaseInstruction> {
         self.unread += unanswered(shared);
         if !self.reads.is_empty() {
-            return self.next_reader(unchanged, now_ns, now_ns, shared);
+            return self.next_reader(now_ns, now_ns, shared);
         }
-        self.note_missing(unchanged, self.unread, &shared.failures);
+        self.note_missing(shared.generator.unwritten_keys(), self.unread, &shared.failures);
         Some(self.quiesce(now_ns, shared, history))
     }
 
     fn final_reads(
         &mut self,
-        unchanged: usize,
         now_ns: u64,
         shared: &mut SharedWorkload,
     ) -> Option<PhaseInstruction> {
@@ -748,7 +755,7 @@ impl<'a> Phases<'a> {
         let node = self.reads.first().and_then(|read| read.node);
         let reads =
             self.reads.extract_if(.., |it| !self.rotates_leader || it.node == node).collect();
-        Some(self.sweep(reads, Awaited::Reads(unchanged), now_ns, shared))
+        Some(self.sweep(Work::list(reads), Awaited::Reads, now_ns, shared))
     }
 
     fn note_missing(&mut self, unchanged: usize, unread: usize, read_failures: &[String]) {
@@ -759,10 +766,11 @@ impl<'a> Phases<'a> {
         };
         match (unchanged, unread) {
             (0, 0) => {}
-            // The final reads still show every key, so the run stays complete.
+            // Such a key may be stuck, even if the history is too sparse to prove it.
             (_, 0) => {
-                let note = format!("the final write failed for {unchanged} keys{why}");
-                self.log.notes.push(note);
+                self.log
+                    .incomplete
+                    .push(format!("the final write failed for {unchanged} keys{why}"));
             }
             // A key that was not read may have lost a write, which prevents a pass.
             (0, _) => {

@@ -6,7 +6,7 @@ use whitewater_schedule::plan::{PlanSettings, WorkloadPlan};
 use whitewater_schedule::timing::Timing;
 
 use super::*;
-use crate::clients::Outcome;
+use crate::clients::{Outcome, Task};
 
 /// The cluster's scripted behaviour, and the commands it received.
 struct Cluster {
@@ -20,8 +20,10 @@ struct Cluster {
     pace_ns: u64,
     /// Clients never become idle in this phase.
     busy_in: &'static str,
-    /// The clients retry one final write until the list of writes is withdrawn.
+    /// The clients retry the final write of the first key until the list of writes is withdrawn.
     has_stuck_key: bool,
+    /// Final writes of the first key fail at once, this many times.
+    refusals: u32,
     is_calm: bool,
     is_lost: bool,
     trouble: Vec<String>,
@@ -53,6 +55,7 @@ impl Default for Cluster {
             pace_ns: 1,
             busy_in: "no phase",
             has_stuck_key: false,
+            refusals: 0,
             is_calm: true,
             is_lost: false,
             trouble: Vec::new(),
@@ -127,11 +130,9 @@ impl Cluster {
                 self.serves_until = "for good";
             }
             let has_clients = !["", "start"].contains(&&*phase);
-            let is_stuck = |work: &Work| match work {
-                Work::List(list) => list.iter().any(|it| !it.operation.action.is_read_only()),
-                _ => false,
-            };
-            let is_stuck = self.has_stuck_key && is_stuck(&shared.work);
+            let is_listed =
+                matches!(&shared.work, Work::List(list) if list.iter().any(writes_first_key));
+            let is_stuck = self.has_stuck_key && is_listed;
             if has_clients
                 && !(is_stuck && unanswered(&shared) == 1)
                 && self.serves_until != "for good"
@@ -140,7 +141,13 @@ impl Cluster {
                 let ok = Outcome::Ok(None);
                 kinds(&plan.workload).iter().for_each(|(kind, _)| shared.tally.count(kind, &ok));
                 if let Work::List(list) = &mut shared.work {
-                    list.truncate(usize::from(is_stuck));
+                    for task in std::mem::take(list) {
+                        match writes_first_key(&task) {
+                            true if is_stuck => list.push_back(task),
+                            true if self.refusals > 0 => self.refusals -= 1,
+                            _ => shared.generator.learn_final(&task.operation, &ok),
+                        }
+                    }
                 }
             }
             let sight = self.sight(&phase, shared.work == Work::Load || is_stuck);
@@ -162,9 +169,19 @@ impl Cluster {
         (ending, phases.log)
     }
 
+    /// The number of lists of final operations.
+    fn sweeps(&self) -> usize {
+        let sweep = PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS));
+        self.orders.iter().filter(|it| **it == sweep).count()
+    }
+
     fn facts(&self, f: &str) -> Vec<Value> {
         self.events.iter().filter(|event| event.f == f).map(|event| event.value.clone()).collect()
     }
+}
+
+fn writes_first_key(task: &Task) -> bool {
+    task.operation.key == "k1" && !task.operation.action.is_read_only()
 }
 
 fn plan(workload: &str) -> Plan {
@@ -335,10 +352,23 @@ fn a_run_ends_early_if_the_cluster_cannot_serve() {
 fn a_key_that_refuses_every_write_does_not_prevent_the_final_reads() {
     let mut cluster = Cluster { has_stuck_key: true, ..Cluster::default() };
     let (_, log) = cluster.execute();
-    assert!(log.incomplete.is_empty(), "{log:?}");
-    assert_eq!(log.notes, ["the final write failed for 1 keys"]);
-    let sweep = PhaseCommand::Work(Some(FINAL_OPERATION_DEADLINE_NS));
-    assert_eq!(cluster.orders.iter().filter(|it| **it == sweep).count(), 2);
+    assert_eq!(log.incomplete, ["the final write failed for 1 keys"]);
+    assert_eq!(cluster.sweeps(), 5, "the writes, three rounds of 10 s, and the reads");
+}
+
+#[test]
+fn a_failed_final_write_is_repeated_until_a_lock_would_have_expired() {
+    for workload in ["register", "append", "set", "counter", "txn"] {
+        let mut brief = Cluster { refusals: 3, workload, ..Cluster::default() };
+        let (_, log) = brief.execute();
+        assert!(log.incomplete.is_empty() && log.notes.is_empty(), "{log:?}");
+        assert_eq!(brief.sweeps(), 5, "the writes, three rounds, and the reads");
+
+        let mut stuck = Cluster { refusals: u32::MAX, workload, ..Cluster::default() };
+        let (_, log) = stuck.execute();
+        assert_eq!(log.incomplete, ["the final write failed for 1 keys"]);
+        assert_eq!((log.phases[5].1 - log.phases[4].1) / SECOND, 19);
+    }
 }
 
 /// Lost elements only show when the queue is drained, so an undrained queue proves nothing.

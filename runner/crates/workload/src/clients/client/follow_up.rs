@@ -6,10 +6,9 @@ use whitewater_target::Change;
 
 use super::invocation::{Invocation, Origin};
 use super::{Client, ClientContext, Instruction, RETRY_PAUSE_NS};
+use crate::clients::shared::FINAL_TRIES;
 use crate::clients::{Method, Operation, Outcome, Task, Work};
 
-/// The tries of each final operation.
-const FINAL_TRIES: u32 = 3;
 /// The consecutive tries of each dequeue that drains a queue. A drain has many dequeues, and unlike
 /// a read, each ends at its first unknown outcome.
 pub(super) const DRAIN_TRIES: u32 = 10;
@@ -69,6 +68,7 @@ impl Client {
         mut task: Task,
         outcome: &Outcome,
     ) -> Instruction {
+        context.shared.generator.learn_final(&task.operation, outcome);
         let is_dequeue = task.operation.action.is_dequeue();
         match outcome {
             // The queue may have more elements.
@@ -84,8 +84,8 @@ impl Client {
                 self.requeue(context, task, pause_ns)
             }
 
-            // The write cannot be repeated as a new operation, because its value would no longer be
-            // unique.
+            // This write cannot be repeated as a new operation, because its value would no longer be
+            // unique. A later round writes another value.
             Outcome::Info => {
                 context.shared.give_up(&task.operation, &self.last_error);
                 self.wait_until_due(context)

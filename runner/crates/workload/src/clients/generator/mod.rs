@@ -15,6 +15,7 @@ use whitewater_target::{Change, TransactionStep};
 
 use super::{Method, Operation};
 pub use cold::{ColdKeys, DataKinds};
+use final_operations::FinalWrite;
 use keys::{FirstWrite, Keys};
 
 /// A read-only client reads the most recently written key, except once in this many reads.
@@ -51,6 +52,7 @@ pub struct Generator {
     changes: u64,
     /// The number of audits so far.
     audits: usize,
+    final_writes: Vec<FinalWrite>,
     /// The source of operations, if a test defines them.
     pub custom: Option<Arc<dyn CustomWorkload>>,
 }
@@ -79,6 +81,7 @@ impl Generator {
             acknowledged: Acknowledged::default(),
             changes: 0,
             audits: 0,
+            final_writes: Vec::new(),
             custom: None,
         }
     }

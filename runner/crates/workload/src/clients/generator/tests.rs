@@ -184,6 +184,25 @@ fn the_final_phase_also_writes_retired_keys_that_may_be_stuck() {
     assert_eq!(left_and_changed(|key, _| key.ends_with(['0', '2', '5', '7'])).len(), 3);
 }
 
+/// A plain write that is repeated, or that arrives late, would erase what a CAS loop has added.
+#[test]
+fn the_first_write_of_an_emulated_key_is_repeated_only_if_it_had_no_effect() {
+    let mut generator = generator("append");
+    generator.by_cas = vec!["append".into()];
+    let (writes, _) = generator.final_operations();
+    for (write, outcome) in writes.iter().zip([Outcome::Ok(None), Outcome::Fail, Outcome::Info]) {
+        assert_eq!(write.method, Method::FirstWrite);
+        generator.learn_final(write, &outcome);
+    }
+    let mut round = generator.repeat_final_writes();
+    round.retain(|it| !it.action.is_read_only());
+    let methods: Vec<_> = round.iter().map(|it| (it.key.as_str(), it.method)).collect();
+    assert_eq!(methods, [("k1", Method::ByCas), ("k2", Method::FirstWrite)]);
+    assert!(round.iter().all(|new| writes.iter().all(|old| old.action != new.action)));
+    generator.learn_final(&round[1], &Outcome::Ok(None));
+    assert_eq!((generator.unwritten_keys(), generator.has_write_to_repeat()), (1, false));
+}
+
 #[test]
 fn a_key_is_retired_at_either_limit() {
     let mut keys = Keys::new(&WorkloadPlan {
