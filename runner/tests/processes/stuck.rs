@@ -112,3 +112,41 @@ fn a_fault_that_never_works_is_repeated_three_times() {
     assert!(bench.read("run.json").contains("Raise the plan's `time_ms`"));
     assert!(bench.read("report.html").contains("Add or extend a trace"));
 }
+
+/// Runs a server that refuses the first writes of one key, which the load retires long before the end.
+fn refuse_one_key(status: u32, count: u32) -> Option<Outcome> {
+    let bench = deterministic::bench().filter(|_| has_python())?;
+    let plan = json!({
+        "schema_version": 2, "seed": 1, "nodes": 1, "time_ms": 4_000, "families": ["kill"],
+        "faults": [{"id": 1, "fault": "kill-random", "at_ms": 0, "duration_ms": 50, "pick": 1}],
+        "workload": {
+            "name": "register", "clients": 6, "keys": 4, "rate": 100, "operation_deadline_ms": 200,
+            "operations_per_key": 30, "unknown_per_key": 20,
+        },
+        "requirements": {
+            "operations_ok_min": {"write": {"before": 5, "during": 5, "after": 5}},
+            "families": {"kill": {}},
+        },
+    });
+    fs::write(bench.path("plan.json"), plan.to_string()).unwrap();
+    let refusals = format!("--server-arg={status} --server-arg={count}");
+    Some(run(&bench, "", &format!("--plan plan.json --deterministic {refusals}")))
+}
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_key_that_stays_unwritable_is_a_violation_whatever_the_refusal_means() {
+    // The outcome of the first is definite, and that of the second is unknown.
+    for status in [409, 503] {
+        let Some(outcome) = refuse_one_key(status, 100_000) else { return };
+        let outcome = outcome.expect(1);
+        assert!(outcome.stdout.contains("Some keys can no longer be written"), "{outcome:?}");
+    }
+}
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_key_that_can_be_written_again_in_the_final_phase_passes() {
+    let Some(outcome) = refuse_one_key(503, 15) else { return };
+    outcome.expect(0);
+}

@@ -1,6 +1,8 @@
 """A store whose leader is the holder of a file lock. A killed leader is replaced, a paused one is not.
 
-Usage: file_lock.py HOST PORT SHARED_FOLDER
+Usage: file_lock.py HOST PORT SHARED_FOLDER [STATUS COUNT]
+
+With STATUS, the first COUNT writes of the key k1 are refused with it, as if by an abandoned lock.
 """
 
 import fcntl
@@ -15,6 +17,7 @@ from socketserver import ThreadingTCPServer
 FOLDER = Path(sys.argv[3])
 LOCK = os.open(FOLDER / "lock", os.O_CREAT | os.O_WRONLY)
 WRITING = threading.Lock()
+REFUSALS = [int(sys.argv[4])] * int(sys.argv[5]) if sys.argv[4:] else []
 
 
 def is_leader():
@@ -52,6 +55,9 @@ class Handler(BaseHTTPRequestHandler):
             self.reply(421)
             return
         with WRITING:
+            if REFUSALS and self.path == "/k1":
+                self.reply(REFUSALS.pop())
+                return
             (FOLDER / "new").write_bytes(value)
             (FOLDER / "new").rename(FOLDER / Path(self.path).name)
         self.reply(200)

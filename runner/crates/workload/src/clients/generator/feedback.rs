@@ -1,7 +1,7 @@
 //! Updates the generator with the outcomes of operations.
 
 use whitewater_schedule::workload::{Action, catalogue};
-use whitewater_target::{Change, TransactionStep};
+use whitewater_target::Change;
 
 use super::Generator;
 use super::keys::FirstWrite;
@@ -20,27 +20,19 @@ impl Generator {
     /// Updates the state of an operation's keys: their last values, and whether to retire them.
     pub(crate) fn learn(&mut self, operation: &Operation, outcome: &Outcome) {
         if let Action::Transaction(steps) = &operation.action {
-            let is_unknown =
-                |step: &&TransactionStep| *outcome == Outcome::Info && step.element().is_some();
-            for step in steps.iter().filter(is_unknown) {
-                let slots = self.keys.slots.iter_mut().filter(|slot| slot.key == step.key());
-                slots.for_each(|slot| slot.unknown = slot.unknown.saturating_add(1));
+            for step in steps.iter().filter(|step| step.element().is_some()) {
+                let index = self.keys.slots.iter().position(|slot| slot.key == step.key());
+                if let Some(slot) = self.keys.state(index.unwrap_or(0), step.key()) {
+                    slot.unknown = slot.unknown.saturating_add((*outcome == Outcome::Info).into());
+                    slot.count_write(outcome, &mut self.changes);
+                }
             }
             return;
         }
         self.cold.learn(&operation.key, operation.action.is_read_only(), outcome);
-        let Some(slot) = self.keys.holding(operation.slot, &operation.key) else { return };
-        match outcome {
-            _ if operation.action.is_read_only() => {}
-            Outcome::Ok(_) => {
-                slot.refusals = 0;
-                self.changes += 1;
-            }
-            Outcome::Fail | Outcome::Info if slot.refused_at < self.changes => {
-                slot.refusals += 1;
-                slot.refused_at = self.changes;
-            }
-            _ => {}
+        let Some(slot) = self.keys.state(operation.slot, &operation.key) else { return };
+        if !operation.action.is_read_only() {
+            slot.count_write(outcome, &mut self.changes);
         }
         if operation.method == Method::FirstWrite {
             match outcome {

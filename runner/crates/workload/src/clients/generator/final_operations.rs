@@ -25,7 +25,7 @@ impl Generator {
     /// writes kept failing. Then every key ever used is read, or drained if it is a queue, so that a
     /// lost write has a witness.
     pub(crate) fn final_operations(&mut self) -> (Vec<Operation>, Vec<Operation>) {
-        let slots = self.keys.slots.iter().chain(&self.keys.suspects);
+        let slots = self.keys.slots.iter().chain(self.keys.suspects());
         self.final_writes = slots.filter_map(|slot| self.plan_final_write(slot)).collect();
         let planned = self.final_writes.clone();
         let writes = planned.iter().filter_map(|it| self.final_write(it)).collect();

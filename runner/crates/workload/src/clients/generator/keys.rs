@@ -1,13 +1,14 @@
 //! The keys in use. Each occupies a slot until it is retired, which keeps its history cheap to check.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
 use bytes::Bytes;
 use whitewater_schedule::workload::WorkloadPlan;
 use whitewater_schedule::workload::catalogue::{self, WorkloadSpec};
 
-use crate::clients::Method;
+use crate::clients::{Method, Outcome};
 
 /// A key may be stuck if this many consecutive writes to it fail while writes to other keys
 /// succeed.
@@ -25,9 +26,9 @@ pub(super) struct Slot {
     pub(super) unknown: u32,
     /// Consecutive failed writes. Each counts only if a write to another key succeeded since the
     /// previous one, so an outage counts once.
-    pub(super) refusals: u32,
+    refusals: u32,
     /// The total number of successful writes at the last such failure.
-    pub(super) refused_at: u64,
+    refused_at: u64,
 }
 
 /// The state of a key's first write.
@@ -49,8 +50,8 @@ pub(super) struct Keys {
     pub(super) slots: Vec<Slot>,
     /// Every key ever used.
     pub(super) used: Vec<String>,
-    /// Retired keys that may be stuck, up to the number of slots.
-    pub(super) suspects: Vec<Slot>,
+    /// The retired keys, by name.
+    retired: BTreeMap<String, Slot>,
     /// Retired lists that no transaction has been sent to read yet.
     pub(super) unread: VecDeque<String>,
     operations_max: u32,
@@ -63,7 +64,7 @@ impl Keys {
             specs: catalogue::specs(&plan.name),
             slots: Vec::new(),
             used: Vec::new(),
-            suspects: Vec::new(),
+            retired: BTreeMap::new(),
             unread: VecDeque::new(),
             operations_max: plan.operations_per_key,
             unknown_max: plan.unknown_per_key,
@@ -103,22 +104,48 @@ impl Keys {
             if self.spec(slot).is_transactional() {
                 self.unread.push_back(retired.key.clone());
             }
-            if retired.refusals >= REFUSALS_UNTIL_SUSPECT && self.suspects.len() < self.slots.len()
-            {
-                self.suspects.push(retired);
-            }
+            self.retired.insert(retired.key.clone(), retired);
         }
         self.slots[slot].operations += 1;
         &mut self.slots[slot]
     }
 
-    /// The slot, if it still holds this key.
-    pub(super) fn holding(&mut self, slot: usize, key: &str) -> Option<&mut Slot> {
-        self.slots.get_mut(slot).filter(|slot| slot.key == key)
+    /// The state of a key that was taken from this slot. It may have been retired since. Cold keys have none.
+    pub(super) fn state(&mut self, slot: usize, key: &str) -> Option<&mut Slot> {
+        self.slots
+            .get_mut(slot)
+            .filter(|slot| slot.key == key)
+            .or_else(|| self.retired.get_mut(key))
+    }
+
+    /// The retired keys that may be stuck. A final write hides what a register had lost, so these are no more than the
+    /// keys in use. Those with the most failures come first, because the others are more likely to have had bad luck.
+    pub(super) fn suspects(&self) -> Vec<&Slot> {
+        let retired = self.retired.values();
+        let mut suspects: Vec<&Slot> =
+            retired.filter(|it| it.refusals >= REFUSALS_UNTIL_SUSPECT).collect();
+        suspects.sort_by_key(|it| Reverse(it.refusals));
+        suspects.truncate(self.slots.len());
+        suspects
     }
 }
 
 impl Slot {
+    /// Takes the outcome of a write to the key. `changes` counts the successful writes to all keys.
+    pub(super) fn count_write(&mut self, outcome: &Outcome, changes: &mut u64) {
+        match outcome {
+            Outcome::Ok(_) => {
+                self.refusals = 0;
+                *changes += 1;
+            }
+            Outcome::Fail | Outcome::Info if self.refused_at < *changes => {
+                self.refusals += 1;
+                self.refused_at = *changes;
+            }
+            _ => {}
+        }
+    }
+
     /// Retires the key, because a pending operation could interfere with later ones.
     pub(super) fn retire(&mut self) {
         self.unknown = u32::MAX;

@@ -184,6 +184,49 @@ fn the_final_phase_also_writes_retired_keys_that_may_be_stuck() {
     assert_eq!(left_and_changed(|key, _| key.ends_with(['0', '2', '5', '7'])).len(), 3);
 }
 
+/// Clients wait for a stuck key, so most of its writes may end after it was retired.
+#[test]
+fn failures_count_after_a_key_was_retired() {
+    let mut generator = generator("register");
+    let mut rng = SeededRng::new(1, 0);
+    let operations = (0..400).map(|_| generator.next(true, &mut rng));
+    let writes = operations.filter(|it| it.action != Action::Read);
+    for write in writes.collect::<Vec<_>>() {
+        let outcome = if write.key == "k2" { Outcome::Info } else { Outcome::Ok(None) };
+        generator.learn(&write, &outcome);
+    }
+    let suspects: Vec<_> = generator.final_operations().0.drain(3..).map(|it| it.key).collect();
+    assert_eq!(suspects, ["k2"]);
+}
+
+#[test]
+fn a_retired_list_that_may_be_stuck_is_written_at_the_end() {
+    let mut generator = generator("txn");
+    let mut rng = SeededRng::new(1, 0);
+    for _ in 0..3_000 {
+        let operation = generator.next(true, &mut rng);
+        let Action::Transaction(steps) = &operation.action else { panic!("{operation:?}") };
+        let is_stuck = steps.iter().any(|it| it.element().is_some() && it.key() == "k40");
+        let outcome = if is_stuck { Outcome::Fail } else { Outcome::Ok(None) };
+        generator.learn(&operation, &outcome);
+    }
+    let suspects: Vec<_> = generator.final_operations().0.drain(3..).map(|it| it.key).collect();
+    assert!(suspects.contains(&"k40".into()), "{suspects:?}");
+}
+
+#[test]
+fn the_suspects_are_the_keys_with_the_most_failures() {
+    let mut keys = Keys::new(&WorkloadPlan { keys: 2, ..WorkloadPlan::for_tests() });
+    for failures in [4, 5, 3, 9, 7, 4] {
+        let slot = keys.take(0);
+        (1..=failures).for_each(|mut changes| slot.count_write(&Outcome::Fail, &mut changes));
+        slot.retire();
+    }
+    keys.take(0);
+    let suspects: Vec<&str> = keys.suspects().iter().map(|it| it.key.as_str()).collect();
+    assert_eq!(suspects, ["k5", "k6"]);
+}
+
 /// A plain write that is repeated, or that arrives late, would erase what a CAS loop has added.
 #[test]
 fn the_first_write_of_an_emulated_key_is_repeated_only_if_it_had_no_effect() {
@@ -215,9 +258,9 @@ fn a_key_is_retired_at_either_limit() {
         assert_eq!(keys.take(0).key, "k1");
     }
     assert_eq!(keys.take(0).key, "k3");
-    assert!(keys.holding(0, "k1").is_none(), "a response for a retired key");
+    assert_eq!(keys.state(0, "k1").unwrap().key, "k1", "a response for a retired key");
     for _ in 0..2 {
-        keys.holding(1, "k2").unwrap().unknown += 1;
+        keys.state(1, "k2").unwrap().unknown += 1;
     }
     assert_eq!(keys.take(1).key, "k4");
     let in_use: Vec<&str> = keys.slots.iter().map(|slot| slot.key.as_str()).collect();
