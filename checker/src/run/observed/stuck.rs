@@ -38,7 +38,10 @@ pub(super) fn stuck(history: &History, healed_ns: u64) -> Option<(CheckState, Fi
     let suspects: HashSet<u32> = keys.iter().map(|it| it.key).collect();
     let others = Others::of(history, &suspects);
     let count = history.keys() as f64;
-    keys.iter_mut().for_each(|it| it.chance = count * others.all_fail(&it.tries_ns));
+    for key in &mut keys {
+        key.tries_ns.retain(|at_ns| others.were_served(*at_ns, key.span_ns.0));
+        key.chance = count * others.all_fail(&key.tries_ns);
+    }
     keys.retain(|it| it.chance < UNDECIDED_CHANCE);
     keys.order_by_key(|it| std::cmp::Reverse(it.served_ns));
     let first = keys.first()?;
@@ -86,7 +89,7 @@ struct Stuck {
     /// The time within `span_ns` in which a lock could have expired: this key was being read, or
     /// other keys were while no client used this one.
     served_ns: u64,
-    /// The invocation times of the failed writes that coincided with a successful read.
+    /// The invocation times of the failed writes that coincided with a successful read, and with a write to another key.
     tries_ns: Vec<u64>,
     /// The number of failed writes invoked after the last fault was healed.
     late: usize,
@@ -189,6 +192,12 @@ impl Others {
         });
         let decided = std::iter::once(0).chain(counts).collect();
         Others { begun_ns: all.into_iter().map(|(at_ns, _)| at_ns).collect(), decided }
+    }
+
+    /// Whether a write to a healthy key was answered near this time. One before `since_ns` says nothing about a later failure.
+    fn were_served(&self, at_ns: u64, since_ns: u64) -> bool {
+        let before = |at_ns: u64| self.decided[self.begun_ns.partition_point(|it| *it < at_ns)];
+        before(at_ns + BESIDE_NS) > before(at_ns.saturating_sub(BESIDE_NS).max(since_ns))
     }
 
     /// The probability that writes at all these times fail, given the failure rate of healthy keys
@@ -347,6 +356,10 @@ mod tests {
     fn many_stuck_keys_do_not_excuse_each_other() {
         let third = |line: &str, _| Some(line.replace("b write ok", "c write fail"));
         assert_eq!(checked(12, third), None, "no key can be written");
+        let all_at_once = |line: &str, at_s| {
+            Some(if at_s >= 12 { line.replace("b write ok", "c write fail") } else { line.into() })
+        };
+        assert_eq!(checked(12, all_at_once), None, "the other writes came before the failures");
         let half = |line: &str, at_s: u64| {
             Some(if at_s.is_multiple_of(2) {
                 line.replace("b write ok", "c write fail")
