@@ -705,8 +705,8 @@ impl<'a> Phases<'a> {
         history: &mut impl HistoryWriter,
     ) -> Option<PhaseInstruction> {
         let reason = self.give_up_reason(input)?;
-        let has_served = shared.tally.total().ok > self.since.total().ok;
-        // If other keys were written, the silence may only mean that the remaining ones are stuck.
+        let has_served = self.has_recovered || shared.tally.total().ok > self.since.total().ok;
+        // If the cluster has served since the last fault, the silence may only mean that the remaining keys are stuck.
         // Withdraw the list, and go on when the open writes have ended.
         if matches!(self.awaited, Awaited::Changes) && has_served && !input.has_lost_majority {
             shared.work = Work::Nothing;

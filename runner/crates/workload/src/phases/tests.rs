@@ -357,6 +357,13 @@ fn a_key_that_refuses_every_write_does_not_prevent_the_final_reads() {
 }
 
 #[test]
+fn the_final_reads_are_tried_even_if_no_final_write_succeeds() {
+    let mut cluster = Cluster { serves_until: "final", has_stuck_key: true, ..Cluster::default() };
+    let (_, log) = cluster.execute();
+    assert!(log.incomplete[0].starts_with("the final write failed for 3 keys, and"), "{log:?}");
+}
+
+#[test]
 fn a_failed_final_write_is_repeated_until_a_lock_would_have_expired() {
     for workload in ["register", "append", "set", "counter", "txn"] {
         let mut brief = Cluster { refusals: 3, workload, ..Cluster::default() };
