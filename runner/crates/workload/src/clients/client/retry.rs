@@ -11,6 +11,7 @@ use super::invocation::{Invocation, Origin};
 use super::progress::{CasLoopError, OperationProgress};
 use super::{ATTEMPT_MIN_NS, ATTEMPT_TIMEOUT_NS, RETRY_PAUSE_NS};
 use super::{Client, ClientContext, ClientState, Instruction, Reply};
+use crate::clients::Outcome;
 
 /// An impatient client waits at least this many times its usual latency for a write.
 const IMPATIENT_LATENCY_FACTOR: u64 = 20;
@@ -182,6 +183,7 @@ impl Client {
                 return self.record_error(context, invocation, error);
             }
             Retry::Reinvoke => {
+                context.shared.generator.learn(&invocation.operation, &Outcome::Fail);
                 self.record_replaced_transaction(context, &invocation, error);
                 invocation.node = next_node;
                 self.state = ClientState::BeforeReinvoke(invocation);

@@ -1,6 +1,7 @@
 //! Generates the writes and reads that end a run, after all faults are healed.
 
-use whitewater_schedule::workload::transactions;
+use whitewater_schedule::workload::{Action, transactions};
+use whitewater_target::Change;
 
 use super::keys::Slot;
 use super::{Generator, transaction};
@@ -25,7 +26,8 @@ impl Generator {
     /// writes kept failing. Then every key ever used is read, or drained if it is a queue, so that a
     /// lost write has a witness.
     pub(crate) fn final_operations(&mut self) -> (Vec<Operation>, Vec<Operation>) {
-        let slots = self.keys.slots.iter().chain(self.keys.suspects());
+        let suspects = self.keys.suspects(|key| self.is_replaced_by_write(key));
+        let slots = self.keys.slots.iter().chain(suspects);
         self.final_writes = slots.filter_map(|slot| self.plan_final_write(slot)).collect();
         let planned = self.final_writes.clone();
         let writes = planned.iter().filter_map(|it| self.final_write(it)).collect();
@@ -72,6 +74,12 @@ impl Generator {
             round.extend(self.final_write(&write));
         }
         round
+    }
+
+    fn is_replaced_by_write(&self, key: &str) -> bool {
+        let spec = self.spec(key);
+        let write = spec.final_write.map(|write| write(0));
+        self.is_by_cas(spec) || matches!(write, Some(Action::Change(Change::Put(_))))
     }
 
     fn plan_final_write(&self, slot: &Slot) -> Option<FinalWrite> {

@@ -118,12 +118,16 @@ impl Keys {
             .or_else(|| self.retired.get_mut(key))
     }
 
-    /// The retired keys that may be stuck. A final write hides what a register had lost, so these are no more than the
-    /// keys in use. Those with the most failures come first, because the others are more likely to have had bad luck.
-    pub(super) fn suspects(&self) -> Vec<&Slot> {
+    /// The retired keys that may be stuck, and so get a final write. Those with the most failures come first, because the
+    /// others are more likely to have had bad luck. A write may repair a damaged replica before the final reads, so these
+    /// are no more than the keys in use.
+    ///
+    /// A write that replaces the whole value also hides a loss, and the keys that failed in an outage are the likeliest to have one. If a key
+    /// `is_replaced`, one failure is therefore not enough.
+    pub(super) fn suspects(&self, is_replaced: impl Fn(&str) -> bool) -> Vec<&Slot> {
+        let least = |key| if is_replaced(key) { REFUSALS_UNTIL_SUSPECT } else { 1 };
         let retired = self.retired.values();
-        let mut suspects: Vec<&Slot> =
-            retired.filter(|it| it.refusals >= REFUSALS_UNTIL_SUSPECT).collect();
+        let mut suspects: Vec<&Slot> = retired.filter(|it| it.refusals >= least(&it.key)).collect();
         suspects.sort_by_key(|it| Reverse(it.refusals));
         suspects.truncate(self.slots.len());
         suspects

@@ -215,6 +215,26 @@ fn a_retired_list_that_may_be_stuck_is_written_at_the_end() {
 }
 
 #[test]
+fn one_failure_earns_a_final_write_unless_that_would_hide_a_loss() {
+    for (name, is_by_cas, is_written) in [
+        ("register", false, false),
+        ("append", true, false),
+        ("append", false, true),
+        ("set", false, true),
+        ("counter", false, true),
+    ] {
+        let mut generator = generator(name);
+        generator.by_cas = Vec::from_iter(is_by_cas.then(|| name.to_owned()));
+        let slot = generator.keys.take(0);
+        slot.count_write(&Outcome::Fail, &mut 1);
+        slot.retire();
+        generator.keys.take(0);
+        let has_write = generator.final_operations().0.iter().any(|it| it.key == "k1");
+        assert_eq!(has_write, is_written, "{name}, by CAS: {is_by_cas}");
+    }
+}
+
+#[test]
 fn the_suspects_are_the_keys_with_the_most_failures() {
     let mut keys = Keys::new(&WorkloadPlan { keys: 2, ..WorkloadPlan::for_tests() });
     for failures in [4, 5, 3, 9, 7, 4] {
@@ -223,7 +243,7 @@ fn the_suspects_are_the_keys_with_the_most_failures() {
         slot.retire();
     }
     keys.take(0);
-    let suspects: Vec<&str> = keys.suspects().iter().map(|it| it.key.as_str()).collect();
+    let suspects: Vec<&str> = keys.suspects(|_| true).iter().map(|it| it.key.as_str()).collect();
     assert_eq!(suspects, ["k5", "k6"]);
 }
 
