@@ -353,13 +353,27 @@ mod tests {
     }
 
     #[test]
+    fn writes_from_before_the_failures_do_not_single_out_a_key() {
+        let found = |others_until_s: u64| {
+            let mut events = Events::default();
+            for tick in 20..600_u64 {
+                let at_ns = tick * S / 20;
+                let own = if at_ns < 12 * S { "ok" } else { "fail" };
+                events.operation((at_ns, at_ns + 1), "read 0 ok n1 a");
+                events.operation((at_ns + 2, at_ns + 3), &format!("write {tick} {own} n1 a"));
+                if at_ns < others_until_s * S {
+                    events.operation((at_ns + 4, at_ns + 5), &format!("write {tick} ok n1 b"));
+                }
+            }
+            stuck(&events.source().history, S).map(|it| it.0)
+        };
+        assert_eq!((found(30), found(12)), (Some(CheckState::Broken), None));
+    }
+
+    #[test]
     fn many_stuck_keys_do_not_excuse_each_other() {
         let third = |line: &str, _| Some(line.replace("b write ok", "c write fail"));
         assert_eq!(checked(12, third), None, "no key can be written");
-        let all_at_once = |line: &str, at_s| {
-            Some(if at_s >= 12 { line.replace("b write ok", "c write fail") } else { line.into() })
-        };
-        assert_eq!(checked(12, all_at_once), None, "the other writes came before the failures");
         let half = |line: &str, at_s: u64| {
             Some(if at_s.is_multiple_of(2) {
                 line.replace("b write ok", "c write fail")
