@@ -51,6 +51,7 @@ pub fn parse(
         statements: StatementParser { times, rng, is_strict, unusable_reason },
         environment,
         program: Program::default(),
+        defined: Vec::new(),
         faults: Vec::new(),
         open: OpenBlock::default(),
         beside: OpenBlock::default(),
@@ -98,6 +99,8 @@ struct Parser<'a> {
     statements: StatementParser<'a>,
     environment: Environment<'a>,
     program: Program,
+    /// The blocks of each named outermost sequence. Every `run` in it ends one block and begins another.
+    defined: Vec<(String, Range<usize>)>,
     /// A statement's id is its position here.
     faults: Vec<Statement>,
     open: OpenBlock,
@@ -187,7 +190,7 @@ impl Parser<'_> {
         lines: &[Line<'_>],
         place: Place,
     ) -> Result<(), Mistake> {
-        let name = words.next_if(|it| it != "at" && is_name(it)).map(Into::into);
+        let name = words.next_if(|it| it != "at" && is_name(it)).map(String::from);
         let at_ms = words.skip("at").then(|| self.statements.draw_ms(words)).transpose()?;
         let new_roles = words.skip("(new-roles)");
         words.end()?;
@@ -195,9 +198,12 @@ impl Parser<'_> {
         self.earliest_ms = outer_ms.max(at_ms.unwrap_or(0));
         if place == Place::Top {
             self.close()?;
-            (self.open.name, self.open.at_ms) = (name, at_ms);
+            let first = self.program.blocks.len();
+            (self.open.name, self.open.at_ms) = (name.clone(), at_ms);
             self.lines(lines, Place::OutermostSequence)?;
             self.close()?;
+            let blocks = first..self.program.blocks.len();
+            self.defined.extend(name.filter(|_| !blocks.is_empty()).map(|it| (it, blocks)));
         } else {
             // The load before it belongs to the outer sequence.
             self.flush_load();
@@ -377,12 +383,18 @@ impl Parser<'_> {
 
     /// A named sequence, and those that continue it.
     fn chain(&self, name: &str) -> Result<Vec<Block>, Mistake> {
-        let sources = [&self.program.blocks[..], self.environment.library];
+        let blocks = &self.program.blocks[..];
+        if let Some((_, own)) = self.defined.iter().find(|it| it.0 == name) {
+            let last = Block::chains(&blocks[own.end - 1..]).next().unwrap_or_default();
+            return Ok([&blocks[own.start..own.end - 1], last].concat());
+        }
+        let sources = [blocks, self.environment.library];
         let found = sources.iter().find_map(|all| {
             Block::chains(&all[all.iter().position(|it| it.name() == Some(name))?..]).next()
         });
         found.map(<[_]>::to_vec).ok_or_else(|| {
             let mut names = Vec::from_iter(sources.into_iter().flatten().filter_map(Block::name));
+            names.extend(self.defined.iter().map(|it| it.0.as_str()));
             names.sort_unstable();
             names.dedup();
             Mistake::unknown("sequence", name, &names)

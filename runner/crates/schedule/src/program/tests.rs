@@ -67,6 +67,14 @@ fn a_repeat_draws_again_and_a_run_includes_the_takeover() {
 }
 
 #[test]
+fn a_run_repeats_all_of_a_sequence_that_runs_others() {
+    for body in ["run one\nrun one", "kill n1\nrun one", "run one\nkill n1"] {
+        let text = format!("sequence one {{\nkill n1\n}}\nsequence two {{\n{body}\n}}\nrun two");
+        assert_eq!(read(&text).unwrap().0.len(), 1 + 2 + 2, "{body}");
+    }
+}
+
+#[test]
 fn a_mistake_is_reported_with_its_line() {
     let mistakes = [
         "kil leader",
