@@ -240,6 +240,23 @@ fn a_log_is_detected_after_any_preamble() {
 }
 
 #[test]
+fn the_events_that_a_log_repeats_in_its_analysis_are_not_operations() {
+    let bare =
+        "0 :invoke :write 1\n0 :info :write :timed-out\n1 :invoke :read nil\n1 :ok :read 2\n";
+    let logged = String::from_iter(bare.lines().map(|it| format!("INFO  jepsen.util - {it}\n")));
+    for (text, is_mixed) in [
+        (bare.to_owned(), false),
+        (logged.clone(), false),
+        (format!("{logged}\nNot linearizable. Linearizable prefix was:\n{bare}"), true),
+    ] {
+        let (analysis, report) = check_text(&text, &default()).unwrap();
+        assert_eq!((analysis.verdict, report.operations), (Verdict::Violation, 2), "{text}");
+        let is_noted = report.notes.iter().any(|it| it.starts_with("ignored 4 events"));
+        assert_eq!(is_noted, is_mixed, "{:?}", report.notes);
+    }
+}
+
+#[test]
 fn a_witness_locates_its_operations() {
     let text = "[{:index 10 :process 0 :type :invoke :f :write :value [\"a\" 1]}\n {:index 11 :process 0 :type :ok :f :write :value [\"a\" 1]}\n\n \
                 {:index 12 :process 1 :type :invoke :f :read :value [\"a\" nil]}\n {:index 13 :process 1 :type :ok :f :read :value [\"a\" nil]}]";

@@ -55,6 +55,8 @@ pub(crate) struct ReadMode {
     pub(crate) is_sorted: bool,
     /// Parse the file as one text, because it does not have one event per line.
     pub(crate) is_whole: bool,
+    /// In a log, only the events with the logger's prefix count.
+    pub(crate) needs_prefix: bool,
     pub(crate) keys: KeyLayout,
 }
 
@@ -134,6 +136,9 @@ impl Assembler {
     }
 
     pub(crate) fn take(&mut self, chunk: Chunk, memory: &Memory) -> Result<(), Stop> {
+        if chunk.has_analysis && !self.mode.needs_prefix {
+            return Err(Stop::Again(ReadMode { needs_prefix: true, ..ReadMode::default() }));
+        }
         self.key_evidence.add(chunk.key_evidence);
         self.settle_keys(chunk.error.is_some())?;
         self.check_limits(&chunk)?;

@@ -107,6 +107,8 @@ pub(crate) struct Chunk {
     pub(crate) location: Option<(u32, u32)>,
     pub(crate) key_layout: KeyLayout,
     pub(crate) key_evidence: KeyEvidence,
+    /// It is part of a log, and has the heading of Jepsen's analysis.
+    pub(crate) has_analysis: bool,
     pub(crate) labels: Labels,
     /// See [`History::tree_bytes`](crate::history::History::tree_bytes).
     pub(crate) tree_bytes: usize,

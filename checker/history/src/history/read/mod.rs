@@ -383,6 +383,7 @@ impl Reading<'_> {
     ) -> Result<(), Stop> {
         let take_line = match format {
             Format::Edn => edn::line,
+            Format::Log if mode.needs_prefix => log::prefixed_line,
             Format::Log => log::line,
             Format::Jsonl | Format::Json => Chunk::line,
         };

@@ -14,6 +14,8 @@ pub(crate) enum Unused {
     Process,
     /// A line of a log that looks like part of an event.
     LogLine,
+    /// An event without the prefix that the log's other events have.
+    BareEvent,
     /// A request of etcd that has no meaning for a register. The name is its type.
     Request,
     /// The error of an invocation or an `ok`.
@@ -93,6 +95,10 @@ fn note(what: Unused, tally: &Tally) -> String {
         Unused::LogLine => format!(
             "ignored {} with only part of an event. An event has the form `0 :invoke :read nil`",
             counted("line")
+        ),
+        Unused::BareEvent => format!(
+            "ignored {} without the logger's prefix, because Jepsen repeats events in that form in its analysis",
+            counted("event")
         ),
         Unused::Comment => format!("ignored {}", counted("comment line")),
         Unused::Record => {

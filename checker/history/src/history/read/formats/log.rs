@@ -8,6 +8,9 @@
 //! A line is an event if it has a process, a type, a function and a value, in this order. All other
 //! lines, including the nemesis's, are skipped, and a note counts those with part of an event. A `fail` or `info` may end with an error such as
 //! `:timed-out`.
+//!
+//! After a failure, old versions of Jepsen print the events again, without the logger's prefix. So a log with
+//! such an analysis is read again, without the bare events.
 
 use std::ops::Range;
 
@@ -21,8 +24,21 @@ use crate::history::read::error::{ParseError, ParseProblem};
 use crate::history::read::line::Chunk;
 use crate::history::read::unused::Unused;
 
+/// Jepsen prints this before it repeats the events.
+const ANALYSIS: &[u8] = b"Linearizable prefix was";
+
+/// Like [`line`](fn@line), but skips an event without the logger's prefix.
+pub(crate) fn prefixed_line(chunk: &mut Chunk, text: &[u8]) -> Result<(), ParseError> {
+    if event_in(text).is_some_and(|it| it.is_bare) {
+        chunk.ignore(Unused::BareEvent, "");
+        return Ok(());
+    }
+    line(chunk, text)
+}
+
 pub(crate) fn line(chunk: &mut Chunk, line: &[u8]) -> Result<(), ParseError> {
     let Some(found) = event_in(line) else {
+        chunk.has_analysis |= memchr::memmem::find(line, ANALYSIS).is_some();
         if is_part_of_event(line) {
             chunk.ignore(Unused::LogLine, "");
         }
@@ -90,6 +106,8 @@ struct LogEvent<'a> {
     process: Json,
     kind: EventType,
     function: &'a str,
+    /// Whether the line begins with the process.
+    is_bare: bool,
     /// The offset of the value.
     rest: usize,
 }
@@ -108,7 +126,7 @@ fn event_in(line: &[u8]) -> Option<LogEvent<'_>> {
         Err(_) => name.into(),
     };
     let rest = words.get(index + 2).map_or(line.len(), |word| word.start);
-    Some(LogEvent { process, kind: kind(index)?, function, rest })
+    Some(LogEvent { process, kind: kind(index)?, function, is_bare: index == 1, rest })
 }
 
 /// The byte range of each word in a line.
