@@ -2,11 +2,11 @@
 //! each client's last watch reaches all of them.
 
 use hashbrown::{HashMap, HashSet};
-use whitewater_history::internal::seconds;
+use whitewater_history::internal::{SharedSort, seconds};
 
 use super::anomalies::{CATCH_UP, Results, STALLED_WATCH, Violation};
-use super::calls::{Calls, Healed, Line, Watch};
-use super::changes::Changes;
+use super::calls::{Calls, Filter, Healed, Line, Watch};
+use super::changes::{Change, Changes};
 use super::states::States;
 use crate::recording::coordination::Entry;
 
@@ -26,6 +26,7 @@ pub(super) fn check<'a>(
     );
     let Some(healed) = calls.healed else { return };
     let resumed: HashSet<u64> = calls.watches().filter_map(|it| it.resumes).collect();
+    let mut backlogs = HashMap::new();
     for watch in calls.watches() {
         let (call, position) = (watch.call, watch.from.checked_sub(1));
         let is_last = last[&call.request.client] == call.line
@@ -33,7 +34,10 @@ pub(super) fn check<'a>(
         if !is_last && call.last_line() < healed.line || results.is_late() {
             continue;
         }
+        let backlog =
+            backlogs.entry(watch.filter).or_insert_with(|| Backlog::new(changes, watch.filter));
         let mut wait = Wait {
+            backlog,
             calls,
             changes,
             states,
@@ -51,8 +55,32 @@ pub(super) fn check<'a>(
     }
 }
 
+/// The acknowledged changes that match one filter. Watchers share it, so that none of them has to visit every key.
+///
+/// Each entry has the highest start from which a watch is owed some change, and the change that was acknowledged first
+/// among that one and those of all later entries.
+struct Backlog<'a, 'b>(Vec<(u64, &'b Change<'a>)>);
+
+impl<'a, 'b> Backlog<'a, 'b> {
+    fn new(changes: &'b Changes<'a>, filter: Filter<'a>) -> Self {
+        let acknowledged = changes.matching(filter).flatten().filter(|it| it.is_acknowledged());
+        let mut all = Vec::from_iter(acknowledged.filter_map(|it| Some((it.last_start()?, it))));
+        all.order_by_key(|it| it.0);
+        for at in (1..all.len()).rev() {
+            all[at - 1].1 = std::cmp::min_by_key(all[at - 1].1, all[at].1, |it| it.source);
+        }
+        Self(all)
+    }
+
+    /// Of the changes that a watch from `start` is owed, the one that was acknowledged first.
+    fn first_from(&self, start: u64) -> Option<&'b Change<'a>> {
+        self.0.get(self.0.partition_point(|it| it.0 < start)).map(|it| it.1)
+    }
+}
+
 /// A watch between two notifications.
 struct Wait<'a, 'b> {
+    backlog: &'b Backlog<'a, 'b>,
     calls: &'a Calls<'a>,
     changes: &'b Changes<'a>,
     states: &'b States<'a, 'b>,
@@ -97,11 +125,7 @@ impl<'a> Wait<'a, '_> {
     /// Of the writes that are due, the one that was acknowledged first.
     fn due(&self) -> Option<Due<'a>> {
         let next = self.position?.checked_add(1)?;
-        let placed = self.changes.matching(self.watch.filter).filter_map(|own| {
-            let later = &own[own.partition_point(|it| it.revision < next)..];
-            later.iter().find(|it| it.is_acknowledged() && it.is_due(next))
-        });
-        let placed = placed.min_by_key(|it| it.source).map(|it| Due {
+        let placed = self.backlog.first_from(next).map(|it| Due {
             key: it.key,
             revision: Some(it.revision),
             acknowledged: it.source,

@@ -69,6 +69,11 @@ impl<'a> Change<'a> {
         self.is_certain() || start < self.due_below
     }
 
+    /// The highest revision from which a watch must deliver this, if any must.
+    pub(super) fn last_start(&self) -> Option<u64> {
+        Some(self.revision.min(self.due_below.checked_sub(1)?))
+    }
+
     fn is_certain(&self) -> bool {
         self.due_below == u64::MAX
     }
