@@ -48,20 +48,50 @@ struct Election<'a> {
 
 /// Adds such elections to the check `election-quorum`, which otherwise needs the votes as events.
 pub(crate) fn review_quorum(observed: &Observed, checks: &mut [Assessment]) {
-    let Some(problem) = first_problem(observed) else { return };
-    let is_it =
-        |it: &&mut Assessment| it.name == "election-quorum" && it.state != CheckState::Broken;
-    for check in checks.iter_mut().filter(is_it) {
-        (check.state, check.exercise) = (problem.state, None);
-        check.summary = "a node became leader that should not have".to_owned();
-        *check = check.clone().with([problem.clone()]);
+    let Some(check) = checks.iter_mut().find(|it| it.name == "election-quorum") else { return };
+    match (check.state, first_problem(observed)) {
+        (CheckState::Broken, _) => {}
+        (_, Some(problem)) => {
+            (check.state, check.exercise) = (problem.state, None);
+            check.summary = "a node led that should not have".to_owned();
+            *check = check.clone().with([problem]);
+        }
+        (CheckState::NotExercised, None) if was_polled_without_majority(observed) => {
+            (check.state, check.exercise) = (CheckState::Holds, None);
+            check.summary =
+                "in the status polls, no node won an election while it had no majority or no vote"
+                    .to_owned();
+        }
+        (_, None) => {}
     }
+}
+
+/// Whether the polls have the term. A log may not show the term of a campaign that began earlier.
+fn is_term_polled(observed: &Observed) -> bool {
+    observed.target.as_ref().is_none_or(|it| it.tells_term && !it.logs_term)
+}
+
+/// Whether the polls could have shown a wrong leader: some node answered two in a row while it had no right to win.
+fn was_polled_without_majority(observed: &Observed) -> bool {
+    let timeline = observed.timeline();
+    let mut previous = BTreeMap::new();
+    let is_examined = |(_, poll): &Poll| {
+        let node = number(&poll.node).filter(|_| poll.groups.is_empty() && !poll.is_final)?;
+        let span = (previous.insert(node, poll.time_ns)?, poll.time_ns);
+        let state = timeline.state_at(span.0);
+        // At the first start, the other nodes are missing too, but no fault tests anything.
+        let has_no_right = !state.faults.is_empty()
+            && (state.removed().contains(node) || minority(timeline, node, span).is_some());
+        has_no_right.then_some(())
+    };
+    is_term_polled(observed)
+        && !timeline.has_shared_service
+        && observed.status.iter().flatten().find_map(is_examined).is_some()
 }
 
 fn first_problem<'a>(observed: &'a Observed) -> Option<Problem> {
     let timeline = observed.timeline();
-    // A log may not show the term of a campaign that began earlier.
-    let is_polled = observed.target.as_ref().is_none_or(|it| it.tells_term && !it.logs_term);
+    let is_polled = is_term_polled(observed);
     if timeline.has_shared_service || !is_polled && !observed.is_without_clients {
         return None;
     }

@@ -227,3 +227,23 @@ fn a_run_of_an_older_release_proves_it_only_for_a_partition_that_it_marked() {
     };
     assert_eq!([with(true), with(false)], ["elected-by-minority", ""]);
 }
+
+#[test]
+fn the_check_holds_only_if_a_node_was_polled_without_a_majority() {
+    let state = |change: fn(&mut Observed)| {
+        let mut observed = run(|_| (1, false));
+        change(&mut observed);
+        let name = "election-quorum".to_owned();
+        let mut checks =
+            [Assessment { name, state: CheckState::NotExercised, ..Assessment::default() }];
+        review_quorum(&observed, &mut checks);
+        checks[0].state
+    };
+    assert_eq!(state(|it| add_fault(it, 10..20, cut_off(&[1, 2]))), CheckState::Holds);
+    assert_eq!(state(|it| add_fault(it, 10..20, cut_off(&[2, 3]))), CheckState::NotExercised);
+    let without_terms: fn(&mut Observed) = |it| {
+        add_fault(it, 10..20, cut_off(&[1, 2]));
+        it.target = Some(TargetOutline::default());
+    };
+    assert_eq!(state(without_terms), CheckState::NotExercised);
+}
