@@ -7,6 +7,7 @@
 //!
 //! All of this assumes that a status is current. If one is known not to be, the votes may be older too.
 
+mod removed_leader;
 mod status_age;
 
 use std::collections::BTreeMap;
@@ -108,7 +109,7 @@ fn first_problem<'a>(observed: &'a Observed) -> Option<Problem> {
         return elections.find_map(|it| suspected(observed, it)).map(undecided);
     }
     let proof = |it| without_majority(observed, it).or_else(|| while_removed(observed, it));
-    match elections.clone().find_map(proof) {
+    match elections.clone().find_map(proof).or_else(|| removed_leader::find(observed)) {
         Some(found) if age_ns == 0 => Some(Problem::new(CheckState::Broken, found)),
         Some(found) => Some(undecided(from_old_status(found, age_ns))),
         None => elections.find_map(|it| without_listed_majority(observed, it)).map(undecided),
@@ -291,15 +292,16 @@ fn reach(observed: &Observed, election: Election<'_>, voters: NodeSet) -> String
     )
 }
 
+fn cited((line, poll): &Poll) -> String {
+    format!("{STATUS}:{line}: {} is {} in term {}", poll.node, poll.role, poll.term)
+}
+
 impl Election<'_> {
     fn finding(self, anomaly: &str, headline: &str, explanation: String) -> Finding {
-        let line = |(line, poll): &Poll| {
-            format!("{STATUS}:{line}: {} is {} in term {}", poll.node, poll.role, poll.term)
-        };
         Finding {
             at_ns: Some(self.won.1.time_ns),
             nodes: vec![name(self.node)],
-            evidence: vec![line(self.before), line(self.won)],
+            evidence: vec![cited(self.before), cited(self.won)],
             ..Finding::new(anomaly, headline, explanation)
         }
     }
