@@ -15,6 +15,7 @@ mod coordination;
 mod data;
 mod deterministic;
 mod elections;
+mod endings;
 mod errors;
 mod evidence;
 mod fixes;

@@ -20,8 +20,8 @@ use whitewater_schedule::cluster::{
 };
 use whitewater_schedule::nemesis::{
     ActiveActs, AdminError, AdminResponse, BackendError, DesiredState, DirectedLink, FaultBackend,
-    FaultSupport, FaultUpdate, Healer, Interpreter, Supervisor, TriggerEvent, TriggerEventKind,
-    TriggerKind, admin_request,
+    FaultSupport, FaultUpdate, Healer, Interpreter, StopLimit, Supervisor, TriggerEvent,
+    TriggerEventKind, TriggerKind, admin_request,
 };
 use whitewater_schedule::timing::Timing;
 use whitewater_target::internal::AdminFeatures;
@@ -347,11 +347,16 @@ impl FaultBackend for &RealBackend {
         }
     }
 
-    fn terminate(&mut self, node: u32) -> Result<Option<u64>, BackendError> {
+    fn terminate(&mut self, node: u32) -> Result<StopLimit, BackendError> {
         let target = self.cluster.target();
         self.cluster.terminate(node)?;
         let is_promised = target.capabilities().promises.contains(&Promise::StopsInTime);
-        Ok(is_promised.then(|| target.profile().manner.stop_within.as_nanos() as u64))
+        let within_ns = target.profile().manner.stop_within.as_nanos() as u64;
+        Ok(match target.place_of("stop_within") {
+            _ if is_promised => StopLimit::Promised(within_ns),
+            Some(_) => StopLimit::Stated(within_ns),
+            None => StopLimit::Unknown,
+        })
     }
 
     fn cut_power(&mut self, node: u32, left: LossKind, at_once: bool) -> Result<(), BackendError> {

@@ -108,10 +108,9 @@ pub trait FaultBackend {
     /// Kills a process, either immediately or at its next disk write if that comes soon.
     fn kill(&mut self, node: u32, at_once: bool) -> Result<(), BackendError>;
 
-    /// Sends a process its stop signal. Returns the time in which the target promises an exit, if it does. A simulated process has
-    /// no handler, and so just ends.
-    fn terminate(&mut self, node: u32) -> Result<Option<u64>, BackendError> {
-        self.kill(node, true).map(|()| None)
+    /// Sends a process its stop signal, and returns how long it may take. A simulated process has no handler, and so just ends.
+    fn terminate(&mut self, node: u32) -> Result<StopLimit, BackendError> {
+        self.kill(node, true).map(|()| StopLimit::Unknown)
     }
 
     /// Kills a process and discards its unsynced writes.
@@ -338,4 +337,14 @@ fn affected(rule: Rule, now: TrafficCounters, before: TrafficCounters) -> [u64; 
         Rule::Unreliable { .. } => [0, 0, 0, 0, blocked[0], now.duplicated - before.duplicated, 0],
         Rule::Hold | Rule::Stall { .. } => [0, 0, 0, 0, 0, 0, now.held - before.held],
     }
+}
+
+/// What a target says about the time that a node needs to stop, in nanoseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StopLimit {
+    Unknown,
+    /// The node gets this long, but may need more.
+    Stated(u64),
+    /// To need more is a violation.
+    Promised(u64),
 }

@@ -31,7 +31,9 @@ pub mod trigger_event;
 
 pub use act::{ActiveActs, DesiredState, DirectedLink};
 pub use active_fault::FaultUpdate;
-pub use backend::{AdminError, AdminResponse, BackendError, FaultBackend, admin_request};
+pub use backend::{
+    AdminError, AdminResponse, BackendError, FaultBackend, StopLimit, admin_request,
+};
 pub use catalogue::{
     CUSTOM, FAMILIES, Family, Fault, FaultSupport, KILL, MEMBERSHIP, PARTITION, POWER_STRICT,
     REPLACE, Requirement, SWAP, TRANSFER, Targeting, default_argument, default_families, effects,

@@ -269,10 +269,10 @@ impl Execution {
         }
         let signalled_ns = context.backend.now_ns();
         match context.backend.terminate(node) {
-            Ok(promised_ns) => Execution::Request(Box::new(stop::Stop {
+            Ok(limit) => Execution::Request(Box::new(stop::Stop {
                 node,
                 signalled_ns,
-                promised_ns,
+                limit,
                 is_killed: false,
             })),
             Err(reason) => Execution::no_effect(node, reason),

@@ -1,0 +1,51 @@
+//! How a server's process ends: while it serves, in a stop, and after a disk error.
+
+use std::fs;
+
+use crate::harness::{Bench, finish};
+use crate::recordings::findings;
+use crate::timeline::bench;
+
+const TARGET: &str = r#"
+ports = ["http"]
+command = "python3 -S -B {here}/ending.py {host} {http} WHEN"
+promises.survives = ["io"]
+choices = { cold_keys = [0], value_bytes = [0] }
+times = { election = "100ms", restart = "2s" }
+
+[client.http]
+read = { get = "/{key}", absent = { status = 404 } }
+write = { put = "/{key}", body = "{value}" }
+"#;
+
+/// The findings of a run in which the server ends in this way. `keys` are added to its target file.
+fn run(bench: &Bench, when: &str, end: &str, keys: &str) -> Vec<String> {
+    let program = match when {
+        "disk" => "fail-one-sync n1 then 1s",
+        "serving" => "wait for 2s",
+        _ => "terminate n1 then 1s",
+    };
+    for (name, text) in [
+        ("ending.py", include_str!("../targets/ending.py")),
+        ("t.toml", &format!("{keys}{}", TARGET.replace("WHEN", when))),
+        ("it.faults", program),
+        ("end", end),
+    ] {
+        fs::write(bench.path(name), text).unwrap();
+    }
+    let _slots = crate::harness::one_core();
+    let line = "run --deterministic --target t.toml --program it.faults --nodes 1 --seed 1 --rate 100 --clients 2 --keys 2";
+    let outcome = finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line);
+    let found = findings(bench);
+    assert_eq!(outcome.exit == 0, found.is_empty(), "{outcome:?}");
+    found
+}
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_stop_gets_the_time_that_the_target_file_states() {
+    let Some(bench) = bench() else { return };
+    assert_eq!(run(&bench, "slow-stop", "-6", "stop_within = '5s'"), ["processes/crash-on-stop"]);
+    assert_eq!(run(&bench, "slow-stop", "-6", ""), [""; 0]);
+    assert!(bench.read("faults.jsonl").contains("had not stopped in time"));
+}
