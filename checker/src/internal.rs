@@ -6,9 +6,7 @@ pub use whitewater_history::internal::{
 };
 
 pub use crate::recording::crash_point::{CrashPoint, DurabilityStep, Side};
-pub use crate::recording::exit::{
-    CrashReport, Exit, FatalLine, StoredProcessEvent, marks_exception,
-};
+pub use crate::recording::exit::{CrashKind, CrashReport, Exit, FatalLine, StoredProcessEvent};
 pub use crate::recording::legacy::{
     lost_race, names_fault, power_loss_in, split_at_gap, unused_known_entries,
 };

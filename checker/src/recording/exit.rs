@@ -17,15 +17,22 @@ pub enum Exit {
     Signal(u8),
 }
 
-/// Whether Python or Node.js prints this line along with an exception that ends the process.
-pub fn marks_exception(line: &str) -> bool {
-    line == "Traceback (most recent call last):" || line.starts_with("Node.js v")
+/// How a process crashed. One that chose its exit code has not crashed, whatever that code is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CrashKind {
+    /// The kernel or the runtime found a programming error, such as a null pointer or an index out of bounds.
+    Defect,
+    /// Any other abort, panic or uncaught exception. A correct server may end in this way after a disk error.
+    Abort,
 }
 
 /// What the log of a process that has ended says about its failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CrashReport {
+    /// `None` if it did not crash. Up to release eab67bb9, this was not recorded.
+    pub kind: Option<CrashKind>,
     /// The assertion, exception or error that explains the exit.
     pub message: Option<String>,
     /// The server's innermost frame in the stack trace: `log.go:88`, or a function.

@@ -73,6 +73,14 @@ impl Exit {
     }
 }
 
+/// Whether an exit without a recorded [`CrashKind`](super::exit::CrashKind) is a crash. Releases up to eab67bb9 marked an
+/// uncaught exception with one of these lines in the last words.
+pub(crate) fn is_crash(signal: Option<u8>, last_words: &[String]) -> bool {
+    let is_mark =
+        |it: &String| it == "Traceback (most recent call last):" || it.starts_with("Node.js v");
+    matches!(signal, Some(4 | 6 | 7 | 8 | 11)) || last_words.iter().any(is_mark)
+}
+
 /// Whether the `cause` of a `stepdown` in the bundled server's trace is a higher term.
 pub(crate) fn saw_higher_term(cause: &str) -> bool {
     cause.contains("higher term")

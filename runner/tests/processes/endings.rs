@@ -49,3 +49,21 @@ fn a_stop_gets_the_time_that_the_target_file_states() {
     assert_eq!(run(&bench, "slow-stop", "-6", ""), [""; 0]);
     assert!(bench.read("faults.jsonl").contains("had not stopped in time"));
 }
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_crash_that_a_runtime_turns_into_an_exit_code_is_a_violation() {
+    let Some(bench) = bench().filter(|it| it.has_family("io")) else { return };
+    let sanitizer = "1\n==7==ERROR: AddressSanitizer: SEGV on unknown address 0x18";
+    let disk_error =
+        "1\nTraceback (most recent call last):\n  File \"a.py\", line 1\nOSError: no sync";
+    for (when, end, expected) in [
+        ("stop", sanitizer, &["processes/crash-on-stop"][..]),
+        ("last-stop", disk_error, &["processes/crash-on-stop"]),
+        ("stop", "1\nERROR the listener is closed", &[]),
+        ("disk", sanitizer, &["processes/unexpected-exit"]),
+        ("disk", disk_error, &[]),
+    ] {
+        assert_eq!(run(&bench, when, end, ""), expected, "{when}: {end}");
+    }
+}

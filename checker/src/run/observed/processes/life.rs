@@ -7,7 +7,7 @@ use whitewater_history::history::History;
 use whitewater_history::internal::{Crash, Problem, grouped, readable, seconds};
 
 use crate::recording::cluster_fact::ClusterFact;
-use crate::recording::exit::{CrashReport, CrashReports, FatalLine, marks_exception};
+use crate::recording::exit::{CrashReport, CrashReports, FatalLine};
 use crate::recording::legacy;
 use crate::recording::member_change::{ChangeOutcome, MemberChange};
 use crate::recording::node_set::number;
@@ -52,6 +52,11 @@ impl Exit<'_> {
     /// The line that explains it. Without a report, that is the last word, which is the most specific.
     fn message(&self) -> Option<&str> {
         self.report.map_or(self.last_words.last(), |it| it.message.as_ref()).map(|it| it.trim())
+    }
+
+    fn has_crashed(&self) -> bool {
+        self.report.is_some_and(|it| it.kind.is_some())
+            || legacy::is_crash(signal(self.how), self.last_words)
     }
 
     fn fatal_line(&self, message: &str) -> Option<&FatalLine> {
@@ -103,11 +108,6 @@ pub(super) fn lives<'a>(
         }
     }
     by_node.into_values().flatten().collect()
-}
-
-/// Whether a process ended with SIGILL, SIGABRT, SIGBUS, SIGFPE or SIGSEGV.
-fn is_crash(how: &str) -> bool {
-    signal(how).is_some_and(|number| [4, 6, 7, 8, 11].contains(&number))
 }
 
 fn is_panic(message: &str) -> bool {
@@ -229,10 +229,10 @@ impl Life<'_> {
         let exit = self.exit?;
         let has_panicked = exit.last_words.iter().any(|words| is_panic(words))
             || self.complaints.iter().any(|(_, _, message)| is_panic(message));
-        let has_crashed =
-            is_crash(exit.how) || exit.last_words.iter().any(|it| marks_exception(it));
+        let has_crashed = exit.has_crashed();
         // The `outside` check reports processes that were killed externally.
-        if has_panicked || is_sent(exit.how) || exit.is_expected && !has_crashed {
+        let is_explained = if exit.is_expected { !has_crashed } else { is_sent(exit.how) };
+        if has_panicked || is_explained {
             return None;
         }
         let (node, how) = (self.node, named(exit.how));

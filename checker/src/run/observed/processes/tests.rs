@@ -5,7 +5,7 @@ use whitewater_history::internal::conclude;
 use whitewater_history::internal::written::Events;
 
 use super::*;
-use crate::recording::exit::{CrashReport, FatalLine};
+use crate::recording::exit::{CrashKind, CrashReport, FatalLine};
 use crate::run::observed::outside::outside;
 use crate::run::ranking::matching::Names;
 use crate::run::ranking::{KnownFinding, apply_known, cause};
@@ -47,6 +47,15 @@ fn a_crash_during_shutdown_is_a_violation() {
     }
     for how in ["signal 15", "signal 3", "exit code 0", "exit code 1", "exit code 143"] {
         assert_eq!(checked(&[exited(how, true, &[])]).state, CheckState::Holds, "{how}");
+    }
+}
+
+#[test]
+fn a_recorded_crash_in_a_stop_is_a_violation_whatever_the_exit_code() {
+    for (kind, state) in [(Some(CrashKind::Abort), CheckState::Broken), (None, CheckState::Holds)] {
+        let reports = [(7, CrashReport { kind, ..CrashReport::default() })].into();
+        let events = [exited("exit code 143", true, &[])];
+        assert_eq!(processes(Some(&events), &reports, None).state, state);
     }
 }
 

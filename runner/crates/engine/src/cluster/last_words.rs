@@ -12,7 +12,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
 
-use whitewater_checker::internal::{Exit, marks_exception, secrets};
+use whitewater_checker::internal::{Exit, secrets};
 
 use super::log_messages::{ANNOUNCES_EXIT, Level, messages};
 
@@ -27,8 +27,6 @@ const ERRORS_MAX: usize = 3;
 /// Text that the Rust and Go runtimes print in a crash, matched in any case.
 const CRASHES: [&str; 5] =
     ["panicked at", "panic:", "fatal error:", "stack overflow", "segmentation fault"];
-/// The exceptions with which Python delivers a request to stop.
-const STOPS_PYTHON: [&str; 3] = ["KeyboardInterrupt", "SystemExit", "CancelledError"];
 /// Text in the first line of a Rust panic.
 const RUST_PANIC: &str = "panicked at";
 /// The prefix of a line in which a process explains why it exits.
@@ -41,20 +39,6 @@ pub(super) fn last_words(log: &Path, range: Range<u64>, is_expected: bool) -> Ve
     let found = explaining_lines(&text, is_expected);
     let dropped = found.len().saturating_sub(LINES_MAX);
     found[dropped..].iter().map(|line| (*line).to_owned()).collect()
-}
-
-/// The exception that ended a Python or Node.js process after `offset`, and the line that marks it as one.
-///
-/// Both exit with code 1 then, but so do servers that stop in order, such as Consul.
-pub(super) fn uncaught_exception(log: &Path, offset: u64) -> Option<Vec<String>> {
-    let text = read_end(log, offset..u64::MAX);
-    let lines = Vec::from_iter(text.lines().filter(|it| !it.trim().is_empty()));
-    let mark = lines.iter().rposition(|it| marks_exception(it))?;
-    // A process that logs more after the frames and the exception has survived it.
-    let is_last = lines[mark + 1..].iter().filter(|it| !it.starts_with(' ')).count() <= 1;
-    let is_crash = is_last && !STOPS_PYTHON.iter().any(|it| lines[lines.len() - 1].contains(it));
-    is_crash
-        .then(|| [lines[mark]].into_iter().chain(last_errors(&lines)).map(String::from).collect())
 }
 
 /// Drops last words that report no error, if the process has ended with SIGILL, SIGBUS, SIGFPE or SIGSEGV. It had no
@@ -222,23 +206,6 @@ bye"#,
         let many = last_words(&log, 0..u64::MAX, false);
         assert_eq!((many.len(), many[LINES_MAX - 1].as_str()), (LINES_MAX, "panic: the last"));
         assert!(last_words(&folder.path().join("absent"), 0..u64::MAX, false).is_empty());
-    }
-
-    #[test]
-    fn only_an_exception_that_ends_the_log_of_a_stop_is_uncaught() {
-        let log = tempfile::NamedTempFile::new().unwrap();
-        let found = |text: &str, offset| {
-            std::fs::write(&log, text).unwrap();
-            uncaught_exception(log.path(), offset)?.pop()
-        };
-        let python = "Traceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 1\n";
-        assert_eq!(found(python, 0).unwrap(), "KeyError: 1");
-        let node = "a.js:1\n\nTypeError: null\n    at stop (a.js:1:32)\n\nNode.js v20.20.2\n";
-        assert_eq!(found(node, 0).unwrap(), "TypeError: null");
-        assert_eq!(found(python, python.len() as u64), None, "it came before the signal");
-        assert_eq!(found(&format!("{python}stopped\n"), 0), None);
-        assert_eq!(found(&python.replace("KeyError", "asyncio.CancelledError"), 0), None);
-        assert_eq!(found("ERROR the listener is closed\n", 0), None);
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub(crate) use preparation::NotReady;
 pub use preparation::command_line;
 pub use process::Process;
 use process::Site;
-use process_log::ProcessLog;
+use process_log::{Circumstances, Ending, ProcessLog};
 use requests::RequestResults;
 
 use crate::error::target_file_hint;
@@ -143,8 +143,8 @@ struct ClusterNode {
     exit_allowed_by: Arc<Mutex<Option<String>>>,
     /// Whether the latest process may exit because its removal has been requested.
     is_leaving: Arc<AtomicBool>,
-    /// The length of the log when the latest process got its stop signal from a fault.
-    terminated_at: Arc<Mutex<Option<u64>>>,
+    /// The length of the log when the latest process was asked to stop or to leave the cluster.
+    asked_at: Arc<Mutex<Option<u64>>>,
     swaps: AtomicU32,
     disk: Arc<NodeDisk>,
     excuses: Arc<Excuses>,
@@ -170,7 +170,7 @@ impl ClusterNode {
             failure: Arc::default(),
             exit_allowed_by: Arc::default(),
             is_leaving: Arc::default(),
-            terminated_at: Arc::default(),
+            asked_at: Arc::default(),
             swaps: AtomicU32::default(),
             output: Mutex::new(output),
             boots: AtomicU64::default(),
@@ -181,6 +181,10 @@ impl ClusterNode {
 
     fn child(&self) -> MutexGuard<'_, Option<Process>> {
         locked(&self.child)
+    }
+
+    fn note_request_to_end(&self) {
+        *locked(&self.asked_at) = Some(self.excuses.log_length());
     }
 
     fn setup(&self) -> NodeSetup {
@@ -250,6 +254,9 @@ impl Cluster {
     }
 
     pub(crate) fn set_leaving(&self, number: u32, is_leaving: bool) {
+        if is_leaving {
+            self.node(number).note_request_to_end();
+        }
         self.node(number).is_leaving.store(is_leaving, Ordering::SeqCst);
     }
 
@@ -419,6 +426,7 @@ impl Cluster {
             *locked(of_last_process) = None;
         }
         self.set_leaving(number, false);
+        *locked(&node.asked_at) = None;
         let is_wiped = setup.is_first_start && setup.joins;
         if is_wiped || node.disk.is_corrupted() {
             output.record_data_loss();
@@ -495,7 +503,7 @@ impl Cluster {
         let (failure, allowed_by) =
             (self.node(number).failure.clone(), self.node(number).exit_allowed_by.clone());
         let is_leaving = self.node(number).is_leaving.clone();
-        let terminated_at = self.node(number).terminated_at.clone();
+        let asked_at = self.node(number).asked_at.clone();
         move |how, is_expected| {
             let is_expected = is_expected || is_leaving.load(Ordering::SeqCst);
             if let Some(mut folder) = power.as_ref().map(|power| power.folder(number)) {
@@ -508,21 +516,18 @@ impl Cluster {
                     folder.last_loss().is_some_and(|loss| loss.left == LossKind::FailedSync),
                 );
             }
-            // An exit is no violation in two cases: we caused it (`is_expected`), or the node had
-            // an excuse, which is an injected disk error or a custom fault that may crash it.
-            // A failed call is no excuse for a segmentation fault, which is a bug in the code that handles it.
-            let is_segfault = matches!(Exit::parse(how), Some(Exit::Signal(11) | Exit::Code(139)));
-            let is_bug = is_segfault && locked(&allowed_by).is_none() && !disk.is_corrupted();
-            let mut excused_from = excuses.current_start();
-            let has_lost_excuse = excused_from.take_if(|_| is_bug).is_some();
-            let expected = is_expected && !has_lost_excuse || excused_from.is_some();
-            let stopped_at = locked(&terminated_at).take();
-            let (last_words, crash) =
-                log.explain(Exit::parse(how), expected, excused_from, stopped_at);
+            let circumstances = Circumstances {
+                is_asked: is_expected,
+                asked_at: locked(&asked_at).take(),
+                excused_from: excuses.current_start(),
+                excuses_defects: locked(&allowed_by).is_some() || disk.is_corrupted(),
+            };
+            let Ending { is_expected: expected, is_excused, last_words, report } =
+                log.ending(Exit::parse(how), circumstances);
             disk.ended(how);
             // The checker takes a bare "signal 6" for a crash, even if the exit is expected.
             let how = match (
-                excused_from.is_some() && Exit::parse(how) != Some(Exit::Signal(9)),
+                is_excused && Exit::parse(how) != Some(Exit::Signal(9)),
                 &*locked(&allowed_by),
             ) {
                 (true, Some(fault)) => format!("the fault `{fault}` ({how})"),
@@ -542,7 +547,7 @@ impl Cluster {
                 locked(&failure).get_or_insert_with(|| format!("exited with {how}"));
             }
             let exited = ProcessChange::Exited { how, expected, last_words };
-            recorder.exit(&name, pid.recv().unwrap_or_default(), exited, crash);
+            recorder.exit(&name, pid.recv().unwrap_or_default(), exited, report);
         }
     }
 
@@ -638,8 +643,7 @@ impl Cluster {
     pub fn terminate(&self, number: u32) -> Result<(), ControlError> {
         let child = self.running(number)?;
         child.expect_exit();
-        let node = self.node(number);
-        *locked(&node.terminated_at) = Some(node.excuses.log_length());
+        self.node(number).note_request_to_end();
         send(&child, self.target.profile().manner.stop)
     }
 
@@ -814,8 +818,9 @@ impl Cluster {
             .filter_map(|number| Some((number, self.child(number)?)))
             .filter(|(_, child)| child.can_be_killed())
             .collect();
-        for (_, child) in &running {
+        for (number, child) in &running {
             child.expect_exit();
+            self.node(*number).note_request_to_end();
             let _ = child.signal(Signal::SIGCONT);
             let _ = child.signal(lifecycle.stop);
         }

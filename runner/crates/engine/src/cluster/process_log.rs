@@ -3,11 +3,33 @@
 use std::path::PathBuf;
 
 use regex::bytes::RegexSet;
-use whitewater_checker::internal::{CrashReport, Exit};
+use whitewater_checker::internal::{CrashKind, CrashReport, Exit};
 use whitewater_processes::Launch;
 
-use super::crash_report::Ended;
-use super::last_words::{last_words, read_end, related_to, uncaught_exception};
+use super::crash_report::{Ended, crash_kind, crash_signal};
+use super::last_words::{last_words, read_end, related_to};
+
+/// What the run had done to a process when it ended. Positions are offsets in its log.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Circumstances {
+    /// Whether the run had killed it, stopped it or requested its removal.
+    pub(super) is_asked: bool,
+    /// Where it was asked to stop or to leave.
+    pub(super) asked_at: Option<u64>,
+    /// Where it got an excuse to fail: an injected disk error, or a custom fault that may crash it.
+    pub(super) excused_from: Option<u64>,
+    /// A failed call is no excuse for a defect in the code that handles it. Corrupt data and custom faults are.
+    pub(super) excuses_defects: bool,
+}
+
+/// The one reading of how a process ended.
+pub(super) struct Ending {
+    /// Whether it was asked to end, or had an excuse. It may have crashed even so.
+    pub(super) is_expected: bool,
+    pub(super) is_excused: bool,
+    pub(super) last_words: Vec<String>,
+    pub(super) report: Option<CrashReport>,
+}
 
 pub(super) struct ProcessLog {
     path: PathBuf,
@@ -23,30 +45,58 @@ impl ProcessLog {
         Self { path: launch.log.clone(), start, executable: launch.program.clone(), panics }
     }
 
-    /// The last words and the crash report. `excused_from` and `stopped_at` are the offsets at which
-    /// the process got an excuse to fail, and was asked to stop.
-    pub(super) fn explain(
-        &self,
-        exit: Option<Exit>,
-        is_expected: bool,
-        excused_from: Option<u64>,
-        stopped_at: Option<u64>,
-    ) -> (Vec<String>, Option<CrashReport>) {
+    pub(super) fn ending(&self, exit: Option<Exit>, run: Circumstances) -> Ending {
+        let kind_since = |offset| crash_kind(&read_end(&self.path, offset..u64::MAX), exit);
+        let is_defect = |from| !run.excuses_defects && kind_since(from) == Some(CrashKind::Defect);
+        let has_lost_excuse = run.excused_from.is_some_and(is_defect);
+        let excused_from = run.excused_from.filter(|_| !has_lost_excuse);
+        let is_expected = run.is_asked && !has_lost_excuse || excused_from.is_some();
+        let kind = match excused_from {
+            Some(_) => None,
+            None if has_lost_excuse => Some(CrashKind::Defect),
+            // It had survived whatever it logged before the request.
+            None if is_expected => kind_since(run.asked_at.unwrap_or(u64::MAX)),
+            None => kind_since(self.start),
+        };
         // A panic that was logged before the excuse began is still reported.
         let unexcused = self.start..excused_from.unwrap_or(u64::MAX);
         let own_exit = exit.filter(|_| excused_from.is_none());
-        let stop = stopped_at.filter(|_| own_exit == Some(Exit::Code(1)));
-        let exception = stop.and_then(|it| uncaught_exception(&self.path, it));
-        let ended = Ended {
-            log: &read_end(&self.path, unexcused.clone()),
-            exit: own_exit,
-            is_expected: is_expected && exception.is_none(),
-            executable: &self.executable,
-            panics: &self.panics,
+        let (executable, panics) = (self.executable.as_path(), &self.panics);
+        let log = &read_end(&self.path, unexcused.clone());
+        let report = Ended { log, exit: own_exit, kind, is_expected, executable, panics }.report();
+        // A crash in a stop needs an explanation too, unless it was so sudden that the log has none.
+        let is_sudden = own_exit != Some(Exit::Signal(6)) && crash_signal(own_exit).is_some();
+        let needs_no_error = is_expected && (kind.is_none() || is_sudden);
+        let last_words = related_to(exit, last_words(&self.path, unexcused, needs_no_error));
+        Ending { is_expected, is_excused: excused_from.is_some(), last_words, report }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_follows_the_request_or_the_excuse_decides() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let log = ProcessLog::new(&Launch::into_log(file.path()), RegexSet::empty());
+        let text = "Traceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 1\n";
+        std::fs::write(&file, text).unwrap();
+        let read = |run| {
+            let ending = log.ending(Some(Exit::Code(1)), run);
+            (ending.is_expected, ending.report.is_some_and(|it| it.kind.is_some()))
         };
-        // An abort needs an explanation even if the node was asked to stop or to leave.
-        let is_expected = is_expected && own_exit != Some(Exit::Signal(6));
-        let words = || related_to(exit, last_words(&self.path, unexcused, is_expected));
-        (exception.unwrap_or_else(words), ended.report())
+        let (none, end) = (Circumstances::default(), text.len() as u64);
+        let asked = |at| Circumstances { is_asked: true, asked_at: Some(at), ..none };
+        assert_eq!(
+            [none, asked(0), asked(end)].map(read),
+            [(false, true), (true, true), (true, false)]
+        );
+        let excused = |at| Circumstances { excused_from: Some(at), ..none };
+        let corrupted = Circumstances { excuses_defects: true, ..excused(0) };
+        assert_eq!(
+            [excused(0), excused(end), corrupted].map(read),
+            [(false, true), (true, false), (true, false)]
+        );
     }
 }

@@ -60,7 +60,7 @@ pub(super) fn handler_start(lines: &[&str]) -> Option<usize> {
 }
 
 /// The signal with which a process crashed. A shell reports it as 128 plus its number.
-pub(super) fn crash_signal(exit: Option<Exit>) -> Option<u8> {
+pub(in crate::cluster) fn crash_signal(exit: Option<Exit>) -> Option<u8> {
     let number = match exit? {
         Exit::Signal(number) => number,
         Exit::Code(code) => code.checked_sub(128)?,

@@ -3,18 +3,21 @@
 
 mod cause;
 mod frames;
+mod kind;
 #[cfg(test)]
 mod tests;
 
 use std::path::Path;
 
 use regex::bytes::RegexSet;
-use whitewater_checker::internal::{CrashReport, Exit, FatalLine};
+use whitewater_checker::internal::{CrashKind, CrashReport, Exit, FatalLine};
 
 use super::last_words::is_crash;
 use super::log_messages::is_banner;
-use cause::{cause, crash_signal, handler_start};
+pub(super) use cause::crash_signal;
+use cause::{cause, handler_start};
 use frames::{frame_of, is_native_frame, traceback_start};
+pub(super) use kind::crash_kind;
 
 /// The most fatal lines that a report has. The first ones are those that become findings.
 const FATAL_LINES_MAX: usize = 10;
@@ -26,7 +29,8 @@ pub(super) struct Ended<'a> {
     /// The end of its log.
     pub(super) log: &'a str,
     pub(super) exit: Option<Exit>,
-    /// Whether it ended as the run had asked, or had an excuse.
+    pub(super) kind: Option<CrashKind>,
+    /// Whether it ended when the run had asked it to, or had an excuse.
     pub(super) is_expected: bool,
     pub(super) executable: &'a Path,
     pub(super) panics: &'a RegexSet,
@@ -37,7 +41,7 @@ impl Ended<'_> {
     pub(super) fn report(&self) -> Option<CrashReport> {
         let lines = Vec::from_iter(self.log.lines().map(str::trim_end).filter(|it| !it.is_empty()));
         let signal = crash_signal(self.exit);
-        let has_failed = !self.is_expected || signal.is_some();
+        let has_failed = !self.is_expected || self.kind.is_some();
         let cause = has_failed.then(|| cause(&lines, signal)).flatten();
         let trace =
             has_failed.then(|| handler_start(&lines).or_else(|| signal.and(last_trace(&lines))));
@@ -55,6 +59,7 @@ impl Ended<'_> {
                     && (Some(at) <= cause || Some(at) == trace.flatten() || is_banner(lines[at])),
             });
         let report = CrashReport {
+            kind: self.kind,
             message: cause.map(|at| self.message(&lines[at..])),
             frame: parts().find_map(|at| frame_of(&lines, at)),
             fatal_lines: fatal_lines.collect(),

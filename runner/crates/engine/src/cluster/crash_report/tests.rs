@@ -6,8 +6,8 @@ use super::*;
 
 fn report(log: &str, how: &str, is_expected: bool) -> Option<CrashReport> {
     let panics = &RegexSet::new(["FAILED", "Exception in", "differ"]).unwrap();
-    Ended { log, exit: Exit::parse(how), is_expected, executable: "bin/old".as_ref(), panics }
-        .report()
+    let (exit, executable) = (Exit::parse(how), "bin/old".as_ref());
+    Ended { log, exit, kind: crash_kind(log, exit), is_expected, executable, panics }.report()
 }
 
 #[test]

@@ -1,0 +1,140 @@
+//! Decides whether a process crashed, and how. Nothing else in a run answers that question.
+//!
+//! A signal says so by itself. But most runtimes catch the crash, print a report and exit with a code, which servers that
+//! stop in order do too. So only text that a runtime prints as it gives up counts here, and no line of a logger.
+
+use std::sync::LazyLock;
+
+use regex::bytes::Regex;
+use whitewater_checker::internal::{CrashKind, Exit};
+
+use super::cause::{crash_signal, handler_start};
+use super::frames::traceback_start;
+use crate::cluster::log_messages::pattern;
+
+/// The line with which Go, Rust, the JVM or a sanitizer begins a report. A leak is no crash.
+static REPORT: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(concat!(
+        r#"^panic: |^thread '.*' .*panicked at |^Exception in thread ""#,
+        r"|ERROR: (Address|Memory|UndefinedBehavior)Sanitizer: ",
+    ))
+});
+/// What the runtimes call a programming error.
+static DEFECT: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(concat!(
+        r"SIGSEGV|(?i:signal:? 11\b)|Sanitizer: (SEGV|[a-z])|^panic: runtime error: |",
+        r"index out of bounds|on a `None` value|^attempt to .* (overflow|zero)|",
+        r"^(Type|Attribute|Name|UnboundLocal|Key|Index|ZeroDivision|Reference|Range)Error\b|",
+        r#"(" |^Caused by: )java\.lang\.(NullPointer|\w*IndexOutOfBounds|ClassCast|Arithmetic)Exception\b"#,
+    ))
+});
+/// The exceptions with which Python and Java deliver a request to stop.
+static STOPS: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(concat!(
+        r"KeyboardInterrupt|SystemExit|Shutdown in progress|",
+        r"(Cancel|Interrupt|Reject|Closed|AsynchronousClose|Socket)\w*(Error|Exception)\b",
+    ))
+});
+
+/// `log` is what the process printed since the moment that matters, such as the request to stop.
+pub(in crate::cluster) fn crash_kind(log: &str, exit: Option<Exit>) -> Option<CrashKind> {
+    let signal = crash_signal(exit);
+    let lines = Vec::from_iter(log.lines().filter(|it| !it.trim().is_empty()));
+    let report = match exit? {
+        // The process did not end by itself.
+        Exit::Code(0 | 137) | Exit::Signal(9) => None,
+        exit => runtime_report(&lines, exit),
+    };
+    let is_defect = report.iter().flatten().any(|it| DEFECT.is_match(it.as_bytes()));
+    match signal {
+        _ if is_defect => Some(CrashKind::Defect),
+        Some(11) => Some(CrashKind::Defect),
+        // A runtime may deliver the stop signal as an exception.
+        None if report?.iter().any(|it| STOPS.is_match(it.as_bytes())) => None,
+        _ => Some(CrashKind::Abort),
+    }
+}
+
+/// The lines in which a runtime names the failure. Of several reports, the first one counts, because one failed thread
+/// often makes others fail.
+fn runtime_report<'a>(lines: &[&'a str], exit: Exit) -> Option<Vec<&'a str>> {
+    let last = lines.len().checked_sub(1)?;
+    if let Some(at) = lines.iter().position(|it| REPORT.is_match(it.as_bytes())) {
+        // Rust has the text on the next line, and Java has the causes after the frames.
+        let rest = lines[at + 1..].iter().enumerate().take_while(|(offset, it)| {
+            it.starts_with([' ', '\t']) || it.starts_with("Caused by: ") || *offset == 0
+        });
+        let rest = rest.map(|it| *it.1).filter(|it| !it.starts_with([' ', '\t']));
+        return Some([lines[at]].into_iter().chain(rest).collect());
+    }
+    let at = match handler_start(lines) {
+        Some(at) => at,
+        None if exit != Exit::Code(1) => return None,
+        // The exception comes before its frames, which a value that is no `Error` does not have.
+        None if lines[last].starts_with("Node.js v") => {
+            let frames = lines.iter().rposition(|it| it.trim() == "^").map_or(0, |at| at + 1);
+            let frame = lines[frames..].iter().position(|it| it.starts_with("    at "));
+            frame.map_or(last, |at| (frames + at).saturating_sub(1))
+        }
+        // A process that logs more after a traceback has survived it.
+        None => traceback_start(lines, last).map(|_| last)?,
+    };
+    Some(vec![lines[at]])
+}
+
+#[cfg(test)]
+mod tests {
+    use CrashKind::{Abort, Defect};
+
+    use super::*;
+
+    const PYTHON: &str = "Traceback (most recent call last):\n  File \"a.py\", line 1\n";
+    const NODE: &str = "\n    at stop (a.js:1:32)\n\nNode.js v20.20.2";
+    const JAVA: &str = "Exception in thread \"Thread-0\" java.lang.";
+    const RUST: &str = "thread 'main' panicked at src/a.rs:7:1:\n";
+
+    #[test]
+    fn only_a_signal_or_the_report_of_a_runtime_is_a_crash() {
+        for (how, log, expected) in [
+            ("signal 11", &[""][..], Some(Defect)),
+            ("exit code 139", &[""], Some(Defect)),
+            ("signal 6", &["ERROR the journal failed"], Some(Abort)),
+            ("signal 6", &["#  SIGSEGV (0xb) at pc=0x7f, pid=7"], Some(Defect)),
+            ("exit code 1", &["ERROR the listener is closed"], None),
+            ("exit code 1", &["FATAL TypeError in the request"], None),
+            (
+                "exit code 1",
+                &["==7==ERROR: AddressSanitizer: heap-use-after-free on"],
+                Some(Defect),
+            ),
+            ("exit code 1", &["==7==ERROR: AddressSanitizer: ABRT on unknown"], Some(Abort)),
+            ("exit code 1", &["==7==ERROR: LeakSanitizer: detected memory leaks"], None),
+            ("exit code 2", &["panic: runtime error: index out of range [5]"], Some(Defect)),
+            ("exit code 2", &["panic: sync wal: input/output error"], Some(Abort)),
+            ("exit code 101", &[RUST, "called `Option::unwrap()` on a `None` value"], Some(Defect)),
+            (
+                "exit code 101",
+                &[RUST, "Os { code: 5 }\n", RUST, "index out of bounds"],
+                Some(Abort),
+            ),
+            ("exit code 1", &[PYTHON, "KeyError: 1"], Some(Defect)),
+            ("exit code 1", &[PYTHON, "OSError: [Errno 5] Input/output error"], Some(Abort)),
+            ("exit code 1", &[PYTHON, "KeyError: 1\nstopped"], None),
+            ("exit code 1", &[PYTHON, "asyncio.CancelledError"], None),
+            ("exit code 0", &[PYTHON, "KeyError: 1"], None),
+            ("signal 15", &[PYTHON, "KeyError: 1"], None),
+            ("exit code 1", &["a.js:1\n  ^\n\nTypeError: null", NODE], Some(Defect)),
+            ("exit code 1", &["Error: EIO: i/o error, fsync", NODE], Some(Abort)),
+            ("exit code 143", &[JAVA, "IllegalStateException: a lock is held"], Some(Abort)),
+            (
+                "exit code 143",
+                &[JAVA, "Error\n\tat A.a\nCaused by: java.lang.InterruptedException"],
+                None,
+            ),
+            ("exit code 1", &[JAVA, "NullPointerException\n\tat A.a(A.java:1)"], Some(Defect)),
+            ("signal 9", &[JAVA, "NullPointerException"], None),
+        ] {
+            assert_eq!(crash_kind(&log.concat(), Exit::parse(how)), expected, "{how}: {log:?}");
+        }
+    }
+}
