@@ -20,6 +20,7 @@ pub use crate::recording::stored_fault::StoredFault;
 pub use crate::run::check::{check_run_for, check_run_in_detail, check_run_reduced_with_report};
 pub use crate::run::custom::known::check_model_past_known;
 pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence_check};
+pub use crate::run::observed::outside::names_disk_error;
 pub use crate::run::observed::scenario::SCENARIO;
 pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;

@@ -39,6 +39,9 @@ pub struct CrashReport {
     pub frame: Option<String>,
     /// Its panics, and the other lines that match the target's `panics`.
     pub fatal_lines: Vec<FatalLine>,
+    /// Its log names a failed or full disk, but the host's disk passed a test at that time.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_host_disk_working: bool,
 }
 
 /// A fatal line with its context, which may not have been written yet when the line was recorded.
@@ -64,7 +67,7 @@ pub struct StoredProcessEvent {
     event: ProcessEvent,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exit: Option<Exit>,
-    /// Only the exit of a process that has failed has one.
+    /// Only the exit of a process that has failed has one, and an event that names a disk error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash: Option<CrashReport>,
 }

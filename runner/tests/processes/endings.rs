@@ -67,3 +67,11 @@ fn a_crash_that_a_runtime_turns_into_an_exit_code_is_a_violation() {
         assert_eq!(run(&bench, when, end, ""), expected, "{when}: {end}");
     }
 }
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_disk_error_in_a_log_is_not_blamed_on_a_disk_that_works() {
+    let Some(bench) = bench() else { return };
+    let end = "1\nFATAL a peer has failed: Input/output error";
+    assert_eq!(run(&bench, "serving", end, ""), ["processes/unexpected-exit"]);
+}

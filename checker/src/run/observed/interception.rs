@@ -95,7 +95,7 @@ mod tests {
         let events: Vec<_> = logs.iter().map(exit).collect();
         let (exits, outside) = reassign(
             processes(Some(&events), &Default::default(), None),
-            outside(Some(&events)),
+            outside(Some(&events), &Default::default()),
             faults,
         );
         exits.state.max(outside.state)

@@ -16,7 +16,7 @@ mod leader_changes;
 mod liveness;
 mod membership;
 mod minority;
-mod outside;
+pub(crate) mod outside;
 mod poll_details;
 mod processes;
 mod recovery;
@@ -161,7 +161,7 @@ impl Observed {
             Some(at_ns) => Cow::Owned(processes::ended_with_the_run(events, at_ns)),
             None => Cow::Borrowed(events),
         });
-        let outside = outside::outside(processes.as_deref());
+        let outside = outside::outside(processes.as_deref(), &self.crash_reports);
         let exits = processes::processes(processes.as_deref(), &self.crash_reports, history);
         let (exits, outside) = interception::reassign(exits, outside, &self.faults);
         let nodes = BTreeSet::from_iter(self.final_nodes().names());

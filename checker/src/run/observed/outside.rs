@@ -9,13 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::internal::{Assessment, Heading, grouped};
 
-use crate::recording::exit::Exit;
+use crate::recording::exit::{CrashReports, Exit};
 use crate::recording::observation::{ProcessChange, ProcessEvent};
 use crate::store::run_folder::PROCESSES;
 
 /// Nothing outside the run stopped or started a server, and the machine did not fail, for example with a full disk.
 const HEADING: Heading = Heading::new("outside", "no outside interference with the servers");
 const FULL: &str = "the disk is full";
+const IN_USE: &str = "its address is in use";
 /// Lower-case log fragments that indicate a failure of the host, each with its cause. They are the
 /// strerror(3) messages, which most runtimes repeat, and the bundled server's own wording.
 const REASONS: [(&str, &str); 8] = [
@@ -25,12 +26,15 @@ const REASONS: [(&str, &str); 8] = [
     ("read-only file system", "the file system is read-only"),
     ("file system is read-only", "the file system is read-only"),
     ("input/output error", "the disk failed"),
-    ("address already in use", "its address is in use"),
-    (": it is in use", "its address is in use"),
+    ("address already in use", IN_USE),
+    (": it is in use", IN_USE),
 ];
 
 /// Checks `processes.jsonl`. `events` is `None` if the file is missing.
-pub(crate) fn outside(events: Option<&[(u32, ProcessEvent)]>) -> Assessment {
+pub(crate) fn outside(
+    events: Option<&[(u32, ProcessEvent)]>,
+    reports: &CrashReports,
+) -> Assessment {
     let Some(events) = events else {
         let exercise = format!("whitewater run, which writes {PROCESSES}");
         return HEADING.not_exercised(&format!("no {PROCESSES}"), &exercise);
@@ -39,7 +43,7 @@ pub(crate) fn outside(events: Option<&[(u32, ProcessEvent)]>) -> Assessment {
         let exercise = "a run in which the servers start";
         return HEADING.not_exercised("no server was started", exercise);
     }
-    let is_full = is_disk_full(events);
+    let is_full = is_disk_full(events, reports);
     let mut first: BTreeMap<(&str, Interference), (u32, &ProcessEvent, u64)> = BTreeMap::new();
     for (line, event) in events {
         let kind = match &event.change {
@@ -48,7 +52,7 @@ pub(crate) fn outside(events: Option<&[(u32, ProcessEvent)]>) -> Assessment {
             ProcessChange::Exited { how, expected: false, .. } if is_sent(how) => {
                 Interference::Killed
             }
-            change => match machine(change, is_full) {
+            change => match machine((*line, change), reports, is_full) {
                 Some(reason) => Interference::Machine(reason),
                 None => continue,
             },
@@ -143,25 +147,40 @@ impl Interference {
 
 /// Whether any server reported a full disk. Other servers may then have been unable to log why they
 /// exited.
-pub(super) fn is_disk_full(events: &[(u32, ProcessEvent)]) -> bool {
-    events.iter().any(|(_, event)| machine(&event.change, false) == Some(FULL))
+pub(super) fn is_disk_full(events: &[(u32, ProcessEvent)], reports: &CrashReports) -> bool {
+    events.iter().any(|(line, it)| machine((*line, &it.change), reports, false) == Some(FULL))
 }
 
-/// The host failure that made a server exit or panic, if the log shows one.
-pub(super) fn machine(change: &ProcessChange, is_disk_full: bool) -> Option<&'static str> {
-    let reason = |output: &str| {
-        let output = output.to_lowercase();
-        REASONS.iter().find(|(words, _)| output.contains(words)).map(|(_, reason)| *reason)
+/// The host failures that the log lines of an event name.
+fn named_failures(change: &ProcessChange) -> impl Iterator<Item = &'static str> {
+    let lines = match change {
+        ProcessChange::Complained { line } => std::slice::from_ref(line),
+        ProcessChange::Exited { last_words, .. } => &last_words[..],
+        _ => &[],
     };
-    match change {
-        ProcessChange::Complained { line } => reason(line),
-        ProcessChange::Exited { how, expected, last_words } => {
-            let is_mute = !expected && !is_sent(how) && last_words.is_empty();
-            let logged = last_words.iter().find_map(|words| reason(words));
-            logged.or((is_mute && is_disk_full).then_some(FULL))
-        }
-        _ => None,
-    }
+    lines.iter().flat_map(|line| {
+        let line = line.to_lowercase();
+        REASONS.iter().filter(move |(words, _)| line.contains(words)).map(|(_, reason)| *reason)
+    })
+}
+
+/// Whether the runner must test the host's disk as it records this event.
+pub fn names_disk_error(change: &ProcessChange) -> bool {
+    named_failures(change).any(|it| it != IN_USE)
+}
+
+/// The host failure that made a server exit or panic, if there is one. A log alone does not show that the disk has failed:
+/// it may quote an injected error, or one that the server's own bug has caused.
+pub(super) fn machine(
+    (line, change): (u32, &ProcessChange),
+    reports: &CrashReports,
+    is_disk_full: bool,
+) -> Option<&'static str> {
+    let is_disk_working = reports.get(&line).is_some_and(|it| it.is_host_disk_working);
+    let is_mute = matches!(change, ProcessChange::Exited { how, expected: false, last_words }
+        if !is_sent(how) && last_words.is_empty());
+    let logged = named_failures(change).find(|it| *it == IN_USE || !is_disk_working);
+    logged.or((is_mute && is_disk_full).then_some(FULL))
 }
 
 /// Whether a process was ended by SIGHUP, SIGINT, SIGKILL or SIGTERM. These signals come from
@@ -199,7 +218,12 @@ pub(crate) fn excuse(mut check: Assessment, outside: &Assessment) -> Assessment 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::recording::exit::CrashReport;
     use crate::run::observed::processes::processes;
+
+    fn outside(events: Option<&[(u32, ProcessEvent)]>) -> Assessment {
+        super::outside(events, &CrashReports::new())
+    }
 
     fn event(node: &str, change: ProcessChange) -> (u32, ProcessEvent) {
         (3, ProcessEvent { node: node.to_owned(), time_ns: 5, pid: 1, change })
@@ -280,6 +304,20 @@ mod tests {
                 outside(Some(&events)).state,
             );
             assert_eq!(states, (CheckState::Broken, CheckState::Holds), "{own}");
+        }
+    }
+
+    #[test]
+    fn a_disk_that_passed_its_test_is_not_blamed() {
+        let report = CrashReport { is_host_disk_working: true, ..CrashReport::default() };
+        let reports = [(3, report)].into();
+        for (words, expected) in [
+            ("fatal: sync wal: input/output error", (CheckState::Broken, CheckState::Holds)),
+            ("bind: address already in use", (CheckState::Holds, CheckState::Undecided)),
+        ] {
+            let events = [event("n1", exited(&[words]))];
+            let exits = processes(Some(&events), &reports, None);
+            assert_eq!((exits.state, super::outside(Some(&events), &reports).state), expected);
         }
     }
 

@@ -75,8 +75,9 @@ pub(super) fn lives<'a>(
     events: &'a [(u32, ProcessEvent)],
     reports: &'a CrashReports,
 ) -> Vec<Life<'a>> {
-    let is_full = is_disk_full(events);
-    let events = events.iter().filter(|(_, it)| machine(&it.change, is_full).is_none());
+    let is_full = is_disk_full(events, reports);
+    let events =
+        events.iter().filter(|(line, it)| machine((*line, &it.change), reports, is_full).is_none());
     let mut by_node: BTreeMap<&str, Vec<Life<'_>>> = BTreeMap::new();
     for (line, event) in events {
         let own = by_node.entry(&event.node).or_default();

@@ -247,7 +247,7 @@ fn repeats_are_grouped_and_restarts_are_not_interference() {
     let first = &check.findings[0];
     assert_eq!((first.at_ns, first.nodes.join(" ")), (Some(0), "n2 n1".to_owned()));
     assert!(first.explanation.ends_with("This happened 29 times, on n1, n2."), "{first:?}");
-    assert_eq!(outside(Some(&events)).state, CheckState::Holds);
+    assert_eq!(outside(Some(&events), &Default::default()).state, CheckState::Holds);
 }
 
 #[test]

@@ -313,6 +313,7 @@ impl Cluster {
     pub(crate) fn set_hosts(&mut self, hosts: Arc<Hosts>) {
         for (number, node) in &self.nodes {
             if let Some(host) = hosts.of(*number) {
+                self.recorder.note_other_hosts();
                 locked(&node.output).set_copied(host.complete_ns.clone());
             }
         }

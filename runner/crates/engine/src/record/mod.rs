@@ -7,11 +7,12 @@
 //! Lines reach the file within [`FLUSH_EVERY`]. If the runner is killed, the file is a valid prefix
 //! of the history.
 
+mod disk_test;
 pub mod tail;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
@@ -20,7 +21,9 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::sync::{broadcast, watch};
 use whitewater_checker::internal::coordination::Record;
-use whitewater_checker::internal::{CrashReport, StoredFault, StoredProcessEvent};
+use whitewater_checker::internal::{
+    CrashReport, StoredFault, StoredProcessEvent, names_disk_error,
+};
 use whitewater_checker::recording::attempt::Attempt;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::recording::observation::{ProcessChange, ProcessEvent, StatusPoll};
@@ -69,6 +72,8 @@ pub struct Recorder {
 
 #[derive(Debug)]
 struct Files {
+    /// A folder on the disk that the servers use. `None` if some are on other hosts.
+    servers_disk: Mutex<Option<PathBuf>>,
     history: Mutex<Lines<Event>>,
     attempts: Mutex<Lines<Attempt>>,
     responses: Mutex<Lines<Response>>,
@@ -92,6 +97,7 @@ struct Files {
 impl Recorder {
     pub fn create(folder: &Path) -> io::Result<Self> {
         let files = Arc::new(Files {
+            servers_disk: Mutex::new(Some(folder.to_owned())),
             history: Mutex::new(HISTORY.create(folder)?),
             attempts: Mutex::new(ATTEMPTS.create(folder)?),
             responses: Mutex::new(RESPONSES.create(folder)?),
@@ -199,17 +205,34 @@ impl Recorder {
     }
 
     pub fn process(&self, node: &str, pid: u32, change: ProcessChange) {
-        let time_ns = monotonic_ns();
-        let event = ProcessEvent { node: node.to_owned(), time_ns, pid, change };
-        self.append(&self.files.processes, &event.into());
+        self.exit(node, pid, change, None);
     }
 
     /// Like [`Self::process`], with what the log says if the process has failed.
-    pub fn exit(&self, node: &str, pid: u32, change: ProcessChange, crash: Option<CrashReport>) {
+    pub fn exit(
+        &self,
+        node: &str,
+        pid: u32,
+        change: ProcessChange,
+        mut crash: Option<CrashReport>,
+    ) {
+        let is_disk_working = || self.servers_disk().as_deref().is_some_and(disk_test::passes);
+        if names_disk_error(&change) && is_disk_working() {
+            crash.get_or_insert_default().is_host_disk_working = true;
+        }
         let event = ProcessEvent { node: node.to_owned(), time_ns: monotonic_ns(), pid, change };
         let mut stored = StoredProcessEvent::from(event);
         stored.crash = crash;
         self.append(&self.files.processes, &stored);
+    }
+
+    /// Notes that a test of this machine's disk says nothing about some server's.
+    pub(crate) fn note_other_hosts(&self) {
+        *self.servers_disk() = None;
+    }
+
+    fn servers_disk(&self) -> MutexGuard<'_, Option<PathBuf>> {
+        self.files.servers_disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn fault_update(&self, update: &FaultUpdate) {

@@ -63,6 +63,7 @@ impl Ended<'_> {
             message: cause.map(|at| self.message(&lines[at..])),
             frame: parts().find_map(|at| frame_of(&lines, at)),
             fatal_lines: fatal_lines.collect(),
+            ..CrashReport::default()
         };
         (has_failed || !report.fatal_lines.is_empty()).then_some(report)
     }
