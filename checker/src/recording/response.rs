@@ -24,9 +24,12 @@ pub struct Response {
     /// The target file says that this error must never happen.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forbidden: bool,
-    /// It was recorded as unknown only because its shape was new.
+    /// It was not used, only because its shape was new or the target file does not describe it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unfamiliar: bool,
+    /// It is such a response to a read, and may mean that the key has no value.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_absent: bool,
     /// For a successful update, whether the key existed before.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub existed: Option<bool>,

@@ -580,7 +580,9 @@ fn client_checks(
     }
     let (single_key, mut report) = check_single_keys(observed, source, nodes, options)?;
     let again = |source: &Source| Ok(check_single_keys(observed, source, nodes, options)?.0);
-    let mut checks = Vec::from_iter(single_key.map(|it| attempts.review(it, source, again)));
+    let single_key = single_key.map(|it| attempts.review(it, source, again));
+    let single_key = single_key.map(|it| responses.review_unused_reads(it, source, again));
+    let mut checks = Vec::from_iter(single_key.transpose()?);
     // A history that is wrong already would fail again, whatever its updates returned.
     let is_valid = checks.iter().any(|it| it.state == CheckState::Holds);
     checks.extend(responses.assess(source, |strict| match is_valid {

@@ -61,6 +61,45 @@ impl Responses {
         Ok(Some(with_wrong_previous(check, checked.unwrap_or_default())))
     }
 
+    /// Makes a check that holds undecided, if it would be violated had the reads that were set aside found no value.
+    pub(crate) fn review_unused_reads(
+        &self,
+        held: Assessment,
+        source: &Source,
+        check: impl FnOnce(&Source) -> Result<Option<Assessment>, CheckError>,
+    ) -> Result<Assessment, CheckError> {
+        let unused = self.notable.iter().filter(|it| it.1.may_be_absent);
+        let unused = BTreeMap::from_iter(unused.filter_map(|it| Some((it.1.operation?, it))));
+        if unused.is_empty() || held.state != CheckState::Holds {
+            return Ok(held);
+        }
+        let history = source
+            .history
+            .with_absent_reads(|it| unused.contains_key(&(it.process, it.invoked_at_ns)));
+        let literal = check(&Source { history, ..*source })?.unwrap_or_default();
+        let Some(found) = literal.findings.iter().find(|it| it.is_violation()) else {
+            return Ok(held);
+        };
+        let blamed =
+            operations(found, &source.history).into_iter().find_map(|it| unused.get(&it.1));
+        let line = *blamed.or(unused.values().next()).expect("there is an unused read");
+        let Response { node, text, time_ns, .. } = &line.1;
+        let explanation = format!(
+            "On {node}, {text}. The target file does not describe that response, so the read was not checked. If it means \
+             that the key has no value, the run has a violation ({}). Describe it with `absent` and `ok`, or under \
+             `[[errors]]`, and run again.",
+            found.anomaly
+        );
+        let headline = "A read missed a write, unless a new kind of response is an error.";
+        Ok(held.with_undecided([Finding {
+            at_ns: Some(*time_ns),
+            key: found.key.clone(),
+            nodes: vec![node.clone()],
+            evidence: vec![cited(line)],
+            ..Finding::new("unfamiliar-response", headline, explanation)
+        }]))
+    }
+
     /// An outage is not proven if the server may have been serving, with responses of a new shape.
     pub(crate) fn review_outages(&self, checks: &mut [Assessment]) {
         let is_outage = |it: &&mut Assessment| {
@@ -82,8 +121,8 @@ impl Responses {
                     "The cluster stopped serving, unless a new kind of response is a success."
                         .into();
                 problem.explanation += &format!(
-                    " Meanwhile on {node}, {text}. No success before the faults looked like that. Describe the \
-                     response with `ok` or under `[[errors]]` in the target file, and run again."
+                    " Meanwhile on {node}, {text}. The target file does not say what that means. Describe the \
+                     response with `absent` or `ok`, or under `[[errors]]`, and run again."
                 );
             }
             if check.worst() == Some(CheckState::Undecided) {

@@ -161,3 +161,29 @@ fn a_successful_read_that_no_rule_fits_is_shown() {
         "`value` matches nothing",
     );
 }
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_read_that_is_set_aside_does_not_hide_a_lost_write() {
+    let Some(bench) = deterministic::bench() else { return };
+    // From the 400th request on, every 23rd read gets the response.
+    let run = |response: &str| {
+        let file = target(&bench, "none", "");
+        let read =
+            "return 200, {\"status\": \"read\", \"value\": None if is_lost else values.get(key)}";
+        let own = format!(
+            "return 200, {response} if count > 400 and count % 23 == 0 \
+             else {{'found': True, 'value': values[key]}} if key in values else {{'found': False}}"
+        );
+        let server = include_str!("../targets/responding.py");
+        assert!(server.contains(read));
+        fs::write(bench.path("responding.py"), server.replace(read, &own)).unwrap();
+        let absent = r#""/value", absent = { path = "/found", equals = "false" }"#;
+        fs::write(&file, TARGET.replace("HABIT", "none").replace("\"/value\"", absent)).unwrap();
+        bench.call(&format!("{RUN} --target {file} {}", PLAIN.replace("3s", "8s")))
+    };
+    for response in ["{'found': False, 'version': 1}", "{'found': True}"] {
+        assert_prints(run(response), 3, "unless a new kind of response is an error");
+    }
+    assert_prints(run("{'found': False, 'status': 'busy'}"), 0, "busy");
+}

@@ -85,6 +85,20 @@ impl History {
         strict
     }
 
+    /// A copy in which each of these reads has found no value. That includes one that succeeded in a later attempt, because its
+    /// interval contains all attempts.
+    #[doc(hidden)]
+    pub fn with_absent_reads(&self, is_absent: impl Fn(&Operation) -> bool) -> History {
+        let mut literal = self.clone();
+        let is_ended =
+            |it: &&mut Operation| it.function == Function::Read && it.outcome != Outcome::Info;
+        for read in literal.operations.iter_mut().filter(is_ended).filter(|it| is_absent(it)) {
+            (read.outcome, read.value) = (Outcome::Ok, Value::NIL);
+        }
+        literal.reindex();
+        literal
+    }
+
     /// Whether nothing else can have created the key before this update ended.
     fn is_first_update(&self, own: &Operation) -> bool {
         let others = self.by_key().operations(own.key).iter().map(|index| &self[*index]);

@@ -13,6 +13,8 @@ pub struct ResponseNote {
     pub is_forbidden: bool,
     /// It has a new shape without any sign of an error, so it may have been a success.
     pub is_unfamiliar: bool,
+    /// It is the response to a read, was set aside, and may mean that the key has no value.
+    pub may_be_absent: bool,
     /// `None` for a result, and for "not the leader".
     pub failure: Option<Failure>,
     /// What a successful update says that the key held before.

@@ -148,6 +148,7 @@ fn to_record(
         read_as: note.reading,
         is_forbidden: note.is_forbidden,
         is_unfamiliar: note.is_unfamiliar,
+        may_be_absent: note.may_be_absent,
         existed: note.previous.as_ref().map(|it| *it != Previous::Absent),
         previous: match (note.previous, operation) {
             (Some(Previous::Value(value)), Some(it)) => {
