@@ -50,7 +50,7 @@ impl Outage<'_> {
     /// long for a pass.
     pub(super) fn verdict(&self) -> Option<Result<Finding, Finding>> {
         let Some(broken) = self.check() else { return self.later().map(Err) };
-        if let Some(unproven) = self.never_worked() {
+        if let Some(unproven) = self.leader_not_asked().or_else(|| self.never_worked()) {
             return Some(Err(unproven));
         }
         if let Some(stalls) = self.conduct().overload(self.observed, self.stretch.span) {
@@ -61,6 +61,30 @@ impl Outage<'_> {
         Some(match (discounted.check(), stalls) {
             (None, Some(stalls)) => Err(unproven(broken, &stalls)),
             (proven, _) => discounted.only_slow().map_or(Ok(proven.unwrap_or(broken)), Err),
+        })
+    }
+
+    /// The undecided finding if no request reached the leader. Clients of a third-party server leave a follower only if
+    /// the target file tells them to, so that says nothing about the server.
+    fn leader_not_asked(&self) -> Option<Finding> {
+        let history = self.observed.history().filter(|_| self.observed.target.is_some())?;
+        let Conduct::IdleLeader { node, .. } = self.conduct() else { return None };
+        let sent = invoked_during(self.counted, self.stretch.span);
+        // A follower that lets requests time out may be failing to forward them.
+        let is_refused_elsewhere = |it: &Operation| {
+            it.outcome == Outcome::Fail && history.node(it).is_some_and(|own| own != node)
+        };
+        sent.iter().all(is_refused_elsewhere).then(|| {
+            let explanation = format!(
+                "{} {node} was the leader, but each of {} {}s ended with a refusal from another node. If such a response \
+                 means \"not the leader\", add an `[[errors]]` rule with `means = \"not-leader\"` to the target file. If it \
+                 has one, check which leader the followers name.",
+                self.ending(),
+                sent.len(),
+                self.noun
+            );
+            let headline = format!("Followers refused every {}, and the leader may not have been asked.", self.noun);
+            self.finding("too-little-service", &headline, explanation)
         })
     }
 

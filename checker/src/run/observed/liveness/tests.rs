@@ -178,6 +178,43 @@ fn writes_that_never_worked_in_a_run_that_could_not_begin_prove_nothing() {
 }
 
 #[test]
+fn a_leader_is_not_accused_of_writes_that_only_followers_got() {
+    let state = |write: &str| {
+        let (mut events, mut polls) = (Events::default(), Vec::new());
+        events.phase(0, "warm-up");
+        for time_ns in (0..30 * S).step_by(S as usize / 5) {
+            let write = if time_ns < S { "ok n3" } else { write };
+            events.operation((time_ns, time_ns + S / 10), "read null ok n3");
+            events.operation((time_ns + 1, time_ns + S / 10), &format!("write 7 {write}"));
+            polls.extend((1..=5).map(|it| {
+                let (node, role) = (format!("n{it}"), if it == 3 { "leader" } else { "follower" });
+                (
+                    1,
+                    StatusPoll {
+                        node,
+                        time_ns,
+                        role: role.into(),
+                        term: 1,
+                        ..StatusPoll::default()
+                    },
+                )
+            }));
+        }
+        let (history, status, target) =
+            (Some(events.source()), Some(polls), Some(TargetOutline::default()));
+        liveness(&Observed {
+            history,
+            status,
+            target,
+            ..observed((0, 0), &Nodes::default(), PROMISES)
+        })
+        .state
+    };
+    let [undecided, broken] = [CheckState::Undecided, CheckState::Broken];
+    assert_eq!(["fail n1", "fail n3", "info n1"].map(state), [undecided, broken, broken]);
+}
+
+#[test]
 fn reads_and_cas_mismatches_are_no_progress_for_writes() {
     let transaction = r#"txn [["append","k",1]]"#;
     for (write, other) in [
