@@ -200,7 +200,8 @@ impl Reader<'_> {
         [client, keys]: [&Section; 2],
         has_mismatch_rule: bool,
     ) -> Result<(ClientSection, std::ops::Range<usize>), FileError> {
-        let session = if client.id == GrpcClient::SECTION.id { &SESSION_WORDS[..] } else { &[] };
+        let has_session = [GrpcClient::SECTION.id, HttpClient::SECTION.id].contains(&client.id);
+        let session = if has_session { &SESSION_WORDS[..] } else { &[] };
         let table = self.table(value, client)?;
         let headers = self.headers(table, &self.request_names(&[&["here"], session].concat()))?;
         let reader = Reader { headers, ..self.clone() };

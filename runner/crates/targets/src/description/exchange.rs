@@ -214,7 +214,9 @@ impl Reader<'_> {
             false => run.is_none(),
         };
         let is_taken = |word: &str| {
-            ["id", "name", "host"].iter().chain(known.words).any(|it| *it == word)
+            // Released target files for HTTP capture these names themselves. A captured value comes first.
+            let words = known.words.iter().filter(|it| !super::SESSION_WORDS.contains(it));
+            ["id", "name", "host"].iter().chain(words).any(|it| *it == word)
                 || self.ports.iter().chain(&self.lists).any(|it| *it == word)
         };
         let captures = self.captures(Some(table), is_json, known, is_taken)?;
