@@ -56,6 +56,20 @@ fn a_run_stores_placeholders_and_keeps_its_data() {
 
 #[test]
 #[ignore = "in .ci/run"]
+fn a_secret_in_a_servers_argument_is_in_no_command() {
+    let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
+    let line = format!("{RUN} --deterministic --server-arg=--token={}", token());
+    call(&bench, &line, Some(&token())).expect(0);
+    assert!(bench.read("run.json").contains("--token={env.TOKEN}"));
+    // The replay is identical only if the server gets the same argument.
+    call(&bench, "replay latest", Some(&token())).expect(0);
+    assert_no_secret(&bench.path("runs"));
+    let unset = call(&bench, &format!("{RUN} --server-arg={{env.UNSET_NAME}}"), Some(&token()));
+    assert!(unset.expect(2).stderr.contains("UNSET_NAME is not set"));
+}
+
+#[test]
+#[ignore = "in .ci/run"]
 fn a_replay_takes_secrets_from_its_own_environment() {
     let Some(bench) = deterministic::bench().filter(|_| has_python()) else { return };
     call(&bench, &format!("{RUN} --deterministic"), Some(&token())).expect(0);

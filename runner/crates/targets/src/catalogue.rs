@@ -257,6 +257,26 @@ fn read_variable(name: &str) -> Option<String> {
     Some(value)
 }
 
+/// The `{env.NAME}` placeholders in a text. The first group is the name.
+static PLACEHOLDER: std::sync::LazyLock<regex::Regex> = std::sync::LazyLock::new(|| {
+    regex::Regex::new(r"\{env\.([A-Za-z0-9_]+)(\})?").expect("the pattern is valid")
+});
+
+/// Replaces each `{env.NAME}` in a server's argument, as in a target file.
+///
+/// # Errors
+/// Returns the name of a variable that is not set.
+pub fn expand_variables(text: &str) -> Result<String, String> {
+    let mut missing = None;
+    let expanded = PLACEHOLDER.replace_all(text, |it: &regex::Captures<'_>| match it.get(2) {
+        None => it[0].to_owned(),
+        Some(_) => {
+            read_variable(&it[1]).unwrap_or_else(|| missing.insert(it[1].to_owned()).clone())
+        }
+    });
+    missing.map_or(Ok(expanded.into_owned()), Err)
+}
+
 fn parse_target_file(
     name: &str,
     text: &str,

@@ -1,7 +1,9 @@
 //! Items that only Whitewater's own crates use. They may change in any release.
 
 pub use crate::capabilities::{Capabilities, TextValues};
-pub use crate::catalogue::{SHIM_TEMPLATE, build_output, built_program, is_secret, variables_read};
+pub use crate::catalogue::{
+    SHIM_TEMPLATE, build_output, built_program, expand_variables, is_secret, variables_read,
+};
 pub use crate::cluster_setup::{ClusterSetup, Service, SetupAttempt, SetupRequestError};
 pub use crate::description::known::known_entries;
 pub use crate::faults::{AdminFeatures, FIRST_START, JOINING};

@@ -45,7 +45,14 @@ pub(crate) fn command<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
 
 /// The command line of this process.
 pub(crate) fn current_command() -> String {
-    let words: Vec<String> = std::env::args().skip(1).collect();
+    let mut words: Vec<String> = std::env::args().skip(1).collect();
+    for at in 0..words.len() {
+        // Only a server's arguments can have a placeholder instead of a secret.
+        if words[at].contains("server-arg=") || words[at.saturating_sub(1)].ends_with("server-arg")
+        {
+            words[at] = whitewater_checker::internal::secrets::redact(&words[at]).into_owned();
+        }
+    }
     command(words.iter().map(String::as_str))
 }
 

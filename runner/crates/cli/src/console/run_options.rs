@@ -17,7 +17,7 @@ use whitewater_schedule::plan::for_target::{
     check_fits, complete_plan, generate_plan, random_seed,
 };
 use whitewater_schedule::plan::{Plan, ServerSettings};
-use whitewater_target::internal::{built_program, replaced_word};
+use whitewater_target::internal::{built_program, expand_variables, replaced_word};
 use whitewater_target::{BUNDLED, EtcdReads, ServerBuild, Target, by_name};
 
 use crate::console::exit::{SetupError, usage};
@@ -62,6 +62,7 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
             "--journal needs --target {BUNDLED}: no other server writes journals"
         )));
     }
+    let mut server_arguments = expanded(&arguments.server_arg)?;
     let command = format!("{} {}", program(), command_line(arguments, &plan));
     let options = arguments.run_options();
     if options.line_coverage.is_some() && !arguments.deterministic {
@@ -69,9 +70,8 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
             "line coverage needs the tracer of a deterministic run; add --deterministic",
         ));
     }
-    let setup = arguments.given.clone().with_paths(absolute_path);
+    let setup = arguments.given.clone().without_secrets().with_paths(absolute_path);
     let setup = setup.to_split_args(&flags::RUN, |key| SERVER_FLAGS.contains(&key));
-    let mut server_arguments: Vec<OsString> = arguments.server_arg.iter().map(Into::into).collect();
     check_fits(&plan, &*target, arguments.tier)?;
     let swaps = |name: &String| family(name).is_some_and(|it| it.needs == Requirement::OtherBuild);
     if let Some(name) = plan.families.iter().find(|name| swaps(name))
@@ -113,6 +113,16 @@ pub(crate) fn unchecked_run_config(arguments: &RunArguments) -> anyhow::Result<R
         extra_check: None,
         deterministic,
     })
+}
+
+/// Stored and printed commands have `{env.NAME}` in the place of a secret.
+fn expanded(server_arguments: &[String]) -> anyhow::Result<Vec<OsString>> {
+    let unset = |name| {
+        usage(format!(
+            "--server-arg uses {{env.{name}}}, but {name} is not set; set it, and run again"
+        ))
+    };
+    server_arguments.iter().map(|it| expand_variables(it).map(Into::into).map_err(unset)).collect()
 }
 
 pub(crate) fn target_and_plan(arguments: &RunArguments) -> anyhow::Result<(Arc<dyn Target>, Plan)> {
@@ -193,7 +203,7 @@ pub(crate) fn check_executable(flag: &str, server: &Path, target: &str) -> Resul
 
 /// The flags that repeat this run. They always include the seed or the plan.
 fn repeating_flags(arguments: &RunArguments, plan: &Plan) -> ExplicitFlags {
-    let mut given = arguments.given.clone();
+    let mut given = arguments.given.clone().without_secrets();
     if let Some(file) = &arguments.plan {
         // Resolve `latest`, which will later point to another run.
         let path = file.canonicalize().unwrap_or_else(|_| file.clone());

@@ -100,7 +100,7 @@ impl<'a> Selection<'a> {
         {
             let mut reproducer = Reproducer::new(signature, program, settings);
             reproducer.deterministic = build.flags.get("deterministic") == Some("true");
-            reproducer.flags = build.flags.to_args(&flags::RUN, |_| true);
+            reproducer.flags = build.flags.clone().without_secrets().to_args(&flags::RUN, |_| true);
             reproducer.flags.retain(|it| is_stored_flag(it));
             reproducer.promises = reproducer.promises_of(&*build.target);
             // A program has stricter rules than a plan.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use whitewater_checker::internal::secrets::redact;
 
 use crate::console::invocation::quoted;
 
@@ -162,6 +163,17 @@ impl ExplicitFlags {
         self
     }
 
+    /// Replaces each secret in the server's arguments with its placeholder, which a run expands again. The target must have
+    /// been loaded, because it says what is secret.
+    pub(crate) fn without_secrets(mut self) -> Self {
+        for key in ["server_arg", "a_server_arg", "b_server_arg"] {
+            for text in self.0.get_mut(key).into_iter().flatten() {
+                *text = redact(text).into_owned();
+            }
+        }
+        self
+    }
+
     /// The arguments that reproduce these values, in the order of `flags`.
     pub(crate) fn to_args(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
         let wanted = flags.iter().filter(|flag| is_wanted(&flag.key));
@@ -186,7 +198,7 @@ impl ExplicitFlags {
 
     /// Like [`Self::to_split_args`], but quoted for a shell and joined into one line.
     pub(crate) fn to_shell_line(&self, flags: &[Flag], is_wanted: impl Fn(&str) -> bool) -> String {
-        let words = self.to_split_args(flags, is_wanted);
+        let words = self.clone().without_secrets().to_split_args(flags, is_wanted);
         words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
     }
 }
