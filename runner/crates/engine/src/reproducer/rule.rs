@@ -11,7 +11,9 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::{Names, is_covered, violation_signatures};
-use whitewater_checker::run::ranking::{self, CheckLevel, check_level, known_findings};
+use whitewater_checker::run::ranking::{
+    self, CheckLevel, KnownFinding, check_level, known_findings,
+};
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
@@ -49,6 +51,9 @@ pub type Served = BTreeMap<String, u64>;
 pub struct Observation {
     pub(super) violations: Vec<String>,
     pub(super) known: Vec<String>,
+    /// The entries for known findings that have matched one.
+    #[serde(default)]
+    pub(super) known_by: Vec<String>,
     /// What earlier releases called its crashes.
     pub(super) aliases: Vec<String>,
     /// Why the run did not pass, if it did not.
@@ -66,12 +71,17 @@ impl Observation {
     pub fn new(folder: &Path, record: &RunRecord, statistics: &Statistics) -> Self {
         let analysis = &record.analysis;
         let known = known_findings(analysis).into_iter().flat_map(|it| &it.findings);
+        let known = Vec::from_iter(known.map(|it| it.anomaly.clone()));
+        let entries = KnownFinding::read_all(folder).unwrap_or_default().into_iter();
+        let mut known_by = Vec::from_iter(entries.map(|it| it.signature));
+        known_by.retain(|entry| known.iter().any(|it| is_covered(entry, it)));
         let undecided =
             ranking::ranked(analysis).into_iter().filter(|it| it.0.state == CheckState::Undecided);
         let exercised = analysis.checks.iter().filter(|it| it.state != CheckState::NotExercised);
         Self {
             violations: violation_signatures(analysis),
-            known: known.map(|it| it.anomaly.clone()).collect(),
+            known,
+            known_by,
             aliases: ranking::ranked(analysis)
                 .into_iter()
                 .flat_map(|it| Names::of(it).aliases)
@@ -103,9 +113,15 @@ impl Observation {
             |it: &String| is_covered(check, it) || is_service && it == "strength/outage";
         let is_examined =
             self.exercised.contains(check) || self.known.iter().any(|it| is_covered(check, it));
+        let covering = self.known_by.iter().find(|it| is_covered(it, signature));
         match (self.violations.first(), self.doubt.clone()) {
             _ if self.name_of(signature).is_some() => Shown::Same,
             (Some(other), _) => Shown::Other(other.clone()),
+            // An entry that covers this failure cannot also mean that a finding is an unrelated bug.
+            _ if covering.is_some() => Shown::Suspect(format!(
+                "it has a finding that is known as {}, like this failure, so remove or narrow that entry",
+                covering.map_or("", |it| it)
+            )),
             (None, Some(why)) if self.undecided.iter().any(is_related) => Shown::Suspect(why),
             (None, Some(why)) => Shown::Undecided(why),
             // Nor does removing the log line that revealed it. But a short run may never require progress.

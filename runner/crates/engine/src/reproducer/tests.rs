@@ -116,6 +116,17 @@ fn only_a_build_that_was_tested_and_served_is_fixed() {
     }
 }
 
+#[test]
+fn a_known_finding_is_unrelated_only_if_its_entry_does_not_cover_the_failure() {
+    let shown = |entry: &str, found: &str| {
+        let name = |it: &str| format!("processes/panic/{it}");
+        let (known, known_by) = (vec![name(found)], vec![name(entry)]);
+        Observation { known, known_by, ..Observation::default() }.shows(&name("log.go:7/torn"))
+    };
+    assert!(matches!(shown("log.go:7", "log.go:7/torn-at-entry"), Shown::Suspect(_)));
+    assert_eq!(shown("vote.go:7", "vote.go:7/torn"), Shown::Passed);
+}
+
 const FILE: &str = include_str!("example.toml");
 
 #[test]
