@@ -21,7 +21,7 @@ use whitewater_history::analysis::CheckState;
 
 use super::Measured;
 use super::silence::Silence;
-use super::symptoms::is_same_failure;
+use super::symptoms::{file_of, is_same_failure};
 
 /// The failures at which a rate counts as measured.
 pub const HITS: u64 = 5;
@@ -56,6 +56,9 @@ pub struct Observation {
     pub(super) known_by: Vec<String>,
     /// What earlier releases called its crashes.
     pub(super) aliases: Vec<String>,
+    /// The names of the files in the server's command. `--a` and `--b` can replace such a script with one of another name.
+    #[serde(default)]
+    pub(super) scripts: Vec<String>,
     /// Why the run did not pass, if it did not.
     pub(super) doubt: Option<String>,
     /// The signatures of its undecided findings.
@@ -78,6 +81,7 @@ impl Observation {
         let undecided =
             ranking::ranked(analysis).into_iter().filter(|it| it.0.state == CheckState::Undecided);
         let exercised = analysis.checks.iter().filter(|it| it.state != CheckState::NotExercised);
+        let files = record.environment.server_files.keys();
         Self {
             violations: violation_signatures(analysis),
             known,
@@ -86,6 +90,7 @@ impl Observation {
                 .into_iter()
                 .flat_map(|it| Names::of(it).aliases)
                 .collect(),
+            scripts: files.filter_map(|it| Some(it.file_name()?.to_str()?.to_owned())).collect(),
             doubt: (record.verdict != Verdict::Pass)
                 .then(|| whitewater_reports::sentences(record).1),
             undecided: undecided.map(ranking::full_signature).collect(),
@@ -103,7 +108,13 @@ impl Observation {
     /// The signature that a failure has in this run. Marking the bug as known does not fix it.
     pub fn name_of(&self, signature: &str) -> Option<&String> {
         let mut all = self.violations.iter().chain(&self.known).chain(&self.aliases);
-        all.find(|it| is_same_failure(signature, it))
+        let is_same_file = |found: &str| match (file_of(signature), file_of(found)) {
+            (Some(wanted), Some(found)) => {
+                wanted == found || self.scripts.iter().any(|it| it == found)
+            }
+            _ => true,
+        };
+        all.find(|it| is_same_failure(signature, it) && is_same_file(it))
     }
 
     pub fn shows(&self, signature: &str) -> Shown {

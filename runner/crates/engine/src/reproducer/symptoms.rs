@@ -34,6 +34,12 @@ pub fn is_same_symptom(wanted: &str, found: &str) -> bool {
     }
 }
 
+/// The source file that a crash's signature names.
+pub(super) fn file_of(signature: &str) -> Option<&str> {
+    let mut places = signature.split('/').filter_map(|it| it.rsplit_once(':'));
+    places.find(|it| it.1.parse::<u32>().is_ok()).map(|it| it.0)
+}
+
 /// For any two builds. An edit moves lines, and a copy of a script has another name.
 pub fn is_same_failure(wanted: &str, found: &str) -> bool {
     let without_lines = |signature: &str| {

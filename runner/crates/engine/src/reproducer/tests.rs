@@ -127,6 +127,17 @@ fn a_known_finding_is_unrelated_only_if_its_entry_does_not_cover_the_failure() {
     assert_eq!(shown("vote.go:7", "vote.go:7/torn"), Shown::Passed);
 }
 
+#[test]
+fn only_the_script_in_the_command_can_have_another_name() {
+    let shows = |place: &str| {
+        let name = |it: &str| format!("processes/unexpected-exit/exit-code-1/{it}/assertionerror");
+        let (violations, scripts) = (vec![name(place)], vec!["new.py".to_owned()]);
+        Observation { violations, scripts, ..Observation::default() }.shows(&name("old.py:8"))
+            == Shown::Same
+    };
+    assert_eq!(["old.py:9", "new.py:9", "sessions.py:8"].map(shows), [true, true, false]);
+}
+
 const FILE: &str = include_str!("example.toml");
 
 #[test]
