@@ -262,6 +262,24 @@ static PLACEHOLDER: std::sync::LazyLock<regex::Regex> = std::sync::LazyLock::new
     regex::Regex::new(r"\{env\.([A-Za-z0-9_]+)(\})?").expect("the pattern is valid")
 });
 
+/// What a target's tests depend on besides the server: the settings in its file, and the variables that it names. A built-in
+/// target has only variables, and a file that cannot be read has neither.
+pub fn inputs_of(name: &str) -> (Option<serde_json::Value>, BTreeSet<String>) {
+    let built_in = BUILT_IN.iter().find(|it| it.name == name).map(|it| it.text.to_owned());
+    let is_file = built_in.is_none();
+    let text = built_in.or_else(|| Path::new(name).extension().and(read_text(name).ok()));
+    let parse = |text: String| crate::description::from_toml::<serde_json::Value>(name, &text).ok();
+    let Some(mut settings) = text.and_then(parse) else { return Default::default() };
+    // `build` belongs to the server, and a comparison judges known findings itself.
+    settings
+        .as_object_mut()
+        .into_iter()
+        .for_each(|it| it.retain(|key, _| !["build", "known"].contains(&key.as_str())));
+    let names =
+        PLACEHOLDER.captures_iter(&settings.to_string()).map(|it| it[1].to_owned()).collect();
+    (is_file.then_some(settings), names)
+}
+
 /// Replaces each `{env.NAME}` in a server's argument, as in a target file.
 ///
 /// # Errors

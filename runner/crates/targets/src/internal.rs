@@ -2,7 +2,8 @@
 
 pub use crate::capabilities::{Capabilities, TextValues};
 pub use crate::catalogue::{
-    SHIM_TEMPLATE, build_output, built_program, expand_variables, is_secret, variables_read,
+    SHIM_TEMPLATE, build_output, built_program, expand_variables, inputs_of, is_secret,
+    variables_read,
 };
 pub use crate::cluster_setup::{ClusterSetup, Service, SetupAttempt, SetupRequestError};
 pub use crate::description::known::known_entries;

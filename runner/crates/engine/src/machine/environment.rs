@@ -143,6 +143,11 @@ pub fn digest_of(bytes: Vec<u8>) -> String {
     digest_text(bytes.len(), crc32fast::hash(&bytes))
 }
 
+/// Enough bits to notice another value. A whole digest would confirm a guessed password.
+pub(crate) fn fingerprint(value: &str) -> u16 {
+    crc32fast::hash(value.as_bytes()) as u16
+}
+
 fn digest_text(length: usize, checksum: u32) -> String {
     format!("{length:08x}{checksum:08x}")
 }

@@ -3,6 +3,7 @@
 //! It has a fault program, the settings that the bug needs, and how often it failed. It has no seed, because an edit
 //! of the server turns each seed into another run. The [`rule`] says how many seeds must pass.
 
+mod conditions;
 pub mod rule;
 mod silence;
 pub mod symptoms;
@@ -27,6 +28,7 @@ use whitewater_target::choices::{Chosen, NODES};
 use whitewater_target::description::from_toml;
 use whitewater_target::{Level, Reads, Target};
 
+pub use conditions::Conditions;
 use rule::{Served, passes_needed};
 
 const FORMAT: u32 = 1;
@@ -52,6 +54,8 @@ pub struct Reproducer {
     pub program: String,
     pub settings: Settings,
     pub measured: Measured,
+    #[serde(default)]
+    pub measured_with: Conditions,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -133,7 +137,7 @@ impl Settings {
 impl Reproducer {
     /// One that has neither a server nor a measurement yet.
     pub fn new(signature: &str, program: String, settings: Settings) -> Self {
-        let (target, deterministic, flags, promises, measured) = Default::default();
+        let (target, deterministic, flags, promises, measured, measured_with) = Default::default();
         Self {
             format: FORMAT,
             signature: signature.into(),
@@ -144,6 +148,7 @@ impl Reproducer {
             program,
             settings,
             measured,
+            measured_with,
         }
     }
 
@@ -198,10 +203,17 @@ impl Reproducer {
     pub fn to_toml(&self) -> String {
         let Self { signature, target, deterministic, flags, program, measured, .. } = self;
         let head = json!({ "signature": signature, "target": target, "deterministic": deterministic, "flags": flags, "promises": self.promises });
+        let conditions = match self.measured_with.are_unknown() {
+            true => String::new(),
+            false => format!(
+                "\n# The rate holds only while these are unchanged.\n[measured_with]\n{}",
+                table(&json!(self.measured_with))
+            ),
+        };
         format!(
             "# A regression test: `whitewater run --reproducer FILE` runs it with {} new seeds.\n\
              format = {FORMAT}\n{}\nprogram = \"\"\"\n{}\"\"\"\n\n[settings]\n{}\n\
-             # On the build with the bug. This decides the number of seeds.\n[measured]\n{}",
+             # On the build with the bug. This decides the number of seeds.\n[measured]\n{}{conditions}",
             measured.passes_needed(),
             table(&head),
             program.replace('\\', "\\\\").replace('"', "\\\""),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use whitewater_checker::store::run_folder::Part;
-use whitewater_engine::reproducer::Reproducer;
+use whitewater_engine::reproducer::{Conditions, Reproducer};
 use whitewater_schedule::plan::for_target::PlanOptions;
 use whitewater_target::internal::built_program;
 use whitewater_target::{BUNDLED, ServerBuild, Target};
@@ -68,6 +68,11 @@ impl Build {
 
     pub(crate) fn words(&self) -> Vec<String> {
         self.flags.to_split_args(&flags::RUN, is_passed_on)
+    }
+
+    /// The conditions under which this build would run a reproducer.
+    pub(crate) fn conditions(&self, reproducer: &Reproducer) -> Conditions {
+        Conditions::now(reproducer, self.flags.get("target").unwrap_or(BUNDLED))
     }
 
     pub(crate) fn request(

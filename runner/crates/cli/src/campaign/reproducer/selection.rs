@@ -58,6 +58,7 @@ pub(crate) fn make(
         return missing(seeds.end, measured.runs);
     }
     reproducer.measured = measured;
+    reproducer.measured_with = build.conditions(&reproducer);
     Ok(Ok(reproducer))
 }
 

@@ -15,7 +15,7 @@ use whitewater_tracer::{Summary, TEMPORARY};
 
 use super::protocol::read_json;
 use super::surroundings::Surroundings;
-use crate::machine::environment::digest;
+use crate::machine::environment::{digest, fingerprint};
 use crate::run::options::Recipe;
 
 /// The variables that servers inherit. Any other could differ between shells, or hold a secret that must not be stored.
@@ -174,11 +174,6 @@ impl Execution {
         let read = path.exists().then(|| read_json(&path)).transpose();
         read.with_context(|| format!("read {}", path.display()))
     }
-}
-
-/// Enough bits to notice another value. A whole digest would confirm a guessed password.
-fn fingerprint(value: &str) -> u16 {
-    crc32fast::hash(value.as_bytes()) as u16
 }
 
 pub(super) fn machine() -> BTreeMap<String, u32> {

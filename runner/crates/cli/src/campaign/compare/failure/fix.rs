@@ -71,7 +71,7 @@ fn compare(
         let enough;
         (measured, enough) = match a {
             Some(a) => inquiry.measure("A", &a.build, reproducer)?,
-            None => (measured, stored_rate_holds(inquiry, reproducer)),
+            None => (measured, stored_rate_holds(inquiry, reproducer, &b.build)),
         };
         answer = match enough {
             Ok(()) => seeds.test(&mut inquiry.executor, &measured)?,
@@ -103,6 +103,13 @@ fn compare(
         .line("B", format!("failed in {violations} of {runs_b} runs{how}{undecided}: {}", b.name));
     if let Some(found) = seeds.found.as_ref().filter(|it| **it != inquiry.signature) {
         conclusion.line("note", format!("B has {found}, which counts as the same failure"));
+    }
+    if conclusion.outcome == Outcome::Fixed && a.is_none() && reproducer.measured_with.are_unknown()
+    {
+        conclusion.line(
+            "note",
+            "the reproducer does not record its target file and variables, so this assumes that they are unchanged",
+        );
     }
     if conclusion.outcome == Outcome::Fixed && is_covered(CRASHES, &inquiry.signature) {
         conclusion.line(
@@ -136,7 +143,17 @@ fn other_failure(leading: String, run: Option<&Path>) -> Conclusion {
 }
 
 /// Whether the reproducer's own rate can stand for an A that is gone.
-fn stored_rate_holds(inquiry: &Inquiry<'_>, reproducer: &Reproducer) -> Result<(), String> {
+fn stored_rate_holds(
+    inquiry: &Inquiry<'_>,
+    reproducer: &Reproducer,
+    b: &Build,
+) -> Result<(), String> {
+    if let Some(changed) = reproducer.measured_with.first_change(&b.conditions(reproducer)) {
+        return Err(format!(
+            "{changed} has changed since the reproducer's rate was measured, so B may pass without a fix. Undo that change, \
+             or pass a build that has the bug as --a"
+        ));
+    }
     let given = &inquiry.arguments.given;
     let mut changed = ["server_arg", "a_server_arg", "etcd_reads", "tier"]
         .into_iter()
