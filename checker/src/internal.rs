@@ -6,7 +6,9 @@ pub use whitewater_history::internal::{
 };
 
 pub use crate::recording::crash_point::{CrashPoint, DurabilityStep, Side};
-pub use crate::recording::exit::{CrashKind, CrashReport, Exit, FatalLine, StoredProcessEvent};
+pub use crate::recording::exit::{
+    CrashKind, CrashReport, Exit, FatalLine, LastLine, StoredProcessEvent,
+};
 pub use crate::recording::legacy::{
     lost_race, names_fault, power_loss_in, split_at_gap, unused_known_entries,
 };

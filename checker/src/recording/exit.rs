@@ -39,9 +39,28 @@ pub struct CrashReport {
     pub frame: Option<String>,
     /// Its panics, and the other lines that match the target's `panics`.
     pub fatal_lines: Vec<FatalLine>,
+    /// What it printed about its failure, and the lines before that.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub last_lines: Vec<LastLine>,
+    /// How many lines it printed after those, such as the stacks of other threads.
+    pub later_lines: usize,
     /// Its log names a failed or full disk, but the host's disk passed a test at that time.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_host_disk_working: bool,
+}
+
+/// A line from the end of a failed process's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastLine {
+    /// Its text.
+    pub text: String,
+    /// Whether it says what has failed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_message: bool,
+    /// Whether it is a stack frame of the server, and not of a runtime or a standard library.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_own_frame: bool,
 }
 
 /// A fatal line with its context, which may not have been written yet when the line was recorded.

@@ -8,6 +8,7 @@ mod banner;
 mod client_errors;
 mod coordination;
 mod coverage;
+mod crash;
 mod faults;
 mod figures;
 mod findings;
@@ -86,6 +87,7 @@ fn sections(
     let shown = if story.client_impact.is_some() { [why, picture] } else { [picture, why] };
     let parts = [
         Some(first),
+        story.finding.and_then(|it| crash::last_lines(run, it)),
         witness::clients(run, story),
         shown.into_iter().flatten().collect::<Html>().into(),
         findings::evidence(story),

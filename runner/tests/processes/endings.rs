@@ -75,3 +75,19 @@ fn a_disk_error_in_a_log_is_not_blamed_on_a_disk_that_works() {
     let end = "1\nFATAL a peer has failed: Input/output error";
     assert_eq!(run(&bench, "serving", end, ""), ["processes/unexpected-exit"]);
 }
+
+#[test]
+#[ignore = "in .ci/run"]
+fn the_report_of_a_crash_has_its_stack_trace_as_text() {
+    let Some(bench) = bench() else { return };
+    let end = "1\nTypeError: <b> is null\n    at load (/src/log.js:12:1)\n    at node:internal/main:28:49\nNode.js v20";
+    assert_eq!(run(&bench, "serving", end, ""), ["processes/unexpected-exit"]);
+    let page = bench.read("report.html");
+    for part in [
+        r#""message">TypeError: &lt;b&gt; is null<"#,
+        r#""own">    at load ("#,
+        "<span>    at node:internal",
+    ] {
+        assert!(page.contains(part), "{part}");
+    }
+}

@@ -122,7 +122,8 @@ impl<T> Stream<T> {
 impl<T: DeserializeOwned> Stream<T> {
     /// The strict reader. Returns `None` if the file does not exist. An incomplete last line is
     /// ignored.
-    pub(crate) fn read(&self, folder: &Path) -> Result<Option<Numbered<T>>, CheckError> {
+    #[doc(hidden)]
+    pub fn read(&self, folder: &Path) -> Result<Option<Numbered<T>>, CheckError> {
         self.read_some(folder, |_| true)
     }
 

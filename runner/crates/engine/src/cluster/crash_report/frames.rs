@@ -58,6 +58,10 @@ pub(super) fn is_native_frame(line: &str) -> bool {
     NATIVE.is_match(line.as_bytes())
 }
 
+pub(super) fn is_own_frame(lines: &[&str], at: usize) -> bool {
+    frame(lines, at).is_some_and(|it| it.place.is_some())
+}
+
 /// Whether a line is one of the two of a Go frame.
 pub(super) fn is_go_frame(lines: &[&str], at: usize) -> bool {
     let is_file = |it: &&str| it.starts_with('\t') && it.contains(".go:");

@@ -10,19 +10,24 @@ mod tests;
 use std::path::Path;
 
 use regex::bytes::RegexSet;
-use whitewater_checker::internal::{CrashKind, CrashReport, Exit, FatalLine};
+use whitewater_checker::internal::{CrashKind, CrashReport, Exit, FatalLine, LastLine, secrets};
 
 use super::last_words::is_crash;
 use super::log_messages::is_banner;
 pub(super) use cause::crash_signal;
 use cause::{cause, handler_start};
-use frames::{frame_of, is_native_frame, traceback_start};
+use frames::{frame_of, is_native_frame, is_own_frame, traceback_start};
 pub(super) use kind::crash_kind;
 
 /// The most fatal lines that a report has. The first ones are those that become findings.
 const FATAL_LINES_MAX: usize = 10;
 /// The most lines that follow the stack trace of a crash, if it has no heading.
 const FOOTER_LINES_MAX: usize = 4;
+
+/// The lines that are kept from before a failure, and from its beginning on. A Go server prints thousands.
+const LINES_BEFORE: usize = 12;
+const LINES_FROM: usize = 60;
+const LINE_CHARS_MAX: usize = 1_000;
 
 /// A process that has ended.
 pub(super) struct Ended<'a> {
@@ -58,7 +63,20 @@ impl Ended<'_> {
                 is_about_exit: start.is_some_and(|start| at >= start)
                     && (Some(at) <= cause || Some(at) == trace.flatten() || is_banner(lines[at])),
             });
+        // A panic is the failure, whatever error the process logged last.
+        let panic = lines.iter().position(|it| is_crash(it));
+        let message = panic.or(cause).or_else(|| (0..lines.len()).find(is_fatal));
+        let from = panic.or(start).or(message).unwrap_or(lines.len());
+        // A Python traceback ends with its message, however long it is.
+        let end = lines.len().min((from + LINES_FROM).max(message.map_or(0, |at| at + 1)));
+        let last_line = |at| LastLine {
+            text: secrets::head(lines[at], LINE_CHARS_MAX),
+            is_message: Some(at) == message,
+            is_own_frame: at >= from && Some(at) != message && is_own_frame(&lines, at),
+        };
         let report = CrashReport {
+            last_lines: (from.saturating_sub(LINES_BEFORE)..end).map(last_line).collect(),
+            later_lines: lines.len() - end,
             kind: self.kind,
             message: cause.map(|at| self.message(&lines[at..])),
             frame: parts().find_map(|at| frame_of(&lines, at)),

@@ -42,3 +42,22 @@ fn a_killed_process_has_a_report_only_for_its_fatal_lines() {
     let found = report(log, "signal 9", true).unwrap();
     assert_eq!((found.message, found.fatal_lines[0].frame.as_deref()), (None, Some("Log.java:8")));
 }
+
+#[test]
+fn the_last_lines_mark_the_message_and_the_servers_own_frames() {
+    let stack =
+        "panic: no key\nruntime.gopanic()\n\truntime/panic.go:8\nmain.apply()\n\t/src/txn.go:72\n";
+    let log = format!("{}{stack}{}", "INFO tick\n".repeat(50), "another goroutine\n".repeat(100));
+    let found = report(&log, "exit code 2", false).unwrap();
+    let marked = |is: fn(&LastLine) -> bool| {
+        Vec::from_iter(found.last_lines.iter().filter(|it| is(it)).map(|it| it.text.trim()))
+    };
+    assert_eq!(
+        [marked(|it| it.is_message), marked(|it| it.is_own_frame)],
+        [["panic: no key"], ["/src/txn.go:72"]]
+    );
+    assert_eq!(
+        (found.last_lines.len(), found.later_lines),
+        (LINES_BEFORE + LINES_FROM, 105 - LINES_FROM)
+    );
+}
