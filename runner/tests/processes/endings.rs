@@ -20,6 +20,10 @@ write = { put = "/{key}", body = "{value}" }
 
 /// The findings of a run in which the server ends in this way. `keys` are added to its target file.
 fn run(bench: &Bench, when: &str, end: &str, keys: &str) -> Vec<String> {
+    let (start, when) = match when.strip_suffix(" below a script") {
+        Some(when) => ("sh {here}/start.sh python3", when),
+        None => ("python3", when),
+    };
     let program = match when {
         "disk" => "fail-one-sync n1 then 1s",
         "serving" => "wait for 2s",
@@ -27,7 +31,8 @@ fn run(bench: &Bench, when: &str, end: &str, keys: &str) -> Vec<String> {
     };
     for (name, text) in [
         ("ending.py", include_str!("../targets/ending.py")),
-        ("t.toml", &format!("{keys}{}", TARGET.replace("WHEN", when))),
+        ("start.sh", "\"$@\"\necho the store has ended"),
+        ("t.toml", &format!("{keys}{}", TARGET.replace("WHEN", when).replace("python3", start))),
         ("it.faults", program),
         ("end", end),
     ] {
@@ -90,4 +95,18 @@ fn the_report_of_a_crash_has_its_stack_trace_as_text() {
     ] {
         assert!(page.contains(part), "{part}");
     }
+}
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_start_script_does_not_hide_a_crash_in_a_stop() {
+    let Some(bench) = bench() else { return };
+    for end in ["-11", "1\n==7==ERROR: AddressSanitizer: SEGV on unknown address 0x18"] {
+        assert_eq!(
+            run(&bench, "stop below a script", end, ""),
+            ["processes/crash-on-stop"],
+            "{end}"
+        );
+    }
+    assert_eq!(run(&bench, "stop below a script", "1\nERROR the listener is closed", ""), [""; 0]);
 }

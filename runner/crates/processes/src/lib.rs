@@ -4,6 +4,7 @@
 //! This crate does not know what a node does, why it is killed, or when it is healthy.
 
 mod addresses;
+mod adoption;
 mod clock;
 #[cfg(target_arch = "x86_64")]
 mod clock_control;

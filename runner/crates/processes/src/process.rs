@@ -32,6 +32,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use tokio::sync::watch;
 use whitewater_redirect::{Answers, traced, wait_event};
 
+use crate::adoption::Adoption;
 use crate::clock::{ClockChange, ClockReading};
 use crate::network::enter;
 use crate::process_tree::{self, Killed, MARK, ProcessTree, pid_of};
@@ -363,6 +364,8 @@ pub fn survivor(child: &Child) -> Option<String> {
 struct ExitState {
     is_reaped: bool,
     is_exit_expected: bool,
+    /// Set once a child with descendants has been asked to stop.
+    adoption: Option<Adoption>,
 }
 
 impl Child {
@@ -381,7 +384,6 @@ impl Child {
             let (status, is_expected) = reap(tree.first, &shared);
             let is_stopping =
                 is_expected && !matches!(status, Ok(WaitStatus::Signaled(_, Signal::SIGKILL, _)));
-            let mut how = describe_exit(status);
             let grace = if is_stopping { STOP_GRACE } else { Duration::ZERO };
             let Killed { count: left, mut alive } = tree.kill_survivors(grace);
             // A restart would otherwise run beside the old server, on the same data and ports.
@@ -390,6 +392,9 @@ impl Child {
                 thread::sleep(SURVIVOR_PAUSE);
                 alive = tree.kill_survivors(Duration::ZERO).alive;
             }
+            let adoption =
+                shared.exit_state.lock().unwrap_or_else(PoisonError::into_inner).adoption.take();
+            let mut how = describe_exit(status.map(|own| adoption.map_or(own, |it| it.end(own))));
             if left > 0 && !is_expected {
                 how += &format!(", and {left} leftover process(es) were killed");
             }
@@ -421,9 +426,16 @@ impl Child {
 
     /// Sends a signal to the child and its descendants. Returns `false` if it has exited.
     pub fn signal(&self, signal: Signal) -> io::Result<bool> {
-        let exit_state = self.exit_state();
+        let mut exit_state = self.exit_state();
         if exit_state.is_reaped {
             return Ok(false);
+        }
+        if exit_state.is_exit_expected
+            && ![Signal::SIGKILL, Signal::SIGSTOP, Signal::SIGCONT].contains(&signal)
+        {
+            let below =
+                Vec::from_iter(self.tree.living(false).into_keys().filter(|it| *it != self.pid()));
+            exit_state.adoption = (!below.is_empty()).then(|| Adoption::begin(signal, below));
         }
         let sent = self.tree.signal(signal);
         // The waiter thread examines the descendants, but only after the child itself has died.
