@@ -9,7 +9,6 @@ use regex::bytes::Regex;
 use whitewater_checker::internal::{CrashKind, Exit};
 
 use super::cause::{crash_signal, handler_start};
-use super::frames::traceback_start;
 use crate::cluster::log_messages::pattern;
 
 /// The line with which Go, Rust, the JVM or a sanitizer begins a report. A leak is no crash.
@@ -76,10 +75,24 @@ fn runtime_report<'a>(lines: &[&'a str], exit: Exit) -> Option<Vec<&'a str>> {
             let frame = lines[frames..].iter().position(|it| it.starts_with("    at "));
             frame.map_or(last, |at| (frames + at).saturating_sub(1))
         }
-        // A process that logs more after a traceback has survived it.
-        None => traceback_start(lines, last).map(|_| last)?,
+        None => return uncaught_in_python(lines),
     };
     Some(vec![lines[at]])
+}
+
+/// The exceptions of a traceback that has ended the process. A group has several, and its lines have a margin.
+fn uncaught_in_python<'a>(lines: &[&'a str]) -> Option<Vec<&'a str>> {
+    let is_heading = |it: &&str| {
+        it.starts_with("Traceback (") || it.starts_with("  + Exception Group Traceback (")
+    };
+    let rest = &lines[lines.iter().rposition(is_heading)? + 1..];
+    // A traceback begins where its exception was caught, so only one from the top of the program can be uncaught.
+    let function = rest.first()?.rsplit_once(", in ").map(|it| it.1);
+    let is_caught = function.is_some_and(|it| !["<module>", "_run_module_as_main"].contains(&it));
+    // A process that logs more after the exception has survived it.
+    let is_last = rest.iter().filter(|it| !it.starts_with(' ')).count() <= 1;
+    let unindented = rest.iter().map(|it| it.trim_start().strip_prefix("| ").unwrap_or(it));
+    (is_last && !is_caught).then(|| unindented.filter(|it| !it.starts_with(' ')).collect())
 }
 
 #[cfg(test)]
@@ -89,6 +102,8 @@ mod tests {
     use super::*;
 
     const PYTHON: &str = "Traceback (most recent call last):\n  File \"a.py\", line 1\n";
+    const GROUP: &str = "  + Exception Group Traceback (most recent call last):\n  |   File \"a.py\", line 1, in <module>\n  \
+        | ExceptionGroup: two\n  +-+--- 1 ---\n    | KeyError: 1\n    +---";
     const NODE: &str = "\n    at stop (a.js:1:32)\n\nNode.js v20.20.2";
     const JAVA: &str = "Exception in thread \"Thread-0\" java.lang.";
     const RUST: &str = "thread 'main' panicked at src/a.rs:7:1:\n";
@@ -121,6 +136,14 @@ mod tests {
             ("exit code 1", &[PYTHON, "OSError: [Errno 5] Input/output error"], Some(Abort)),
             ("exit code 1", &[PYTHON, "KeyError: 1\nstopped"], None),
             ("exit code 1", &[PYTHON, "asyncio.CancelledError"], None),
+            ("exit code 1", &[PYTHON, "RuntimeError: broken:\n  applied=3"], Some(Abort)),
+            (
+                "exit code 1",
+                &[&PYTHON.replace("line 1", "line 1, in <module>"), "OSError"],
+                Some(Abort),
+            ),
+            ("exit code 1", &[&PYTHON.replace("line 1", "line 1, in stop"), "OSError"], None),
+            ("exit code 1", &[GROUP], Some(Defect)),
             ("exit code 0", &[PYTHON, "KeyError: 1"], None),
             ("signal 15", &[PYTHON, "KeyError: 1"], None),
             ("exit code 1", &["a.js:1\n  ^\n\nTypeError: null", NODE], Some(Defect)),
