@@ -11,17 +11,19 @@ use whitewater_checker::internal::{CrashKind, Exit};
 use super::cause::{crash_signal, handler_start};
 use crate::cluster::log_messages::pattern;
 
-/// The line with which Go, Rust, the JVM or a sanitizer begins a report. A leak is no crash.
+/// The line with which Go, Rust, the JVM, glibc or a sanitizer begins a report. A leak is no crash.
 static REPORT: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
         r#"^panic: |^thread '.*' .*panicked at |^Exception in thread ""#,
         r"|ERROR: (Address|Memory|UndefinedBehavior)Sanitizer: ",
+        r"|^(free|malloc|realloc|munmap_chunk)\(\): |^double free or ",
     ))
 });
 /// What the runtimes call a programming error.
 static DEFECT: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
         r"SIGSEGV|(?i:signal:? 11\b)|Sanitizer: (SEGV|[a-z])|^panic: runtime error: |",
+        r"^(free|malloc|realloc|munmap_chunk)\(\): |^double free or |",
         r"index out of bounds|on a `None` value|^attempt to .* (overflow|zero)|",
         r"^(Type|Attribute|Name|UnboundLocal|Key|Index|ZeroDivision|Reference|Range)Error\b|",
         r#"(" |^Caused by: )java\.lang\.(NullPointer|\w*IndexOutOfBounds|ClassCast|Arithmetic)Exception\b"#,
@@ -47,7 +49,8 @@ pub(in crate::cluster) fn crash_kind(log: &str, exit: Option<Exit>) -> Option<Cr
     let is_defect = report.iter().flatten().any(|it| DEFECT.is_match(it.as_bytes()));
     match signal {
         _ if is_defect => Some(CrashKind::Defect),
-        Some(11) => Some(CrashKind::Defect),
+        // SIGFPE and SIGSEGV. The others can be deliberate, or come from a memory map on a failing disk.
+        Some(8 | 11) => Some(CrashKind::Defect),
         // A runtime may deliver the stop signal as an exception.
         None if report?.iter().any(|it| STOPS.is_match(it.as_bytes())) => None,
         _ => Some(CrashKind::Abort),
@@ -112,6 +115,8 @@ mod tests {
     fn only_a_signal_or_the_report_of_a_runtime_is_a_crash() {
         for (how, log, expected) in [
             ("signal 11", &[""][..], Some(Defect)),
+            ("signal 8", &[""], Some(Defect)),
+            ("signal 6", &["free(): double free detected in tcache 2"], Some(Defect)),
             ("exit code 139", &[""], Some(Defect)),
             ("signal 6", &["ERROR the journal failed"], Some(Abort)),
             ("signal 6", &["#  SIGSEGV (0xb) at pc=0x7f, pid=7"], Some(Defect)),
