@@ -32,10 +32,11 @@ impl Conditions {
     ) -> Self {
         let digest = |text: String| format!("{:08x}", crc32fast::hash(text.as_bytes()));
         let (settings, names) = inputs_of(target);
-        let Reproducer { program, flags, deterministic, .. } = reproducer;
+        let Reproducer { signature, program, flags, deterministic, .. } = reproducer;
         // Known findings are left out, because users add them between two comparisons.
         let own = super::Settings { known: Vec::new(), ..reproducer.settings.clone() };
-        let test = super::table(&json!(own)) + &json!([program, flags, deterministic]).to_string();
+        let test = super::table(&json!(own))
+            + &json!([signature, program, flags, deterministic]).to_string();
         let target = settings.map_or_else(|| target.to_owned(), |it| it.to_string());
         let variables = names.into_iter().map(|name| {
             let value =
@@ -95,6 +96,7 @@ mod tests {
         assert_eq!(change(FILE, &relaxed, Some("batched")), "the target file");
         assert_eq!(change(FILE, &harmless, Some("batched")), "");
         let edits = [
+            ("a/b", "a/c"),
             ("kill on", "pause on"),
             ("nodes = 3", "nodes = 5"),
             ("=-x", "=-y"),
