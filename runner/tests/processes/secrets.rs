@@ -63,6 +63,11 @@ fn a_secret_in_a_servers_argument_is_in_no_command() {
     assert!(bench.read("run.json").contains("--token={env.TOKEN}"));
     // The replay is identical only if the server gets the same argument.
     call(&bench, "replay latest", Some(&token())).expect(0);
+    let flags = RUN.replace("run ", "").replace(" --keep-data always", "");
+    let line = format!("compare --a leaky.py --b leaky.py --runs 1 --deterministic {flags}");
+    let compared =
+        call(&bench, &format!("{line} --b-server-arg=--token={}", token()), Some(&token()));
+    assert!(compared.stdout.contains("--token={env.TOKEN}"), "{compared:?}");
     assert_no_secret(&bench.path("runs"));
     let unset = call(&bench, &format!("{RUN} --server-arg={{env.UNSET_NAME}}"), Some(&token()));
     assert!(unset.expect(2).stderr.contains("UNSET_NAME is not set"));

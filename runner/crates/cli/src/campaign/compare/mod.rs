@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use whitewater_checker::internal::ChangedLines;
+use whitewater_checker::internal::secrets::redact;
 use whitewater_checker::recording::target::BUNDLED;
 use whitewater_checker::store::comparison::{broken, evaluate, may_end_at};
 use whitewater_checker::store::run_folder::comparison::{
@@ -49,7 +50,7 @@ use crate::console::progress::{Verbosity, print, print_error, print_json};
 use crate::console::terminal;
 
 use crate::campaign::shrink;
-use crate::console::run_options::{format_duration, target_and_plan};
+use crate::console::run_options::{format_duration, target_and_plan, unbuilt_target};
 pub(crate) use arguments::CompareArguments;
 use arguments::SETUP;
 use exact::Change;
@@ -190,13 +191,16 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> 
     let mut cache =
         side::BuildCache::new(given.get("target").unwrap_or(BUNDLED), &runs_dir, spawner);
     cache.needs_line_tables = arguments.deterministic;
+    // Loading the target says what is secret.
+    unbuilt_target(&cache.target)?;
     // Resolve both names first, so that a typo in the second is reported before the first is built.
     let [name_a, name_b] = [&arguments.a, &arguments.b].map(|it| it.clone().unwrap_or_default());
     let (a, b) = (cache.find("--a", &name_a)?, cache.find("--b", &name_b)?);
     let build = |found, name: &String, own: &Vec<String>| -> anyhow::Result<_> {
         let side::ResolvedSide { program, revision, target_file: description } =
             cache.side(found, arguments.quiet)?;
-        let arguments = own.clone();
+        // These are printed and stored. A run puts the secrets back.
+        let arguments = own.iter().map(|it| redact(it).into_owned()).collect();
         Ok((ComparedBuild { name: name.clone(), program, revision, arguments }, description))
     };
     let (a, described_a) = build(a, &name_a, &arguments.a_server_arg)?;
