@@ -270,7 +270,7 @@ pub fn inputs_of(name: &str) -> (Option<serde_json::Value>, BTreeSet<String>) {
     let text = built_in.or_else(|| Path::new(name).extension().and(read_text(name).ok()));
     let parse = |text: String| crate::description::from_toml::<serde_json::Value>(name, &text).ok();
     let Some(mut settings) = text.and_then(parse) else { return Default::default() };
-    // `build` belongs to the server, and a comparison judges known findings itself.
+    // `build` belongs to the server, and a comparison checks known findings itself.
     settings
         .as_object_mut()
         .into_iter()

@@ -65,7 +65,7 @@ impl Outage<'_> {
     }
 
     /// The undecided finding if no request reached the leader. Clients of a third-party server leave a follower only if
-    /// the target file tells them to, so that says nothing about the server.
+    /// the target file has a rule for it, so that says nothing about the server.
     fn leader_not_asked(&self) -> Option<Finding> {
         let history = self.observed.history().filter(|_| self.observed.target.is_some())?;
         let Conduct::IdleLeader { node, .. } = self.conduct() else { return None };
