@@ -16,6 +16,11 @@ pub const START_NS: u64 = 1_000_000_000_000;
 /// After the start of a stall, its process has no other for this many times its length.
 pub const STALL_SPACING: u64 = 20;
 
+/// The file in which the tracer leaves the stack of a crashed process that has this [label](Moment::label).
+pub fn stack_file(label: &str) -> PathBuf {
+    format!("{TEMPORARY}/.whitewater-stack-{label}").into()
+}
+
 /// Everything that defines an execution, besides its command.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Settings {

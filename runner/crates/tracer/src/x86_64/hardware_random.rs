@@ -58,7 +58,7 @@ impl RandomInstructions {
 }
 
 /// Parses a line of `/proc/PID/maps` into its addresses, offset and file, if it is a private mapping of code.
-fn code(line: &str) -> Option<(Range<u64>, u64, &str)> {
+pub(super) fn code(line: &str) -> Option<(Range<u64>, u64, &str)> {
     let number = |text| u64::from_str_radix(text, 16).ok();
     let (addresses, rest) = line.split_once(" r-xp ")?;
     let ((start, end), (offset, file)) = addresses.split_once('-').zip(rest.split_once(' '))?;

@@ -20,6 +20,7 @@ mod rarity;
 mod sandbox;
 mod scheduler;
 mod spinning;
+mod stack;
 mod state;
 mod stops;
 mod thread;

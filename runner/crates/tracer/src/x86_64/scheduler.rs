@@ -12,7 +12,7 @@ use super::injection::SYSCALL_STOP;
 use super::poller::Watch;
 use super::state::{Step, Tracer};
 use super::thread::{Awaited, Call, Thread};
-use super::{instructions, kernel};
+use super::{instructions, kernel, stack};
 
 use crate::{Error, STALL_SPACING};
 
@@ -253,6 +253,7 @@ impl Tracer<'_> {
                 self.now += INSTRUCTION_NS;
                 if event.status != libc::SIGSEGV || !instructions::emulate(thread, self.now)? {
                     thread.signal = event.status;
+                    stack::save_if_fatal(thread);
                 } else {
                     self.restore_handler(thread, libc::SIGSEGV)?;
                 }
