@@ -37,6 +37,12 @@ pub struct CrashReport {
     pub message: Option<String>,
     /// The server's innermost frame in the stack trace: `log.go:88`, or a function.
     pub frame: Option<String>,
+    /// The end of its signature, such as `/log.go:append/no-leader`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// What release eab67bb9 had there, if it would have chosen another message or frame.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_name: Option<String>,
     /// Its panics, and the other lines that match the target's `panics`.
     pub fatal_lines: Vec<FatalLine>,
     /// What it printed about its failure, and the lines before that.
@@ -71,6 +77,9 @@ pub struct FatalLine {
     pub line: String,
     /// The server's innermost frame in the stack trace that belongs to it.
     pub frame: Option<String>,
+    /// See [`CrashReport::name`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// Whether it is part of what the process printed about its exit.
     pub is_about_exit: bool,
 }
@@ -86,7 +95,7 @@ pub struct StoredProcessEvent {
     event: ProcessEvent,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exit: Option<Exit>,
-    /// Only the exit of a process that has failed has one, and an event that names a disk error.
+    /// The exit of a process that has failed has one, as has a fatal line and an event that names a disk error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crash: Option<CrashReport>,
 }

@@ -90,6 +90,8 @@ pub(super) fn busy_note(run: &CheckResult) -> Option<&str> {
 const CYCLE_PREFIX: &str = "cycle: ";
 const LOGGED: &str = "logged: ";
 const FRAME: &str = "failed at ";
+const NAME: &str = "is identified as ";
+const FORMER_NAME: &str = "was formerly identified as ";
 const FATAL_LINE: &str = "matched `panics` with: ";
 
 pub(crate) fn cycle_line(cycle: &Cycle) -> String {
@@ -133,14 +135,15 @@ pub fn crash_line(location: &str, node: &str, crash: &Crash) -> String {
 /// The lines of evidence for the parts of a crash that [`crash_line`] leaves out. The process's last
 /// words must follow them.
 pub fn further_crash_lines(location: &str, node: &str, crash: &Crash) -> Vec<String> {
-    let frame = crash.frame.iter().map(|it| (FRAME, it));
-    let all = frame.chain(crash.fatal_lines.iter().map(|it| (FATAL_LINE, it)));
+    let parts = [(FRAME, &crash.frame), (NAME, &crash.name), (FORMER_NAME, &crash.former_name)];
+    let parts = parts.into_iter().filter_map(|(label, text)| Some((label, text.as_ref()?)));
+    let all = parts.chain(crash.fatal_lines.iter().map(|it| (FATAL_LINE, it)));
     all.map(|(label, text)| format!("{location}: {node} {label}{text}")).collect()
 }
 
 /// Whether the finding for a log line lacks the end of its process, which is its second record.
 pub fn is_still_running(finding: &Finding) -> bool {
-    finding.evidence.get(1).is_none_or(|line| line.contains(LOGGED))
+    finding.evidence.get(1).is_none_or(|line| line.contains(LOGGED) || line.contains(NAME))
 }
 
 /// The crash of a finding of the `processes` check.
@@ -165,6 +168,8 @@ pub fn crash(finding: &Finding) -> Option<Crash> {
         frame: labelled(FRAME).next(),
         fatal_lines: labelled(FATAL_LINE).collect(),
         last_word: last_word.cloned(),
+        name: labelled(NAME).next(),
+        former_name: labelled(FORMER_NAME).next(),
     })
 }
 
@@ -218,6 +223,8 @@ mod tests {
                     last_word: exit.as_ref().map(|_| "a banner".to_owned()),
                     frame: Some("log.go:88".to_owned()),
                     fatal_lines: Vec::from_iter(message.clone()),
+                    name: Some("/log.go:append/bad-crc".to_owned()),
+                    former_name: Some("/log.go:88/a-banner".to_owned()),
                     exit,
                     message,
                 };

@@ -15,7 +15,7 @@ pub use crate::analysis::assessment::{
     AFTER_KNOWN, Assessment, CRASHES, Cause, Heading, Problem, SHOWN_MAX, UNEXPLAINED,
     class_signature, conclude, is_violation_class,
 };
-pub use crate::analysis::crash::{Crash, is_date_word, readable, source_place};
+pub use crate::analysis::crash::{Crash, is_date_word, place_and_words, readable, source_place};
 pub use crate::analysis::legacy::{
     BUSY, crash, crash_line, further_crash_lines, is_cause, is_record_line, is_still_running,
     is_stored,

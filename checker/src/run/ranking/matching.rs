@@ -31,9 +31,11 @@ impl Names {
     }
 
     /// The names of a finding of an analysis.
-    pub fn of(found @ (check, finding): Found<'_>) -> Names {
-        let crash = legacy::crash(finding).filter(|_| check.name == CRASHES);
-        Names::with_crash(full_signature(found), finding, crash.as_ref())
+    pub fn of(found @ (_, finding): Found<'_>) -> Names {
+        let signature = full_signature(found);
+        // A known crash is listed under another check.
+        let crash = legacy::crash(finding).filter(|_| is_covered(CRASHES, &signature));
+        Names::with_crash(signature, finding, crash.as_ref())
     }
 
     pub(super) fn of_problem(check: &Assessment, problem: &Problem) -> Names {
@@ -42,7 +44,7 @@ impl Names {
 
     fn with_crash(signature: String, finding: &Finding, crash: Option<&Crash>) -> Names {
         let Some(crash) = crash else { return Names::new(&signature, &[]) };
-        let mut aliases = crash.aliases(&format!("{CRASHES}/{}", finding.anomaly));
+        let mut aliases = crash.aliases(&Vec::from_iter(signature.split('/').take(2)).join("/"));
         aliases.retain(|it| !is_covered(it, &signature));
         let awaits_frame = crash.exit.is_none() && legacy::is_still_running(finding);
         Names { signature, aliases, awaits_frame }
@@ -53,7 +55,9 @@ impl Names {
         [Some(entry), as_fatal_line(entry).as_deref()].into_iter().flatten().any(|entry| {
             is_covered(entry, &self.signature)
                 || self.aliases.iter().any(|it| is_covered(&on_any_day(entry), &on_any_day(it)))
-                || self.awaits_frame && without_place(entry).as_ref() == Some(&self.signature)
+                || self.awaits_frame
+                    && without_place(entry)
+                        .is_some_and(|it| it == self.signature || self.aliases.contains(&it))
         })
     }
 }
@@ -70,6 +74,7 @@ fn as_fatal_line(exit: &str) -> Option<String> {
 }
 
 fn without_place(entry: &str) -> Option<String> {
+    let entry = entry.split("/@").next()?;
     let [check, class, _place, words] = entry.split('/').collect::<Vec<_>>()[..] else {
         return None;
     };

@@ -228,7 +228,7 @@ fn class((check, finding): Found<'_>) -> String {
 }
 
 /// The most specific signature of a finding. For a crash it extends the check and anomaly class
-/// with the location and the message, as in `processes/panic/log.rs:214/index-out-of-bounds`.
+/// with the location and the message, as in `processes/panic/log.go:append/index-out-of-range`.
 pub fn full_signature(found: Found<'_>) -> String {
     match found.0.name.as_str() {
         KNOWN => found.1.anomaly.clone(),

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::NO_MESSAGE;
 use super::slug::{readable, slug, split_location};
 
 /// The extensions of source files. They distinguish `log.go:88` from `example.com:80`.
@@ -11,6 +12,7 @@ const DATE_WORDS: &str = "jan feb mar apr may jun jul aug sep sept oct nov dec j
     april june july august september october november december mon tue wed thu fri sat sun monday \
     tuesday wednesday thursday friday saturday sunday am pm utc gmt bst cet cest eet eest est edt \
     cst cdt mst mdt pst pdt ist jst kst msk aest aedt";
+const CAUSE_WORDS_MAX: usize = 6;
 const LEVELS: &str = "INFO WARN WARNING ERR ERROR SEVERE CRITICAL FATAL";
 /// What C++ runtimes print before the type of an uncaught exception.
 const BEFORE_TYPE: [&str; 2] = ["after throwing an instance of ", "uncaught exception of type "];
@@ -19,13 +21,31 @@ const TRAILING_FIELDS: [&str; 4] = ["backtrace=", "stacktrace=", "stack=", "thre
 
 /// The place and the words that identify a crash. `frame` is the place that its stack trace gives.
 pub(super) fn identify(line: &str, frame: Option<&str>) -> (Option<String>, String) {
+    let (place, text) = place_and_text(line, frame);
+    (place, slug(&text))
+}
+
+/// Like [`identify`]. But a wrapped error ends with its cause, so a long one keeps the first words of that too.
+pub fn place_and_words(line: &str, frame: Option<&str>) -> (Option<String>, String) {
+    let (place, text) = place_and_text(line, frame);
+    let (words, cause) = (slug(&text), slug(text.rsplit(": ").next().unwrap_or_default()));
+    let cause = Vec::from_iter(cause.split('-').take(CAUSE_WORDS_MAX));
+    let kept = (0..=cause.len()).rfind(|count| words.ends_with(&cause[..*count].join("-")));
+    match words.contains(&cause.join("-")) {
+        _ if words.is_empty() => (place, NO_MESSAGE.to_owned()),
+        true => (place, words),
+        false => (place, format!("{words}-{}", cause[kept.unwrap_or(0)..].join("-"))),
+    }
+}
+
+fn place_and_text(line: &str, frame: Option<&str>) -> (Option<String>, String) {
     let message = readable(line);
     let (location, text) = split_location(&message);
     let is_standard = location.as_deref().and_then(source_place).is_some();
     if let Some((place, text)) = hooked_panic(&message).filter(|_| !is_standard) {
-        return (Some(place), slug(&without_dates(text)));
+        return (Some(place), without_dates(text));
     } else if location.is_some() {
-        return (location, slug(&without_dates(text)));
+        return (location, without_dates(text));
     }
     let (stated, text) = c_assertion(text).unwrap_or_else(|| {
         let json: Value = serde_json::from_str(line).unwrap_or_default();
@@ -37,8 +57,8 @@ pub(super) fn identify(line: &str, frame: Option<&str>) -> (Option<String>, Stri
     });
     // A place in the line wins, because the stack trace may be missing from the next occurrence.
     let stated = stated.filter(|_| frame.is_none() || !message.contains("/include/c++/"));
-    let words = Some(slug(without_header(&text))).filter(|it| !it.is_empty());
-    (stated.or(frame.map(str::to_owned)), words.unwrap_or_else(|| slug(&text)))
+    let body = Some(without_header(&text)).filter(|it| !slug(it).is_empty());
+    (stated.or(frame.map(str::to_owned)), body.unwrap_or(&text).to_owned())
 }
 
 /// The first `file.ext:LINE` in a text, without its directory.

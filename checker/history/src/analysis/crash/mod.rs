@@ -7,7 +7,7 @@
 mod message;
 mod slug;
 
-pub use message::{is_date_word, source_place};
+pub use message::{is_date_word, place_and_words, source_place};
 pub use slug::readable;
 use slug::{slug, split_location};
 
@@ -28,13 +28,23 @@ pub struct Crash {
     pub fatal_lines: Vec<String>,
     /// The last of an exit's last words, by which earlier releases named it.
     pub last_word: Option<String>,
+    /// The end of its signature, as the run recorded it. Without one, the message and the frame give that.
+    pub name: Option<String>,
+    /// The end of its signature in release eab67bb9, if the run recorded that.
+    pub former_name: Option<String>,
 }
 
 impl Crash {
-    /// The part of the signature after the anomaly class, such as `/log.rs:214/no-leader` or
+    /// The part of the signature after the anomaly class, such as `/log.go:append/no-leader` or
     /// `/exit-code-1/bad-checksum`.
     pub fn detail(&self) -> String {
-        self.exit_segment() + &self.detail_of(self.message.as_deref().unwrap_or_default())
+        self.exit_segment() + &self.name.clone().unwrap_or_else(|| self.former_name())
+    }
+
+    /// The place with its line, and the message.
+    pub fn former_name(&self) -> String {
+        let of_message = || self.detail_of(self.message.as_deref().unwrap_or_default());
+        self.former_name.clone().unwrap_or_else(of_message)
     }
 
     /// The other signatures that a user may have for this crash: those of earlier releases, and
@@ -44,7 +54,9 @@ impl Crash {
         let released = released_detail(line.as_deref().unwrap_or_default());
         let lines =
             self.fatal_lines.iter().flat_map(|it| [self.detail_of(it), released_detail(it)]);
-        let mut all = vec![format!("{class}{}{released}", self.exit_segment())];
+        let lines = lines.chain(self.name.clone().filter(|_| !self.fatal_lines.is_empty()));
+        let own = [released, self.former_name()];
+        let mut all = Vec::from(own.map(|it| format!("{class}{}{it}", self.exit_segment())));
         all.extend(lines.map(|detail| format!("processes/complaint{detail}")));
         all.dedup();
         all

@@ -34,6 +34,8 @@ pub(super) struct Life<'a> {
     /// Its fatal log lines: the line number in `processes.jsonl`, the time it was read, and the
     /// text.
     complaints: Vec<(u32, u64, &'a str)>,
+    /// The names that were recorded with those lines.
+    names: BTreeMap<&'a str, &'a String>,
     exit: Option<Exit<'a>>,
 }
 
@@ -103,7 +105,10 @@ pub(super) fn lives<'a>(
                 let own_words = own.iter().rposition(|life| life.has_last_words(message));
                 let own_words =
                     own_words.filter(|at| own[*at].complaints.iter().all(|it| it.2 != message));
-                own[own_words.unwrap_or(last)].complaints.push((*line, event.time_ns, message));
+                let life = &mut own[own_words.unwrap_or(last)];
+                life.complaints.push((*line, event.time_ns, message));
+                let name = reports.get(line).and_then(|it| it.name.as_ref());
+                life.names.extend(name.map(|it| (message.as_str(), it)));
             }
             _ => own[last].started_ns = Some(event.time_ns),
         }
@@ -263,7 +268,7 @@ impl Life<'_> {
             Some(words) => format!("{ended} Last error in its log: {}", sentence(words)),
             // The line that matched is in the evidence, or has a finding of its own.
             None if !self.complaints.is_empty() => ended,
-            None => format!("{ended} No error at the end of its log explains that."),
+            None => format!("{ended} No line of its log could be identified as the reason."),
         };
         let own = || self.complaints.iter().filter(|it| exit.includes(it.2));
         let crash = Crash {
@@ -272,6 +277,8 @@ impl Life<'_> {
             frame: exit.report.and_then(|it| it.frame.clone()),
             fatal_lines: own().map(|it| it.2.to_owned()).collect(),
             last_word: exit.last_words.last().cloned(),
+            name: exit.report.and_then(|it| it.name.clone()),
+            former_name: exit.report.and_then(|it| it.former_name.clone()),
         };
         Some(self.finding(
             Finding::new(anomaly, headline, explanation),
@@ -293,20 +300,25 @@ impl Life<'_> {
 
     fn logged(&self, words: &str) -> Crash {
         let frame = self.exit.and_then(|exit| exit.fatal_line(words)?.frame.clone());
-        Crash { message: Some(words.trim().to_owned()), frame, ..Crash::default() }
+        // The stack trace is only read at the exit, when an early line may be out of reach.
+        let mut at_exit = self.exit.iter().flat_map(|it| it.report).flat_map(|it| &it.fatal_lines);
+        let at_exit = at_exit.find(|it| match it.line.ends_with(':') {
+            true => words.trim().starts_with(&it.line),
+            false => words.trim() == it.line,
+        });
+        let when_read = self.names.get(words).copied().filter(|_| frame.is_none());
+        let name = when_read.or(at_exit.and_then(|it| it.name.as_ref())).cloned();
+        Crash { message: Some(words.trim().to_owned()), frame, name, ..Crash::default() }
     }
 
     /// Adds the time, the node and the evidence to a finding. `line` is where the crash is recorded.
     fn finding(&self, mut finding: Finding, at_ns: u64, (line, crash): (u32, Crash)) -> Problem {
         let (node, location) = (self.node, format!("{PROCESSES}:{line}"));
         let mut evidence = vec![legacy::crash_line(&location, node, &crash)];
-        if let Some(exit) = self.exit {
-            if crash.exit.is_none() {
-                evidence.push(format!("{PROCESSES}:{}: {node} {}", exit.line, exit.how));
-            }
-            evidence.extend(legacy::further_crash_lines(&location, node, &crash));
-            evidence.extend(exit.last_words.iter().cloned());
-        }
+        let end = self.exit.filter(|_| crash.exit.is_none());
+        evidence.extend(end.map(|it| format!("{PROCESSES}:{}: {node} {}", it.line, it.how)));
+        evidence.extend(legacy::further_crash_lines(&location, node, &crash));
+        evidence.extend(self.exit.iter().flat_map(|it| it.last_words).cloned());
         finding
             .explanation
             .extend(crash.frame.iter().map(|it| format!(" Its stack trace points to {it}.")));
@@ -330,9 +342,10 @@ fn is_leaving(history: &History, node: &str, at_ns: u64) -> bool {
     own.is_some_and(|(request, is_refused)| request.change == MemberChange::Remove && !is_refused)
 }
 
-/// What repeats of a failure have in common.
+/// What repeats of a failure have in common. No edit moves a line during a run, so the frame counts too.
 pub(super) fn identity(failure: &Problem) -> String {
-    failure.as_cause().signature
+    let frame = failure.crash.as_ref().and_then(|it| it.frame.as_deref());
+    failure.as_cause().signature + frame.unwrap_or_default()
 }
 
 /// A log line for an explanation: shortened, and ending like a sentence.

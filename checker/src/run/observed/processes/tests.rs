@@ -340,8 +340,12 @@ fn an_assertion_is_covered_before_and_after_its_abort() {
 fn a_frame_tells_panics_apart_once_it_is_recorded() {
     let line = "panic: nil map";
     let both = [logs(line), exited("exit code 2", false, &[line]).1.change];
-    let fatal =
-        FatalLine { line: line.into(), frame: Some("log.go:8".into()), is_about_exit: true };
+    let fatal = FatalLine {
+        name: None,
+        line: line.into(),
+        frame: Some("log.go:8".into()),
+        is_about_exit: true,
+    };
     let report = CrashReport { fatal_lines: vec![fatal], ..CrashReport::default() };
     for entry in ["panic/log.go:8/nil-map", "panic/nil-map"] {
         assert!(covers(entry, &both, &report) && covers(entry, &both[..1], &report), "{entry}");
