@@ -21,6 +21,7 @@ mod preparation;
 mod process;
 mod process_log;
 mod requests;
+mod routine;
 mod services;
 
 use std::collections::BTreeMap;
@@ -40,6 +41,7 @@ use whitewater_disk::{Disks, LossKind};
 use whitewater_schedule::cluster::{ControlError, DiskFault, ProcessState, node_name};
 
 use crash_point::Trap;
+use crash_report::Sources;
 use disk::NodeDisk;
 pub(crate) use disk::mentions_errno;
 use excuses::Excuses;
@@ -56,6 +58,7 @@ pub use process::Process;
 use process::Site;
 use process_log::{Circumstances, Ending, ProcessLog};
 use requests::RequestResults;
+use routine::Routine;
 
 use crate::error::target_file_hint;
 use crate::proxy::Router;
@@ -118,6 +121,7 @@ pub struct Cluster {
     /// cluster may reject the old version.
     is_upgrade: bool,
     recorder: Recorder,
+    routine: Routine,
     /// Whether the initial cluster setup has finished.
     is_formed: AtomicBool,
     /// Whether a node that restarts may not have joined yet, and so gets the arguments of its first start again.
@@ -223,6 +227,7 @@ impl Cluster {
             is_upgrade: false,
             kills: AtomicUsize::default(),
             recorder,
+            routine: Routine::default(),
             is_formed: AtomicBool::default(),
             is_founding: AtomicBool::default(),
             is_aborted: AtomicBool::default(),
@@ -454,7 +459,7 @@ impl Cluster {
         }
         let (pid_sender, pid) = std::sync::mpsc::channel();
         self.power.iter().for_each(|power| power.folder(number).started());
-        let on_exit = self.exit_handler(number, ProcessLog::new(&launch, output.patterns()), pid);
+        let on_exit = self.exit_handler(number, self.process_log(&launch, &mut output), pid);
         let (started, pipes) = match (host, &self.router) {
             (Some(host), _) => (
                 Process::Remote(RemoteProcess::spawn(host, &launch, output.paths(), on_exit)?),
@@ -486,6 +491,15 @@ impl Cluster {
         }
         locked(&node.setup).is_first_start = false;
         Ok(())
+    }
+
+    fn process_log(
+        &self,
+        launch: &whitewater_processes::Launch,
+        output: &mut NodeOutput,
+    ) -> ProcessLog {
+        output.sources = Sources::near(&launch.program, self.target.source().map(|it| it.0));
+        ProcessLog::new(launch, output.patterns(), output.sources.clone(), self.routine.clone())
     }
 
     /// Returns the callback that applies a pending power loss and records the exit of the process

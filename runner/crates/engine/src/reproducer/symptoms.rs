@@ -13,7 +13,9 @@ const EXITS: [&str; 2] = ["unexpected-exit", "crash-on-stop"];
 
 /// For two runs of one build.
 pub fn is_same_symptom(wanted: &str, found: &str) -> bool {
-    let [own, other] = [wanted, found].map(|it| Vec::from_iter(it.split('/')));
+    // A crash's statement belongs to its message.
+    let [own, other] = [wanted, found].map(|it| it.replace("/@", "@"));
+    let [own, other] = [&own, &other].map(|it| Vec::from_iter(it.split('/')));
     match (&own[..], &other[..]) {
         _ if wanted == found || own.len() <= 2 && is_covered(wanted, found) => true,
         // A stale read and a lost write usually have different causes.
@@ -36,24 +38,27 @@ pub fn is_same_symptom(wanted: &str, found: &str) -> bool {
 
 /// The source file that a crash's signature names.
 pub(super) fn file_of(signature: &str) -> Option<&str> {
-    let mut places = signature.split('/').filter_map(|it| it.rsplit_once(':'));
-    places.find(|it| it.1.parse::<u32>().is_ok()).map(|it| it.0)
+    signature.split('/').filter_map(|it| it.split(':').next()).find(|it| it.contains('.'))
 }
 
-/// For any two builds. An edit moves lines, and a copy of a script has another name.
+/// For any two builds. An edit moves lines and changes statements, and a copy of a script has another name.
 pub fn is_same_failure(wanted: &str, found: &str) -> bool {
-    let without_lines = |signature: &str| {
-        let parts = signature.split('/').map(|part| {
-            match part.rsplit_once(':').filter(|it| it.1.parse::<u32>().is_ok()) {
-                Some((file, _)) => {
-                    [".py", "js"].into_iter().find(|it| file.ends_with(it)).unwrap_or(file)
-                }
-                None => part,
+    let lasting = |signature: &str| {
+        let parts = signature.split('/').filter(|it| !it.starts_with('@')).map(|part| {
+            let (file, function) = part.split_once(':').unwrap_or((part, ""));
+            let file = [".py", ".js", ".mjs", ".cjs"]
+                .into_iter()
+                .find(|it| file.ends_with(it))
+                .unwrap_or(file);
+            // The signatures of earlier releases have a line instead.
+            match function.is_empty() || function.parse::<u32>().is_ok() {
+                true => file.to_owned(),
+                false => format!("{file}:{function}"),
             }
         });
         Vec::from_iter(parts).join("/")
     };
-    is_same_symptom(&without_lines(wanted), &without_lines(found))
+    is_same_symptom(&lasting(wanted), &lasting(found))
 }
 
 #[cfg(test)]
@@ -69,6 +74,8 @@ mod tests {
             ("linearizability", "lost-write", "stale-read", [false; 2]),
             ("linearizability", "split-read", "never-written", [false; 2]),
             (CRASHES, "panic/old.py:7/no-leader", "panic/new.py:9/no-leader", [false, true]),
+            (CRASHES, "panic/log.go:cut/nil/@1a", "panic/log.go:cut/nil/@2b", [false, true]),
+            (CRASHES, "panic/log.go:cut/nil/@1a", "panic/log.go:add/nil/@1a", [false; 2]),
             (CRASHES, "panic/log.go:7/nil", "panic/vote.go:7/nil", [false; 2]),
             (
                 CRASHES,

@@ -13,6 +13,8 @@ use crate::cluster::log_messages::{
 
 /// How many messages other threads may log between a fatal error and its signal.
 const LATE_MESSAGES_MAX: usize = 5;
+/// How many lines a start script may print after its server has ended.
+pub(super) const SCRIPT_LINES_MAX: usize = 3;
 
 /// A line that a runtime prints only as it ends the process, however much output follows.
 static FINAL: LazyLock<Regex> = LazyLock::new(|| {
@@ -44,6 +46,13 @@ static STOPS: LazyLock<Regex> = LazyLock::new(|| {
     pattern(r"(?i)\b(stop\w*|shut\w*|clos(ed|ing)|exit\w*|bye|not|no longer|usage)\b")
 });
 
+/// A line that announces the end, and gives no reason of its own.
+static FAREWELL: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"(?i)\b(shutting down|exiting|stopping|terminating)\b[^:=]*$"));
+static ASSERTS: LazyLock<Regex> = LazyLock::new(|| pattern(r"(?i)\bassert\w* fail"));
+/// Replaces a line that cannot be the explanation. It counts as a heading.
+const SKIPPED: &str = "--";
+
 /// A message that may explain the exit.
 struct Candidate<'a> {
     /// The index of its most specific line, and that line.
@@ -69,11 +78,88 @@ pub(in crate::cluster) fn crash_signal(exit: Option<Exit>) -> Option<u8> {
     matches!(number, 4..=8 | 11).then_some(number)
 }
 
-/// The index of the line that explains the exit.
-pub(super) fn cause(lines: &[&str], signal: Option<u8>) -> Option<usize> {
-    // A sanitizer also reports the abort of a failed assertion.
-    let is_final = |it: &&str| FINAL.is_match(it.as_bytes()) && !it.contains("Sanitizer: ABRT");
-    if let Some(at) = lines.iter().rposition(is_final) {
+/// The line with which dash or bash has reported that the server below it crashed, and the signal.
+pub(super) fn shell_report(lines: &[&str]) -> Option<(usize, u8)> {
+    let names = [
+        (4, "Illegal instruction"),
+        (6, "Aborted"),
+        (7, "Bus error"),
+        (8, "Floating point exception"),
+        (11, "Segmentation fault"),
+    ];
+    (0..lines.len()).rev().take(1 + SCRIPT_LINES_MAX).find_map(|at| {
+        // Bash puts the place and the process before it, and the command after it.
+        let after_place = lines[at].split_once(": line ").and_then(|it| it.1.split_once(':'));
+        let text = after_place
+            .map_or(lines[at], |it| it.1.trim_start_matches(|c: char| !c.is_alphabetic()));
+        let is_it = |name| match after_place {
+            Some(_) => text.starts_with(name),
+            None => text.trim_end_matches(" (core dumped)") == name,
+        };
+        names.iter().find(|it| is_it(it.1)).map(|it| (at, it.0))
+    })
+}
+
+/// The index of the line that explains the exit. `is_routine` says whether healthy processes print a line too.
+pub(super) fn cause(
+    lines: &[&str],
+    signal: Option<u8>,
+    is_routine: impl Fn(&str) -> bool,
+) -> Option<usize> {
+    if let Some(at) = node_exception(lines) {
+        return Some(at);
+    }
+    let mut lines = lines.to_vec();
+    for _ in 0..=LATE_MESSAGES_MAX {
+        let Some(at) = first_choice(&lines, signal) else { break };
+        if is_final(lines[at]) || frame_of(&lines, at).is_some() {
+            return Some(at);
+        }
+        let follows_trace = || {
+            let before = lines[..at].iter().rposition(|it| !it.starts_with([' ', '\t']));
+            before.is_some_and(|it| frame_of(&lines, it).is_some())
+        };
+        let is_farewell = FAREWELL.is_match(lines[at].as_bytes()) && follows_trace();
+        if !is_farewell && !lines[at].contains("#####") && !is_routine(lines[at]) {
+            let last =
+                last_record(&lines, at).filter(|it| signal.is_none() && !is_routine(lines[*it]));
+            return last.or(Some(at));
+        }
+        lines[at] = SKIPPED;
+    }
+    // Some assertions end in a trap, after further lines about the stack.
+    let all = candidates(&lines);
+    let mut late =
+        all.iter().rev().take(1 + LATE_MESSAGES_MAX).filter(|_| matches!(signal, Some(4..=6)));
+    late.find(|it| it.level >= Level::Error && ASSERTS.is_match(it.line.as_bytes())).map(|it| it.at)
+}
+
+/// A logger without levels, such as Go's, has the reason in its last record, whatever "failed" in the one at `at`.
+fn last_record(lines: &[&str], at: usize) -> Option<usize> {
+    let is_record = |it: &str| it.starts_with(char::is_numeric) && stated_level(it).is_none();
+    let (last, text) = (lines.len() - 1, lines.last()?.as_bytes());
+    let is_news = ![&STOPS, &STARTS, &ANNOUNCES_EXIT].iter().any(|it| it.is_match(text));
+    let is_certain = messages(&lines[at..=at]).iter().any(|it| it.level == Level::Fatal);
+    (is_record(lines[at]) && is_record(lines[last]) && is_news && !is_certain).then_some(last)
+}
+
+/// The exception with which Node.js has ended. It comes before its frames, and its properties follow them.
+pub(super) fn node_exception(lines: &[&str]) -> Option<usize> {
+    lines.iter().rev().take(1 + SCRIPT_LINES_MAX).find(|it| it.starts_with("Node.js v"))?;
+    // A caret points to the statement that threw.
+    let is_caret = |it: &&str| it.contains('^') && it.trim().trim_matches('^').is_empty();
+    let after_caret = lines.iter().rposition(is_caret).map(|at| at + 1);
+    after_caret.or_else(|| lines.iter().position(|it| it.starts_with("    at "))?.checked_sub(1))
+}
+
+/// A sanitizer also reports the abort of a failed assertion.
+fn is_final(line: &str) -> bool {
+    FINAL.is_match(line.as_bytes()) && !line.contains("Sanitizer: ABRT")
+}
+
+/// The most likely explanation. Release eab67bb9 named every exit after it, so a change here breaks stored signatures.
+pub(super) fn first_choice(lines: &[&str], signal: Option<u8>) -> Option<usize> {
+    if let Some(at) = lines.iter().rposition(|it| is_final(it)) {
         return Some(at);
     }
     let handler = handler_start(lines);

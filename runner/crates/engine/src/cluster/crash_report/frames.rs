@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use regex::bytes::Regex;
+use regex::bytes::{Captures, Regex};
 use whitewater_history::internal::source_place;
 
 use crate::cluster::log_messages::{is_banner, pattern, stated_level};
@@ -59,7 +59,7 @@ pub(super) fn is_native_frame(line: &str) -> bool {
 }
 
 pub(super) fn is_own_frame(lines: &[&str], at: usize) -> bool {
-    frame(lines, at).is_some_and(|it| it.place.is_some())
+    place_of(lines, at).is_some()
 }
 
 /// Whether a line is one of the two of a Go frame.
@@ -72,8 +72,7 @@ fn frame(lines: &[&str], at: usize) -> Option<Frame> {
     let line = lines[at];
     let is_library = |text: &str| LIBRARY.is_match(text.as_bytes());
     if let Some(captures) = NATIVE.captures(line.as_bytes()) {
-        let symbol = captures.iter().skip(1).flatten().next().map_or(&[][..], |it| it.as_bytes());
-        let function = function_name(&String::from_utf8_lossy(symbol));
+        let function = function_name(&symbol_in(&captures));
         let is_own =
             !is_library(line) && !function.is_empty() && !HELPER.is_match(function.as_bytes());
         let source = source_place(line);
@@ -115,21 +114,53 @@ fn function_name(symbol: &str) -> String {
     }
 }
 
-/// The server's innermost frame in the stack trace that belongs to the line at `at`.
+/// The function of the frame at `at`. Runtimes number their closures, so the enclosing function stands for those.
+pub(super) fn function_of(lines: &[&str], at: usize) -> Option<String> {
+    let line = lines[at].trim();
+    let qualified = match NATIVE.captures(lines[at].as_bytes()) {
+        Some(captures) => function_name(&symbol_in(&captures)),
+        None if line.starts_with("File \"") => line.rsplit_once(" in ")?.1.to_owned(),
+        None if line.contains(".go:") => lines[at.checked_sub(1)?].rsplit_once('(')?.0.to_owned(),
+        None => line.split_once('(')?.0.split(" [").next()?.split_whitespace().last()?.to_owned(),
+    };
+    let is_name = |it: &&str| {
+        !["", "func", "gowrap", "anonymous"].contains(&it.trim_end_matches(char::is_numeric))
+    };
+    qualified
+        .rsplit(|c: char| !c.is_alphanumeric() && !"_:".contains(c))
+        .find(is_name)
+        .map(Into::into)
+}
+
+fn symbol_in(native: &Captures<'_>) -> String {
+    let symbol = native.iter().skip(1).flatten().next().map_or(&[][..], |it| it.as_bytes());
+    String::from_utf8_lossy(symbol).into_owned()
+}
+
+/// The place of the server's innermost frame in the stack trace that belongs to the line at `at`.
 pub(super) fn frame_of(lines: &[&str], at: usize) -> Option<String> {
+    place_of(lines, own_frame(lines, at)?)
+}
+
+pub(super) fn place_of(lines: &[&str], at: usize) -> Option<String> {
+    frame(lines, at)?.place
+}
+
+/// The line of that frame.
+pub(super) fn own_frame(lines: &[&str], at: usize) -> Option<usize> {
     if let Some(start) = traceback_start(lines, at) {
         let count = lines[start + 1..].iter().take_while(|it| it.starts_with(' ')).count();
-        return (start..=start + count).rev().find_map(|at| frame(lines, at)?.place);
+        return (start..=start + count).rev().find(|at| is_own_frame(lines, *at));
     }
-    let (mut frames, mut gap) = (Vec::<Frame>::new(), 0);
+    let (mut frames, mut gap) = (Vec::<(usize, Frame)>::new(), 0);
     for next in at..lines.len() {
         if let Some(frame) = frame(lines, next) {
-            frames.push(frame);
+            frames.push((next, frame));
             gap = 0;
         } else if next > at && !is_go_frame(lines, next) {
             gap += 1;
             // The traces that follow the first useful one are those of other threads.
-            let is_found = frames.iter().any(|it| it.place.is_some());
+            let is_found = frames.iter().any(|it| it.1.place.is_some());
             // The heading "STACK TRACE" only looks as if it had a level.
             let is_message = stated_level(lines[next]).is_some() && !is_banner(lines[next]);
             if is_found || gap > GAP_MAX || is_message {
@@ -137,9 +168,9 @@ pub(super) fn frame_of(lines: &[&str], at: usize) -> Option<String> {
             }
         }
     }
-    let handler = frames.iter().take(HANDLER_FRAMES_MAX).position(|it| it.may_call_handler);
-    let start = frames.iter().rposition(|it| it.is_panic).or(handler).unwrap_or(0);
-    frames[start..].iter().chain(&frames).find_map(|it| it.place.clone())
+    let handler = frames.iter().take(HANDLER_FRAMES_MAX).position(|it| it.1.may_call_handler);
+    let start = frames.iter().rposition(|it| it.1.is_panic).or(handler).unwrap_or(0);
+    frames[start..].iter().chain(&frames).find(|it| it.1.place.is_some()).map(|it| it.0)
 }
 
 /// The first line of the Python traceback that starts or ends at `at`.

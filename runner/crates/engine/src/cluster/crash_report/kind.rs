@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use regex::bytes::Regex;
 use whitewater_checker::internal::{CrashKind, Exit};
 
-use super::cause::{crash_signal, handler_start};
+use super::cause::{SCRIPT_LINES_MAX, crash_signal, handler_start, node_exception, shell_report};
 use crate::cluster::log_messages::pattern;
 
 /// The line with which Go, Rust, the JVM, glibc or a sanitizer begins a report. A leak is no crash.
@@ -57,6 +57,16 @@ pub(in crate::cluster) fn crash_kind(log: &str, exit: Option<Exit>) -> Option<Cr
     }
 }
 
+/// Whether the server below a start script has shown a defect. The script may print more, and exit with any code.
+pub(in crate::cluster) fn has_defect_below_script(log: &str) -> bool {
+    let lines = Vec::from_iter(log.lines());
+    let is_defect = |count| {
+        let own = lines[..lines.len().saturating_sub(count)].join("\n");
+        crash_kind(&own, Some(Exit::Code(1))) == Some(CrashKind::Defect)
+    };
+    matches!(shell_report(&lines), Some((_, 8 | 11))) || (0..=SCRIPT_LINES_MAX).any(is_defect)
+}
+
 /// The lines in which a runtime names the failure. Of several reports, the first one counts, because one failed thread
 /// often makes others fail.
 fn runtime_report<'a>(lines: &[&'a str], exit: Exit) -> Option<Vec<&'a str>> {
@@ -72,12 +82,7 @@ fn runtime_report<'a>(lines: &[&'a str], exit: Exit) -> Option<Vec<&'a str>> {
     let at = match handler_start(lines) {
         Some(at) => at,
         None if exit != Exit::Code(1) => return None,
-        // The exception comes before its frames, which a value that is no `Error` does not have.
-        None if lines[last].starts_with("Node.js v") => {
-            let frames = lines.iter().rposition(|it| it.trim() == "^").map_or(0, |at| at + 1);
-            let frame = lines[frames..].iter().position(|it| it.starts_with("    at "));
-            frame.map_or(last, |at| (frames + at).saturating_sub(1))
-        }
+        None if lines[last].starts_with("Node.js v") => node_exception(lines).unwrap_or(last),
         None => return uncaught_in_python(lines),
     };
     Some(vec![lines[at]])

@@ -1,9 +1,9 @@
-//! Reads the message and the place of a crash from the end of a process's log. The checker makes
-//! the crash's signature from them.
+//! Reads the message and the place of a crash from the end of a process's log, and names the crash after them.
 
 mod cause;
 mod frames;
 mod kind;
+mod name;
 #[cfg(test)]
 mod tests;
 
@@ -11,13 +11,15 @@ use std::path::Path;
 
 use regex::bytes::RegexSet;
 use whitewater_checker::internal::{CrashKind, CrashReport, Exit, FatalLine, LastLine, secrets};
+use whitewater_history::internal::Crash;
 
-use super::last_words::is_crash;
+use super::last_words::{is_crash, lines_of_panic};
 use super::log_messages::is_banner;
 pub(super) use cause::crash_signal;
-use cause::{cause, handler_start};
-use frames::{frame_of, is_native_frame, is_own_frame, traceback_start};
-pub(super) use kind::crash_kind;
+use cause::{cause, first_choice, handler_start, shell_report};
+use frames::{frame_of, is_native_frame, is_own_frame, own_frame, place_of, traceback_start};
+pub(super) use kind::{crash_kind, has_defect_below_script};
+pub(super) use name::Sources;
 
 /// The most fatal lines that a report has. The first ones are those that become findings.
 const FATAL_LINES_MAX: usize = 10;
@@ -29,6 +31,8 @@ const LINES_BEFORE: usize = 12;
 const LINES_FROM: usize = 60;
 const LINE_CHARS_MAX: usize = 1_000;
 
+const TRACED_STACK: &str = "--- The server printed no stack trace. Whitewater read this one. ---";
+
 /// A process that has ended.
 pub(super) struct Ended<'a> {
     /// The end of its log.
@@ -39,30 +43,72 @@ pub(super) struct Ended<'a> {
     pub(super) is_expected: bool,
     pub(super) executable: &'a Path,
     pub(super) panics: &'a RegexSet,
+    pub(super) sources: &'a Sources,
+    /// Whether healthy processes print a line too.
+    pub(super) is_routine: &'a dyn Fn(&str) -> bool,
+    /// Its stack at the fatal signal, if it was traced.
+    pub(super) stack: &'a str,
 }
 
 impl Ended<'_> {
     /// `None` if the process did not fail.
     pub(super) fn report(&self) -> Option<CrashReport> {
-        let lines = Vec::from_iter(self.log.lines().map(str::trim_end).filter(|it| !it.is_empty()));
+        let mut lines =
+            Vec::from_iter(self.log.lines().map(str::trim_end).filter(|it| !it.is_empty()));
+        if self.is_expected && self.kind.is_none() {
+            let report = self.report_of(&lines, None, None);
+            return (!report.fatal_lines.is_empty()).then_some(report);
+        }
+        let former_name = self.former_name(&lines);
+        // What a start script prints after its server's crash is not about that.
+        let reported = shell_report(&lines);
+        lines.truncate(reported.map_or(usize::MAX, |it| it.0 + 1));
+        let signal = crash_signal(self.exit).or(reported.map(|it| it.1));
+        let trace = trace_start(&lines, signal);
+        let cause = cause(&lines, signal, self.is_routine);
+        let mut frame = cause.into_iter().chain(trace).find_map(|at| own_frame(&lines, at));
+        // A crash that has said anything keeps the name that it has in a run without a tracer.
+        if cause.is_none() && frame.is_none() && signal.is_some() && !self.stack.is_empty() {
+            let from = lines.len();
+            lines.extend([TRACED_STACK].into_iter().chain(self.stack.lines()));
+            frame = (from..lines.len()).find(|at| is_own_frame(&lines, *at));
+        }
+        let trace = trace.or(lines.iter().rposition(|it| *it == TRACED_STACK));
+        let mut report = self.report_of(&lines, cause, trace);
+        report.frame = frame.and_then(|at| place_of(&lines, at));
+        report.name =
+            Some(self.sources.name(report.message.as_deref().unwrap_or(""), &lines, frame));
+        let (message, frame) = (report.message.clone(), report.frame.clone());
+        let is_implied = former_name == Crash { message, frame, ..Crash::default() }.former_name();
+        Some(CrashReport { former_name: (!is_implied).then_some(former_name), ..report })
+    }
+
+    fn former_name(&self, lines: &[&str]) -> String {
         let signal = crash_signal(self.exit);
-        let has_failed = !self.is_expected || self.kind.is_some();
-        let cause = has_failed.then(|| cause(&lines, signal)).flatten();
-        let trace =
-            has_failed.then(|| handler_start(&lines).or_else(|| signal.and(last_trace(&lines))));
-        let parts = || cause.into_iter().chain(trace.flatten());
-        let start = parts().min().map(|at| report_start(&lines, at));
+        let (cause, trace) = (first_choice(lines, signal), trace_start(lines, signal));
+        let message = cause.map(|at| self.message(&lines[at..]));
+        let frame = cause.into_iter().chain(trace).find_map(|at| frame_of(lines, at));
+        Crash { message, frame, ..Crash::default() }.former_name()
+    }
+
+    /// `cause` is the line that explains the exit, and `trace` is where a native stack trace begins.
+    fn report_of(&self, lines: &[&str], cause: Option<usize>, trace: Option<usize>) -> CrashReport {
+        let start = cause.into_iter().chain(trace).min().map(|at| report_start(lines, at));
         let is_fatal =
             |at: &usize| is_crash(lines[*at]) || self.panics.is_match(lines[*at].as_bytes());
-        let fatal_lines =
-            (0..lines.len()).filter(is_fatal).take(FATAL_LINES_MAX).map(|at| FatalLine {
+        let fatal_line = |at: usize| {
+            // A Rust panic states its place.
+            let frame = own_frame(lines, at).filter(|_| !lines[at].contains("panicked at "));
+            let whole = lines[at..].iter().take(lines_of_panic(&lines[at..])).map(|it| it.trim());
+            FatalLine {
                 line: lines[at].trim().to_owned(),
-                // A Rust panic states its place.
-                frame: frame_of(&lines, at).filter(|_| !lines[at].contains("panicked at ")),
+                frame: frame.and_then(|at| place_of(lines, at)),
+                name: Some(self.sources.name(&Vec::from_iter(whole).join(" "), lines, frame)),
                 // Any other line may be another bug, which a known exit must not hide.
                 is_about_exit: start.is_some_and(|start| at >= start)
-                    && (Some(at) <= cause || Some(at) == trace.flatten() || is_banner(lines[at])),
-            });
+                    && (Some(at) <= cause || Some(at) == trace || is_banner(lines[at])),
+            }
+        };
         // A panic is the failure, whatever error the process logged last.
         let panic = lines.iter().position(|it| is_crash(it));
         let message = panic.or(cause).or_else(|| (0..lines.len()).find(is_fatal));
@@ -72,18 +118,20 @@ impl Ended<'_> {
         let last_line = |at| LastLine {
             text: secrets::head(lines[at], LINE_CHARS_MAX),
             is_message: Some(at) == message,
-            is_own_frame: at >= from && Some(at) != message && is_own_frame(&lines, at),
+            is_own_frame: at >= from && Some(at) != message && is_own_frame(lines, at),
         };
-        let report = CrashReport {
+        CrashReport {
             last_lines: (from.saturating_sub(LINES_BEFORE)..end).map(last_line).collect(),
             later_lines: lines.len() - end,
             kind: self.kind,
             message: cause.map(|at| self.message(&lines[at..])),
-            frame: parts().find_map(|at| frame_of(&lines, at)),
-            fatal_lines: fatal_lines.collect(),
+            fatal_lines: (0..lines.len())
+                .filter(is_fatal)
+                .take(FATAL_LINES_MAX)
+                .map(fatal_line)
+                .collect(),
             ..CrashReport::default()
-        };
-        (has_failed || !report.fatal_lines.is_empty()).then_some(report)
+        }
     }
 
     /// The message that starts at the first line.
@@ -96,6 +144,10 @@ impl Ended<'_> {
             None => first.trim().to_owned(),
         }
     }
+}
+
+fn trace_start(lines: &[&str], signal: Option<u8>) -> Option<usize> {
+    handler_start(lines).or_else(|| signal.and(last_trace(lines)))
 }
 
 /// The first frame of the native stack trace with which a log ends.

@@ -1,27 +1,33 @@
 //! Tests the way from a log to a signature.
 
-use whitewater_history::internal::Crash;
-
 use super::*;
 
 fn report(log: &str, how: &str, is_expected: bool) -> Option<CrashReport> {
     let panics = &RegexSet::new(["FAILED", "Exception in", "differ"]).unwrap();
     let (exit, executable) = (Exit::parse(how), "bin/old".as_ref());
-    Ended { log, exit, kind: crash_kind(log, exit), is_expected, executable, panics }.report()
+    let (kind, sources, stack) = (crash_kind(log, exit), &Sources::default(), "");
+    let is_routine = &|line: &str| line.contains("routine");
+    Ended { log, exit, kind, is_expected, executable, panics, sources, is_routine, stack }.report()
 }
 
 #[test]
-fn each_log_gives_its_signature() {
+fn each_log_gives_its_signature_and_that_of_the_last_release() {
     let mut wrong = Vec::new();
     for case in include_str!("logs.txt").split("\n>>> ").skip(1) {
         let (head, log) = case.split_once('\n').unwrap();
         let (how, expected) = head.split_once(": ").unwrap();
-        let report = report(log, how, false).unwrap();
-        let (message, frame) = match report.fatal_lines.first() {
-            Some(it) if it.line.starts_with("panic: ") => (Some(it.line.clone()), it.frame.clone()),
-            _ => (report.message, report.frame),
+        let CrashReport { message, frame, name, former_name, fatal_lines, .. } =
+            report(log, how, false).unwrap();
+        let crash = match fatal_lines.into_iter().next().filter(|it| it.line.starts_with("panic: "))
+        {
+            Some(it) => {
+                Crash { message: Some(it.line), frame: it.frame, name: it.name, ..Crash::default() }
+            }
+            None => Crash { message, frame, name, former_name, ..Crash::default() },
         };
-        let found = Crash { message, frame, ..Crash::default() }.detail();
+        let mut found = vec![crash.detail(), crash.former_name()];
+        found.dedup();
+        let found = found.join(" was ");
         wrong.extend((found != expected).then(|| format!("{found} instead of {expected}")));
     }
     assert!(wrong.is_empty(), "{wrong:#?}");

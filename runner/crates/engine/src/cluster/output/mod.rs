@@ -18,7 +18,7 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use regex::bytes::RegexSet;
-use whitewater_checker::internal::{EvidenceLimit, SourceProblem};
+use whitewater_checker::internal::{CrashReport, EvidenceLimit, SourceProblem};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::observation::ProcessChange;
 use whitewater_checker::recording::raft_event::{
@@ -29,6 +29,7 @@ use whitewater_processes::monotonic_ns;
 use whitewater_schedule::cluster::node_name;
 use whitewater_target::{LogObserver, NodeSetup, Target};
 
+use super::crash_report::Sources;
 use super::excuses::Excuses;
 use super::lines::{FILE_BYTES_MAX, Jump, LineReader, Progress, bound};
 use super::{Cluster, locked};
@@ -54,6 +55,7 @@ pub(super) struct NodeOutput {
     files: Vec<JsonFile>,
     sink: EventSink,
     pub(super) pid: u32,
+    pub(super) sources: Sources,
     /// Every log line that matched a `panics` pattern.
     complaints: Vec<String>,
     /// Whether the beginning of the log was discarded.
@@ -130,6 +132,7 @@ impl NodeOutput {
             files: Vec::new(),
             sink: EventSink::new(recorder, setup, target.trace_ids(setup)),
             pid: 0,
+            sources: Sources::default(),
             complaints: Vec::new(),
             is_cut: false,
             has_hole: false,
@@ -210,7 +213,11 @@ impl NodeOutput {
         let found = self.panics.take(excuses, is_over);
         for line in &found {
             let change = ProcessChange::Complained { line: line.clone() };
-            self.sink.recorder.process(&node_name(self.sink.node), self.pid, change);
+            let report = CrashReport {
+                name: Some(self.sources.name_of_line(line)),
+                ..CrashReport::default()
+            };
+            self.sink.recorder.exit(&node_name(self.sink.node), self.pid, change, Some(report));
         }
         let first = found.first().cloned();
         self.complaints.extend(found);
