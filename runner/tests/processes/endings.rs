@@ -19,7 +19,7 @@ write = { put = "/{key}", body = "{value}" }
 "#;
 
 /// The findings of a run in which the server ends in this way. `keys` are added to its target file.
-fn run(bench: &Bench, when: &str, end: &str, keys: &str) -> Vec<String> {
+pub(crate) fn run(bench: &Bench, when: &str, end: &str, keys: &str) -> Vec<String> {
     let (start, when) = match when.strip_suffix(" below a script") {
         Some(when) => ("sh {here}/start.sh python3", when),
         None => ("python3", when),
@@ -68,6 +68,8 @@ fn a_crash_that_a_runtime_turns_into_an_exit_code_is_a_violation() {
         ("stop", "1\nERROR the listener is closed", &[]),
         ("disk", sanitizer, &["processes/unexpected-exit"]),
         ("disk", disk_error, &[]),
+        ("disk below a script", "-11", &["processes/unexpected-exit"]),
+        ("disk below a script", disk_error, &[]),
     ] {
         assert_eq!(run(&bench, when, end, ""), expected, "{when}: {end}");
     }

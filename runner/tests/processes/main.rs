@@ -46,6 +46,7 @@ mod redirects;
 mod requirements;
 mod responses;
 mod run;
+mod runtimes;
 mod secrets;
 mod secured;
 mod sequences;

@@ -1,6 +1,7 @@
 """A store of one node that ends as the file `end` says. Usage: ending.py HOST PORT serving|stop|last-stop|disk|slow-stop
 
-That file has an exit code, or a signal as a negative number, and then the text to print. `serving` ends at the 50th write, `disk` after
+That file has an exit code, or a signal as a negative number, and then the text to print. Or it has `exec`, and then the command of a program that crashes.
+`serving` ends at the 50th write, `disk` after
 a failed sync, and the others at SIGTERM.
 """
 
@@ -8,6 +9,7 @@ import os
 import signal
 import socket
 import sys
+import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -24,6 +26,12 @@ writes = []
 def end(*_):
     time.sleep(1.5 if when == "slow-stop" else 0)
     code, _, text = Path(__file__).with_name("end").read_text().partition("\n")
+    if code == "exec":
+        # A deterministic run allows that only in the main thread.
+        while threading.current_thread() is not threading.main_thread():
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+            threading.Event().wait()
+        os.execvp(text.split()[0], text.split())
     print(text, file=sys.stderr, flush=True)
     if int(code) < 0:
         os.kill(os.getpid(), -int(code))
@@ -55,5 +63,6 @@ class Handler(BaseHTTPRequestHandler):
 
 if when.endswith("stop") and is_first_start != (when == "last-stop"):
     signal.signal(signal.SIGTERM, end)
+signal.signal(signal.SIGUSR1, end)
 ThreadingHTTPServer.handle_error = lambda *_: None
 ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
