@@ -70,3 +70,8 @@ pub mod coordination {
 }
 pub use crate::run::observed::{HOST_LOST, UNSTABLE_LEADER_CHANGES};
 pub use crate::store::run_folder::plan::ELECTIONS;
+
+/// The file that says when the lines of a log were read. Each of its lines has the number of the last line that was read, and the time.
+pub fn log_times(log: &std::path::Path) -> std::path::PathBuf {
+    log.with_extension("times")
+}

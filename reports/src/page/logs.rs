@@ -7,7 +7,7 @@ use std::path::Path;
 
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::StatementRecord;
-use whitewater_checker::internal::message_form;
+use whitewater_checker::internal::{log_times, message_form};
 use whitewater_checker::store::run_folder::{LOGS, log};
 use whitewater_checker::store::statistics::Recording;
 use whitewater_history::analysis::Finding;
@@ -217,8 +217,9 @@ fn row(time_ns: u64, who: &str, kind: Kind, text: &str, kept: bool) -> Row {
 fn history_rows(run: &Run, finding: Option<&Finding>, window: (u64, u64), rows: &mut Vec<Row>) {
     let key = finding.and_then(|finding| finding.key.as_ref());
     read_events(&run.folder, window, |event, _| match (event.process, finding) {
-        // The "Program" section has these.
-        (Process::Nemesis, _) if event.f == StatementRecord::EVENT => {}
+        // The sections "Program" and "Faults" have these.
+        (Process::Nemesis, _)
+            if [StatementRecord::EVENT, "footprint", "in-force"].contains(&&*event.f) => {}
         (Process::Nemesis, _) => {
             rows.push(row(event.time_ns, "nemesis", FAULT, &nemesis_words(run, &event), true));
         }
@@ -299,11 +300,18 @@ fn log_rows(
         let path = run.folder.join(log(node));
         let clock = clock(run, node, &path);
         let (mut time_ns, mut has_lines) = (None, false);
-        for text in lines(&path) {
+        let mut reads = read_times(&path).peekable();
+        for (text, number) in lines(&path).zip(1..) {
             has_lines = true;
-            let (time, rest) = clock.split(&text);
-            // A line without a timestamp, such as a backtrace, belongs to the previous line.
-            time_ns = time.or(time_ns);
+            while reads.next_if(|it| it.0 < number).is_some() {}
+            let (stated, rest) = clock.split(&text);
+            // A server may write its log late, so its own time counts, unless that has only whole seconds.
+            let is_exact =
+                text.starts_with('{') || text[..text.len() - rest.len()].contains(['.', ',']);
+            // An indented line, such as a stack frame, belongs to the previous one.
+            let previous = time_ns.filter(|_| text.starts_with([' ', '\t']));
+            let read = reads.peek().map(|it| it.1);
+            time_ns = stated.filter(|_| is_exact).or(previous).or(read).or(stated).or(time_ns);
             let Some(time_ns) = time_ns.filter(|time| (from_ns..=to_ns).contains(time)) else {
                 continue;
             };
@@ -319,6 +327,14 @@ fn log_rows(
         timeless.extend((has_lines && time_ns.is_none()).then(|| node.to_owned()));
     }
     timeless
+}
+
+/// The last line of each read of a log, and the time of that read. Runs of earlier releases have none.
+fn read_times(log: &Path) -> impl Iterator<Item = (u64, u64)> + use<> {
+    lines(&log_times(log)).filter_map(|it| {
+        let (number, at_ns) = it.split_once(' ')?;
+        number.parse().ok().zip(at_ns.parse().ok())
+    })
 }
 
 /// Whether a recorded name is safe to use in a path inside the run folder.
@@ -340,7 +356,7 @@ fn clock(run: &Run, node: &str, path: &Path) -> LogClock {
 }
 
 /// The lines of a log, or none if it is unreadable.
-fn lines(path: &Path) -> impl Iterator<Item = String> {
+fn lines(path: &Path) -> impl Iterator<Item = String> + use<> {
     let lines = File::open(path).into_iter().flat_map(|file| BufReader::new(file).split(b'\n'));
     let lines = lines.map_while(Result::ok);
     lines.map(|line| String::from_utf8_lossy(&line).trim_end().to_owned())

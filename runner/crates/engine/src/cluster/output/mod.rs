@@ -18,7 +18,7 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use regex::bytes::RegexSet;
-use whitewater_checker::internal::{CrashReport, EvidenceLimit, SourceProblem};
+use whitewater_checker::internal::{CrashReport, EvidenceLimit, SourceProblem, log_times};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::observation::ProcessChange;
 use whitewater_checker::recording::raft_event::{
@@ -45,10 +45,13 @@ const FOLLOW_EVERY: Duration = Duration::from_millis(10);
 const ROUNDS_PER_TRIM: u32 = 20;
 /// A trace or assertion file is abandoned if this much of it is unread.
 const BACKLOG_BYTES_MAX: u64 = 64 << 20;
+const TIMES_BYTES_MAX: usize = 16 << 10;
 
 /// The files of one node.
 pub(super) struct NodeOutput {
     log: LineReader,
+    /// The lines of the file [`log_times`] that have not been written yet.
+    times: String,
     panics: PanicScanner,
     observer: Option<Arc<dyn LogObserver>>,
     /// The current process's trace and assertion files.
@@ -127,6 +130,7 @@ impl NodeOutput {
         let patterns = RegexSet::new(target.profile().panics).unwrap_or_default();
         Self {
             log: LineReader::new(setup.log.clone()),
+            times: String::new(),
             panics: PanicScanner::new(patterns),
             observer: target.log_observer(),
             files: Vec::new(),
@@ -192,7 +196,9 @@ impl NodeOutput {
         for file in &mut self.files {
             has_more |= file.read(sink);
         }
+        let mut last = None;
         let progress = log.read(|line| {
+            last = Some((line.number, line.written_ns.1));
             panics.push(&line);
             let Some(observer) = observer else { return };
             if line.bytes.len() > LINE_BYTES_MAX {
@@ -205,7 +211,15 @@ impl NodeOutput {
         })?;
         record_jump(sink, Source::Log, progress);
         self.has_hole |= progress.jump == Some(Jump::OverHole);
+        self.times.extend(last.map(|(number, at_ns)| format!("{number} {at_ns}\n")));
         Ok(has_more || progress.has_more())
+    }
+
+    /// Only the report reads these times, so an error does not affect the run.
+    fn save_times(&mut self) {
+        let times = std::mem::take(&mut self.times);
+        let file = fs::File::options().append(true).create(true).open(log_times(&self.log.path));
+        let _ = file.and_then(|mut it| io::Write::write_all(&mut it, times.as_bytes()));
     }
 
     /// Records the log lines that indicate a bug, and returns the first new one.
@@ -251,6 +265,7 @@ impl NodeOutput {
             }
         });
         self.record_panics(excuses, true);
+        self.save_times();
         if std::mem::take(&mut self.panics.has_skipped) {
             let limit = EvidenceLimit::Panics;
             let max = COMPLAINTS_MAX as u64;
@@ -270,6 +285,9 @@ impl NodeOutput {
 
     /// Limits the disk space of the files. If the file system cannot punch holes, they keep growing.
     fn trim(&mut self) {
+        if self.times.len() > TIMES_BYTES_MAX {
+            self.save_times();
+        }
         self.files.iter().for_each(|file| drop(bound(&file.reader.path, FILE_BYTES_MAX)));
         if matches!(bound(&self.log.path, FILE_BYTES_MAX), Ok(true)) && !self.is_cut {
             self.is_cut = true;
