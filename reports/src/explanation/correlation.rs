@@ -12,7 +12,7 @@ use whitewater_checker::store::statistics::{
     InForce, NodeRoles, Reign, Span, State, Statistics, reigns,
 };
 use whitewater_history::analysis::{Finding, WitnessOperation};
-use whitewater_history::internal::SharedSort;
+use whitewater_history::internal::{SharedSort, crash};
 use whitewater_raft::event::Role;
 
 use crate::format::words::{Clock, duration, listed};
@@ -94,10 +94,27 @@ pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Findin
         sentences.extend(leaders_then(&statistics.nodes, at_ns));
         sentences.extend(by_stale_leader(&statistics.nodes, clock, finding));
     }
+    // What last happened to the failing node comes first. A crash may follow from damage of any age.
+    let own = hit.and_then(|node| {
+        let is_own = |it: &InForce<'_>| {
+            it.0.effective && it.1.0 <= at_ns && it.0.nodes.iter().any(|it| it == node)
+        };
+        let latest = || {
+            possible_causes(statistics).filter(is_own).max_by_key(|it| (it.1.1.min(at_ns), it.1.0))
+        };
+        Some((
+            fault.filter(is_own).or_else(|| latest().filter(|_| crash(finding).is_some()))?,
+            node,
+        ))
+    });
     // Do not repeat a fault that the explanation already names, as an outage's does.
-    let unnamed = fault.filter(|(fault, _)| !names_fault(finding, fault));
-    sentences.extend(unnamed.map(|fault| fault_then(fault, clock, at_ns)));
-    sentences.extend(fault.zip(hit).and_then(|((fault, _), node)| interrupted_write(fault, node)));
+    let unless_named =
+        |it: InForce<'_>| (!names_fault(finding, it.0)).then(|| fault_then(it, clock, at_ns));
+    let first = own.map(|(it, node)| [unless_named(it), interrupted_write(it.0, node)]);
+    sentences.splice(..0, first.into_iter().flatten().flatten());
+    sentences.extend(
+        fault.filter(|it| own.is_none_or(|own| own.0.0.id != it.0.id)).and_then(unless_named),
+    );
     Correlation { sentences, fault: fault.map(|(fault, _)| fault.id) }
 }
 
@@ -418,7 +435,7 @@ fn fault_then((fault, (from, to)): InForce<'_>, clock: Clock, at_ns: u64) -> Str
 }
 
 /// Quotes the effect of a kill that was aimed at a write, which its name does not show.
-fn interrupted_write(fault: &FaultRecord, node: &str) -> Option<String> {
+pub(crate) fn interrupted_write(fault: &FaultRecord, node: &str) -> Option<String> {
     let mut own = fault.effects.iter().filter_map(|it| it.strip_prefix(node)?.strip_prefix(": "));
     let effect = own.find(|it| fault.kind == "kill" && it.contains(" as it wrote "))?;
     Some(format!("In fault {}, {node} {effect}.", fault.id))
@@ -521,9 +538,9 @@ mod tests {
         assert_eq!(
             found.sentences,
             [
+                "Fault 1 (pause, n3) lasted 5.00 s and ended at 9.000 s, 1.00 s earlier.",
                 "D was answered by n3, which still considered itself the leader of term 7, while \
                  n1 had led term 8 since 5.000 s.",
-                "Fault 1 (pause, n3) lasted 5.00 s and ended at 9.000 s, 1.00 s earlier.",
             ]
         );
     }
@@ -561,7 +578,7 @@ mod tests {
             let write = WitnessOperation { label, invoked_at_ns, ..WitnessOperation::default() };
             finding.witness.as_mut().unwrap().operations.push(write);
             let found = found(std::slice::from_ref(&node), &[fault(1, kind, "n1", 7, 9)], &finding);
-            found.sentences[0] == "n1 was down from 8.000 s to 9.000 s, between A and D."
+            found.sentences[1] == "n1 was down from 8.000 s to 9.000 s, between A and D."
         };
         assert!(described("disk", 6));
         assert!(!described("kill", 6) && !described("disk", 9));
