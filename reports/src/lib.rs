@@ -69,7 +69,7 @@ pub mod internal {
     pub use crate::lines::changed::{Unreached, unreached_ranges};
     pub use crate::story::confirm_fix;
     pub use crate::story::families_untested;
-    pub use crate::text_output::terminal::terminal_for_folder;
+    pub use crate::text_output::terminal::{brief, terminal_for_folder};
     pub use crate::triage::{share_failures, unexamined_failures};
 }
 
@@ -113,7 +113,7 @@ pub fn write_all(folder: &Path) -> Result<(), ReportError> {
 
 /// Like [`write_all`], but uses the given record instead of run.json.
 pub fn write_with(folder: &Path, record: &RunRecord) -> Result<(), ReportError> {
-    let run = Run::with_record(folder, record.clone())?;
+    let run = Run::with_record(folder, story::with_possible_checks(record, folder))?;
     let story = Story::from_run(&run);
     // Write the smallest files first, so that CI gets the verdict even if a later write fails.
     let (junit, heading) = match Control::of_run(folder, record) {
@@ -170,7 +170,8 @@ pub fn write_checked(
     analysis: &Analysis,
     outputs: Outputs<'_>,
 ) -> Result<(), ReportError> {
-    let mut run = Run::with_record(folder, record_with_analysis(folder, analysis)?)?;
+    let record = story::with_possible_checks(&record_with_analysis(folder, analysis)?, folder);
+    let mut run = Run::with_record(folder, record)?;
     run.record.objectives = objectives_of_run(folder).unwrap_or_default();
     let story = Story::from_run(&run);
     write_some(&run, &story, Html::default(), outputs)

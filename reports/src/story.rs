@@ -9,11 +9,13 @@ use whitewater_checker::internal::KeyTimes;
 use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::internal::evidence_check;
 use whitewater_checker::internal::{Checked, ELECTIONS, EXECUTION, ExactRun, RequiredProgress};
+use whitewater_checker::internal::{CrashReport, Remedy};
 use whitewater_checker::internal::{RunAdvice, StartedBy};
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::run::{custom, ranking};
 use whitewater_checker::store::run_folder::TEST;
 use whitewater_checker::store::run_folder::{Figures, PLAN, RunRecord, Settings, Shrunk, WITNESS};
+use whitewater_checker::store::run_folder::{PROCESSES, STORED_PROCESSES};
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Analysis, CheckResult, CheckState, Finding};
 use whitewater_history::internal::SharedSort;
@@ -34,6 +36,8 @@ use crate::load::Run;
 
 #[derive(Debug)]
 pub(crate) struct Story<'a> {
+    /// The last output of the process, if the leading finding is a crash.
+    pub(crate) crash: Option<CrashReport>,
     /// For example `violated: linearizable · stale read · key k17`.
     pub(crate) tagline: String,
     pub(crate) headline: String,
@@ -136,6 +140,7 @@ impl<'a> Story<'a> {
             others,
             failures: several_failures(&record.analysis),
             correlation,
+            crash: None,
             needed: None,
             pattern: None,
             errors: None,
@@ -163,6 +168,7 @@ impl<'a> Story<'a> {
         self.started_by = RunAdvice::read(folder).started_by;
         let Checked { progress, occurrences } = Checked::read(folder);
         self.progress = progress;
+        self.crash = self.finding.and_then(|it| crash_report(folder, it));
         self.pattern = Pattern::read(folder, record, statistics, &occurrences);
         // Watches and leases have clients of their own, which are not in the history.
         match self.finding.and_then(witness_file) {
@@ -181,6 +187,11 @@ impl<'a> Story<'a> {
             let refused = refused_write(folder, finding, statistics, self.started_by);
             let mut sentences =
                 Vec::from_iter(refused.and_then(|it| it.sentences.into_iter().next()));
+            let faults = statistics.faults.iter().filter(|it| needed.ids.contains(&it.record.id));
+            let mut writes = faults.filter_map(|it| {
+                correlation::interrupted_write(&it.record, finding.nodes.first()?)
+            });
+            sentences.extend(writes.next_back());
             sentences.extend(correlation::of_roles(statistics, clock, finding));
             self.correlation = Correlation { sentences, fault: needed.ids.last().copied() };
         }
@@ -288,6 +299,18 @@ impl<'a> Story<'a> {
     }
 }
 
+/// The report of the exit that a finding cites.
+fn crash_report(folder: &Path, finding: &Finding) -> Option<CrashReport> {
+    let line_of = |it: &String| {
+        it.strip_prefix(&PROCESSES.to_string())?.split(':').nth(1)?.parse::<u32>().ok()
+    };
+    let cited = Vec::from_iter(finding.evidence.iter().filter_map(line_of));
+    cited.first()?;
+    let events = STORED_PROCESSES.read(folder).ok()??.into_iter();
+    let mut reports = events.filter(|it| cited.contains(&it.0)).filter_map(|it| it.1.crash);
+    reports.find(|it| !it.last_lines.is_empty())
+}
+
 fn several_failures(analysis: &Analysis) -> Vec<(String, String)> {
     let all = Some(distinct(analysis)).filter(|all| all.len() > 1).unwrap_or_default();
     all.into_iter().map(|it| (failure_title(it), ranking::full_signature(it))).collect()
@@ -378,6 +401,17 @@ pub(crate) fn checks_in_words(analysis: &Analysis) -> String {
         0 => held,
         idle => format!("{held}, {idle} not exercised"),
     }
+}
+
+/// The record without the checks that its target can never have.
+pub(crate) fn with_possible_checks(record: &RunRecord, folder: &Path) -> RunRecord {
+    let (mut record, remedies) = (record.clone(), RunAdvice::read(folder).remedies);
+    let is_foreign = record.settings.is_foreign();
+    record.analysis.checks.retain(|it| {
+        let is_idle = it.state == CheckState::NotExercised && it.findings.is_empty();
+        !(is_foreign && is_idle && remedies.get(&it.name) == Some(&Remedy::BundledServer))
+    });
+    record
 }
 
 /// A finding's headline without the final period.
@@ -497,10 +531,19 @@ pub fn confirm_fix(record: &RunRecord, folder: &Path) -> Option<String> {
         .then(|| format!("{program} compare --failure {}", as_argument(folder)))
 }
 
-/// A folder for a command line, relative to the current one if it is inside it.
+/// The command that prints the whole verdict.
+pub(crate) fn show_command(record: &RunRecord, folder: &Path) -> String {
+    format!("{} show {}", program(&record.settings.command), as_argument(folder))
+}
+
+/// A path that is relative to the current folder if it is inside it.
+pub(crate) fn path_shown(path: &Path) -> String {
+    let path = path.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(path);
+    if path.as_os_str().is_empty() { ".".to_owned() } else { path.to_string_lossy().into_owned() }
+}
+
 fn as_argument(folder: &Path) -> String {
-    let path = folder.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(folder);
-    if path.as_os_str().is_empty() { ".".to_owned() } else { quoted(&path.to_string_lossy()) }
+    quoted(&path_shown(folder))
 }
 
 fn commands(run: &Run) -> Vec<Command> {

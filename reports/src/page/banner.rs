@@ -1,7 +1,7 @@
 //! The first screen of report.html: the verdict, its explanation and the key facts.
 
 use whitewater_checker::internal::{EXECUTION, split_at_gap};
-use whitewater_checker::run::ranking::known_findings;
+use whitewater_checker::run::ranking::{known_findings, leading};
 use whitewater_history::analysis::{CheckResult, CheckState, Finding};
 
 use super::faults::swatch;
@@ -11,7 +11,7 @@ use crate::format::palette::{state_style, verdict_style};
 use crate::format::words::{Clock, counted, dotted};
 use crate::index;
 use crate::load::Run;
-use crate::story::{Story, lasted, scenario, short_title, sorted};
+use crate::story::{Story, failure_title, lasted, scenario, short_title, sorted};
 
 /// The first screen: the verdict, its explanation and the key facts.
 pub(super) fn banner(run: &Run, story: &Story<'_>) -> Html {
@@ -51,7 +51,10 @@ pub(super) fn banner(run: &Run, story: &Story<'_>) -> Html {
     ];
     let aside = tag("aside", facts("dl", key_facts(run, story))).with("aria-label", "Key facts");
     let badge = format!("{} {}", appearance.sign, appearance.word);
-    verdict(appearance.class, (&badge, &story.tagline), &story.headline, shown, aside)
+    // A crash begins with its message.
+    let crash = leading(&run.record.analysis).filter(|_| story.crash.is_some()).map(failure_title);
+    let headline = crash.as_ref().unwrap_or(&story.headline);
+    verdict(appearance.class, (&badge, &story.tagline), headline, shown, aside)
 }
 
 fn failures(story: &Story<'_>) -> Option<Html> {

@@ -3,7 +3,7 @@
 use whitewater_checker::internal::{FaultCoverage, StepCoverage};
 use whitewater_history::internal::SharedSort;
 
-use crate::format::html::{Html, code, each, facts, num, section, table, tag, td, tr};
+use crate::format::html::{Html, code, each, facts, num, section, some, table, tag, td, tr};
 use crate::format::words::thousands;
 use crate::load::Run;
 
@@ -13,7 +13,7 @@ pub(super) fn coverage(run: &Run) -> Option<Html> {
         Ok(coverage) => (coverage.summary(), details(coverage)),
         Err(error) => (String::new(), tag("p.warn", error.to_string())),
     };
-    Some(section("coverage", "Fault coverage", note, tag("div.card.scroll", inside)))
+    Some(section("coverage", "Fault coverage", note, some("div.card.scroll", inside)))
 }
 
 fn details(coverage: &FaultCoverage) -> Html {
@@ -31,12 +31,13 @@ fn details(coverage: &FaultCoverage) -> Html {
         facts("dl", [("sequences covered", names(true)), ("not covered", names(false))]);
     let mut steps: Vec<&StepCoverage> = coverage.steps.iter().collect();
     steps.order_by_key(|it| (it.step.at_boot, &it.step.file));
+    let has_crashes = steps.iter().any(|it| it.before + it.after > 0);
     let heads = "durability step|file|when|>calls|>crashes before|>crashes after";
     [
-        crate::grid::grid(coverage),
+        (!coverage.hits.is_empty()).then(|| crate::grid::grid(coverage)).into(),
         hits.into(),
         sequences,
-        table("table", heads, steps.into_iter().map(row)),
+        has_crashes.then(|| table("table", heads, steps.into_iter().map(row))).into(),
     ]
     .into()
 }

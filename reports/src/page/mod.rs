@@ -87,10 +87,11 @@ fn sections(
     let shown = if story.client_impact.is_some() { [why, picture] } else { [picture, why] };
     let parts = [
         Some(first),
-        story.finding.and_then(|it| crash::last_lines(run, it)),
+        crash::last_lines(story),
         witness::clients(run, story),
         shown.into_iter().flatten().collect::<Html>().into(),
-        findings::evidence(story),
+        // A crash's evidence only repeats its last output.
+        findings::evidence(story).filter(|_| story.crash.is_none()),
         logs::of_suspect(run, story),
         transactions::levels(&run.record.analysis),
         findings::others(run, story),

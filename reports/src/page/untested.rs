@@ -55,8 +55,9 @@ fn checks(run: &Run, started_by: StartedBy) -> Html {
     };
     for check in analysis.checks.iter().filter(is_idle) {
         let remedy = remedies.get(&check.name).copied().unwrap_or_default();
-        let is_possible = remedy == Remedy::BundledServer && !run.record.settings.is_foreign();
-        groups.entry(if is_possible { Remedy::OtherRun } else { remedy }).or_default().push(check);
+        // Only a run of the bundled server lists such checks.
+        let remedy = if remedy == Remedy::BundledServer { Remedy::OtherRun } else { remedy };
+        groups.entry(remedy).or_default().push(check);
     }
     let group = |(remedy, checks): (Remedy, Vec<&CheckResult>)| {
         let why = |check: &CheckResult| match (remedy, &check.exercise) {
@@ -85,8 +86,9 @@ fn title(remedy: Remedy, started_by: StartedBy) -> &'static str {
         (Remedy::State, StartedBy::Test) => "Report `Status::state_hash`",
         (Remedy::State, _) => "Add a state hash or local reads",
         (Remedy::Assertions, _) => "Add assertions to the server",
-        (Remedy::OtherRun, _) => "Run longer, or with other faults or settings",
-        (Remedy::BundledServer, _) => "Only for the bundled server",
+        (Remedy::OtherRun | Remedy::BundledServer, _) => {
+            "Run longer, or with other faults or settings"
+        }
     }
 }
 

@@ -10,11 +10,12 @@ use anstyle::{AnsiColor, Style};
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::StartedBy;
 use whitewater_checker::internal::{evidence_check, is_record_line};
-use whitewater_checker::store::run_folder::RunRecord;
+use whitewater_checker::store::run_folder::{REPORT, RunRecord};
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::{Finding, Witness};
-use whitewater_history::internal::{crash, is_violation_class};
+use whitewater_history::internal::{SharedSort, crash, is_violation_class};
 
+use super::fitting::{BRIEF_LINES_MAX, Block, Rank, fit};
 use crate::TerminalStyle;
 use crate::explanation::causes::known_in_words;
 use crate::explanation::isolation::{self, isolation_lines, recorded_lines};
@@ -24,7 +25,8 @@ use crate::format::words::{Clock, clean, counted, duration, plain, shortened, th
 use crate::load::Run;
 use crate::picture::characters;
 use crate::story::{
-    Story, as_executed, checks_in_words, evidence_warnings, families_untested_briefly, lasted,
+    Story, as_executed, checks_in_words, confirm_fix, evidence_warnings, families_untested_briefly,
+    lasted, path_shown, show_command, with_possible_checks,
 };
 
 /// The maximum number of server log lines shown. The report has all of them.
@@ -46,8 +48,43 @@ pub fn terminal_for_folder(
     statistics: &Statistics,
     style: TerminalStyle,
 ) -> String {
+    let record = &with_possible_checks(record, folder);
     let story = Story::from_record(record, statistics).with_folder(folder, record, statistics);
     render(record, statistics, &story, style)
+}
+
+/// What a run prints: the parts of [`terminal_for_folder`] that fit, the `warnings`, and the next commands.
+pub fn brief(
+    (folder, record, statistics): (&Path, &RunRecord, &Statistics),
+    warnings: &[String],
+    style: TerminalStyle,
+) -> String {
+    let record = &with_possible_checks(record, folder);
+    let story = Story::from_record(record, statistics).with_folder(folder, record, statistics);
+    let style = TerminalStyle { width: style.width.clamp(WIDTH_MIN, WIDTH_MAX), ..style };
+    let mut blocks = blocks(record, statistics, &story, style);
+    blocks.retain(|it| it.0 != Rank::Omitted);
+    // These are about the target file, and `show` does not have them.
+    blocks.push((Rank::Always, warnings.iter().map(|it| format!("  warning: {it}")).collect()));
+    let again = Some(&record.settings.command)
+        .filter(|it| !it.is_empty() && record.verdict != Verdict::Pass);
+    let next = [
+        ("known? ", known_flag(record, &story)),
+        ("again  ", again.cloned()),
+        ("seed   ", record.known_seed().filter(|_| again.is_none()).map(|it| it.to_string())),
+        ("fixed? ", confirm_fix(record, folder)),
+        ("report ", Some(path_shown(&folder.join(REPORT)))),
+    ];
+    let next = next
+        .into_iter()
+        .filter_map(|(name, it)| Some(format!("  {name} {}", plain(&it?, style.unicode))));
+    let mut next = Vec::from_iter(next);
+    let (mut lines, is_cut) = fit(blocks, BRIEF_LINES_MAX - next.len());
+    if is_cut {
+        next.insert(0, format!("  more    {}", show_command(record, folder)));
+    }
+    lines.extend(next);
+    lines.into_iter().map(|line| line + "\n").collect()
 }
 
 /// Users assume that a cluster that passes has failed over, so a run that does not show it says so.
@@ -64,28 +101,53 @@ fn render(
     style: TerminalStyle,
 ) -> String {
     let style = TerminalStyle { width: style.width.clamp(WIDTH_MIN, WIDTH_MAX), ..style };
-    let mut lines = head(record, statistics, &story.tagline, style);
-    let mut notes = record.objectives.lines();
+    let blocks = blocks(record, statistics, story, style).into_iter();
+    let spaced = blocks.flat_map(|(rank, lines)| {
+        let is_note = matches!(rank, Rank::Always | Rank::Warning | Rank::Note);
+        (!is_note).then(String::new).into_iter().chain(lines)
+    });
+    spaced.map(|line| line + "\n").collect()
+}
+
+/// All parts of the verdict, in order. None is empty.
+fn blocks(
+    record: &RunRecord,
+    statistics: &Statistics,
+    story: &Story<'_>,
+    style: TerminalStyle,
+) -> Vec<Block> {
+    let mut notes =
+        record.objectives.lines().into_iter().map(|it| (Rank::Always, it)).collect::<Vec<_>>();
     if record.verdict == Verdict::Pass && !record.analysis.checks.is_empty() {
-        notes.push(checks_in_words(&record.analysis));
-        notes.extend(isolation::satisfied(&record.analysis));
-        notes.extend(story.progress.as_ref().map(progress::summary));
-        notes.extend(liveness_untested(record));
-        notes.extend(families_untested_briefly(record, statistics));
         let evidence = evidence_check(&record.analysis).filter(|it| !it.summary.is_empty());
-        notes.extend(evidence.map(|check| format!("note: {}", check.summary)));
+        let all = [
+            (Rank::Note, Some(checks_in_words(&record.analysis))),
+            (Rank::Note, isolation::satisfied(&record.analysis)),
+            (Rank::Note, story.progress.as_ref().map(progress::summary)),
+            (Rank::Warning, liveness_untested(record)),
+            (Rank::Note, families_untested_briefly(record, statistics)),
+            (Rank::Warning, evidence.map(|check| format!("note: {}", check.summary))),
+        ];
+        notes.extend(all.into_iter().filter_map(|(rank, text)| Some((rank, text?))));
     }
-    let warnings = evidence_warnings(&record.analysis, story);
-    notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
-    notes.extend(record.analysis.busy_machine().map(|note| format!("warning: {note}")));
-    notes.extend(story.causes.absent.iter().map(|note| format!("note: {note}")));
-    let notes = notes.iter().flat_map(|text| wrapped(&plain(text, style.unicode), style.width - 2));
-    lines.extend(notes.map(|line| format!("  {line}")));
-    if record.verdict != Verdict::Pass {
-        lines.extend(details(record, statistics, story, style));
-    }
-    lines.extend(indented(story.causes.known.iter().map(|it| known(it, story, style))));
-    lines.into_iter().map(|line| line + "\n").collect()
+    let warnings = evidence_warnings(&record.analysis, story).into_iter();
+    let warnings = warnings.chain(record.analysis.busy_machine());
+    notes.extend(warnings.map(|it| (Rank::Warning, format!("warning: {it}"))));
+    notes.extend(story.causes.absent.iter().map(|note| (Rank::Warning, format!("note: {note}"))));
+    let notes = notes
+        .into_iter()
+        .map(|(rank, it)| (rank, wrapped(&plain(&it, style.unicode), style.width - 2)));
+    let details =
+        (record.verdict != Verdict::Pass).then(|| details(record, statistics, story, style));
+    let known = story.causes.known.iter().map(|it| (Rank::Detail, known(it, story, style)));
+    let rest =
+        notes.chain(details.into_iter().flatten()).chain(known).filter(|it| !it.1.is_empty());
+    let indent = |line: String| if line.is_empty() { line } else { format!("  {line}") };
+    let rest = rest.map(|(rank, lines)| (rank, lines.into_iter().map(indent).collect()));
+    [(Rank::Always, head(record, statistics, &story.tagline, style))]
+        .into_iter()
+        .chain(rest)
+        .collect()
 }
 
 /// The summary line, such as `PASS  register · kill   98,732 ok operations, 6/7 faults had an
@@ -138,13 +200,13 @@ fn passed(record: &RunRecord, statistics: &Statistics) -> String {
     format!("{tested}, {effective}/{faults} faults had an effect{}", failover.unwrap_or_default())
 }
 
-/// The details of a run that did not pass, as blocks separated by empty lines.
+/// The details of a run that did not pass.
 fn details(
     record: &RunRecord,
     statistics: &Statistics,
     story: &Story<'_>,
     style: TerminalStyle,
-) -> Vec<String> {
+) -> Vec<Block> {
     // Every line is indented by two columns.
     let width = style.width - 2;
     let paragraph = |text: &str| wrapped(&plain(text, style.unicode), width);
@@ -163,46 +225,67 @@ fn details(
     let edges = story.witnessed().into_iter().flat_map(isolation_lines);
     let edges = edges.chain(isolation::satisfied(&record.analysis));
     let edges = edges.flat_map(|line| paragraph(&line)).collect();
-    let log_lines = story.finding.iter().flat_map(|finding| log_lines(finding));
+    let log_lines = stack_lines(story).or(story.finding.map(log_lines)).into_iter().flatten();
     let log_lines = log_lines.take(EVIDENCE_MAX).map(|line| {
         // In ASCII, the ellipsis of a truncated line takes three columns.
-        let line = shortened(&plain(line, style.unicode), width - 4);
+        let line = shortened(&plain(&line.replace('\t', "    "), style.unicode), width - 4);
         format!("| {}", plain(&line, style.unicode))
     });
     let clues = Some(story.correlation.sentences.join(" ")).filter(|clues| !clues.is_empty());
     let clues = clues.map(|clues| paragraph(&format!("Where to look (not proof): {clues}")));
     let again = Some(&record.settings.command).filter(|line| !line.is_empty());
     let again = again.map(|line| command(&plain(line, style.unicode), width));
-    let crash =
-        story.crash_signature.as_ref().filter(|_| !record.settings.is_simulated()).map(|it| {
-            // Keep the signature on one line, so that it can be copied.
-            vec![
-                "To mark only this crash as known:".to_owned(),
-                match story.started_by {
-                    StartedBy::Test => format!(".known({it:?})"),
-                    _ => format!("--known {}", plain(it, style.unicode)),
-                },
-            ]
-        });
+    // Keep the signature on one line, so that it can be copied.
+    let crash = known_flag(record, story)
+        .map(|it| vec!["To mark only this crash as known:".to_owned(), plain(&it, style.unicode)]);
     let more = more(story, story.others_total(&record.analysis)).map(|it| paragraph(&it));
+    let pattern = story.pattern.as_ref().map(|it| paragraph(&format!("Pattern: {}", it.summary)));
     let blocks = [
-        Some(head),
-        story.pattern.as_ref().map(|it| paragraph(&format!("Pattern: {}", it.summary))),
-        story.needed.as_ref().map(|it| paragraph(&format!("Shrunk: {}", it.sentence))),
-        lost,
-        clients,
-        picture,
-        Some(edges),
-        Some(log_lines.collect()),
-        follow,
-        clues,
-        story.errors.as_ref().map(|it| list(&it.title, it.lines(), style)),
-        crash,
-        Some(failures(story, style)),
-        again,
-        more,
+        (Rank::Reason, Some(head)),
+        (Rank::Detail, pattern),
+        (
+            Rank::Clue,
+            story.needed.as_ref().map(|it| paragraph(&format!("Shrunk: {}", it.sentence))),
+        ),
+        (Rank::Clue, lost),
+        (Rank::Clue, clients),
+        (Rank::Evidence, picture),
+        (Rank::Evidence, Some(edges)),
+        (Rank::Evidence, Some(log_lines.collect())),
+        (Rank::Detail, follow),
+        (Rank::Clue, clues),
+        (Rank::Detail, story.errors.as_ref().map(|it| list(&it.title, it.lines(), style))),
+        (Rank::Omitted, crash),
+        (Rank::Evidence, Some(failures(story, style))),
+        (Rank::Omitted, again),
+        (Rank::OtherFindings, more),
     ];
-    indented(blocks.into_iter().flatten().filter(|block| !block.is_empty())).collect()
+    blocks.into_iter().filter_map(|(rank, lines)| Some((rank, lines?))).collect()
+}
+
+fn known_flag(record: &RunRecord, story: &Story<'_>) -> Option<String> {
+    let signature = story.crash_signature.as_ref().filter(|_| !record.settings.is_simulated())?;
+    Some(match story.started_by {
+        StartedBy::Test => format!(".known({signature:?})"),
+        _ => format!("--known {signature}"),
+    })
+}
+
+/// A crash's message, and the server's own frames that are nearest to it.
+fn stack_lines<'a>(story: &'a Story<'_>) -> Option<Vec<&'a String>> {
+    let all = &story.crash.as_ref()?.last_lines;
+    let message = all.iter().position(|it| it.is_message).unwrap_or(0);
+    let mut shown =
+        Vec::from_iter((0..all.len()).filter(|at| all[*at].is_own_frame || all[*at].is_message));
+    // A process that survived a panic may have the stack of another one.
+    let is_this = |it: &str| !all[message].is_message || it.contains(all[message].text.trim());
+    (shown.iter().any(|at| all[*at].is_own_frame)
+        && story.finding?.evidence.iter().any(|it| is_this(it)))
+    .then_some(())?;
+    shown.order_by_key(|at| at.abs_diff(message));
+    shown.truncate(EVIDENCE_MAX);
+    shown.sort_unstable();
+    Some(shown.into_iter().map(|at| &all[at].text).collect())
 }
 
 /// The server's lines in the evidence. Raw JSON records are left to the report, and so are the last

@@ -38,6 +38,21 @@ fn texts_of_every_shape() {
 }
 
 #[test]
+fn a_run_prints_at_most_15_lines_besides_its_evidence() {
+    for (shape, name) in SHAPES {
+        let Reported { folder, record, root: _root, .. } = Reported::new(shape, OPERATIONS);
+        let statistics = Statistics::of_run(&folder).unwrap();
+        let text = whitewater_reports::internal::brief((&folder, &record, &statistics), &[], PLAIN);
+        // Empty lines set the evidence off.
+        let parts = Vec::from_iter(text.split("\n\n").map(|it| it.lines().count()));
+        let count = parts[0] + parts[1..].last().unwrap_or(&0);
+        assert!(count <= 15 && text.trim_end().ends_with("report.html"), "{name}: {text}");
+        let whole = terminal(&record, &statistics, PLAIN);
+        assert_eq!(text.lines().next(), whole.lines().next(), "{name}");
+    }
+}
+
+#[test]
 fn a_pass_lists_the_untested_fault_families() {
     let mut record = Reported::new(Shape::Pass, OPERATIONS).record;
     record.settings.families = ["kill", "link", "membership", "transfer"].map(Into::into).to_vec();

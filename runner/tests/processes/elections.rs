@@ -137,7 +137,7 @@ fn nodes_that_use_only_the_ipv6_loopback_are_reached_and_partitioned() {
     let outcome = pretend(&bench, "ipv6", "", &command).expect(0);
     let faults = lines(&bench.latest().join("faults.jsonl"));
     assert!(faults.iter().any(|it| it["effective"] == true), "{faults:?}");
-    assert!(outcome.stderr.contains("6 of 6 pairs of nodes connected"), "{outcome:?}");
+    assert!(bench.read("run.json").contains("6 of 6 pairs of nodes connected"), "{outcome:?}");
 }
 
 #[test]

@@ -277,7 +277,7 @@ impl Run<'_> {
         }
         let measured = self.context.measured.get().map(|measured| &measured.summary);
         if let Some(summary) = measured.filter(|summary| !log.notes.contains(summary)) {
-            self.progress.info(summary);
+            self.progress.detail(summary);
             log.notes.push(summary.clone());
         }
     }

@@ -203,7 +203,7 @@ async fn drive(
     let weakness = starvation.weakness((context.origin_ns, monotonic_ns()));
     if let Some(dial_stats) = &context.dial_stats {
         let summary = dial_stats.summary(config.plan.nodes as usize);
-        progress.info(&summary);
+        progress.detail(&summary);
         context.environment.fault_tier += &format!("; {summary}");
         // A partition that some traffic bypassed may have had no effect, which prevents a pass.
         let leak =
@@ -255,7 +255,7 @@ fn announce(plan: &Plan, context: &RunContext) {
         .into_iter()
         .chain(plan.is_lean.then(|| LEAN.into()))
         .for_each(|note| progress.info(&note));
-    progress.info(&context.environment.fault_tier);
+    progress.detail(&context.environment.fault_tier);
     workload::adaptation_note(&plan.workload).iter().for_each(|note| progress.info(note));
 }
 

@@ -131,14 +131,23 @@ impl Progress {
         }
     }
 
+    fn emit(&self, event: RunEvent<'_>) {
+        event.line().iter().for_each(|line| self.log(line));
+        (self.sink)(&event);
+    }
+
     /// Timestamps are CLOCK_MONOTONIC, as in all of the run's records. Write errors are ignored,
     /// because they must not end the run.
-    fn emit(&self, event: RunEvent<'_>) {
-        if let (Some(mut log), Some(line)) = (self.log.get(), event.line()) {
+    fn log(&self, line: &str) {
+        if let Some(mut log) = self.log.get() {
             let micros = monotonic_ns() / 1000;
             let _ = writeln!(log, "{}.{:06} {line}", micros / 1_000_000, micros % 1_000_000);
         }
-        (self.sink)(&event);
+    }
+
+    /// For a line about how the run works. It goes only into the run's log.
+    pub(super) fn detail(&self, text: &str) {
+        self.log(&redact(text));
     }
 
     pub(super) fn info(&self, text: &str) {

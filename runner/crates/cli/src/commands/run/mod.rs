@@ -159,7 +159,9 @@ fn locked(display: &Mutex<Display>) -> MutexGuard<'_, Display> {
 
 fn print_verdict(run: &FinishedRun, verbosity: Verbosity) {
     // With --json, the text for people goes to stderr.
-    let text = run.summary(terminal::style(verbosity.json));
+    let parts = (&*run.folder.path, &run.record, &run.statistics);
+    let text =
+        whitewater_reports::internal::brief(parts, &run.warnings, terminal::style(verbosity.json));
     if verbosity.json {
         if !verbosity.quiet {
             print_error(text.trim_end());

@@ -51,7 +51,7 @@ pub(super) fn complete(
 ) {
     match add_grid(plan, folder, recording) {
         Ok(coverage) if coverage.is_empty() => {}
-        Ok(coverage) => progress.info(&format!("covered {}", coverage.summary())),
+        Ok(coverage) => progress.detail(&format!("covered {}", coverage.summary())),
         Err(error) => progress.info(&format!("the coverage could not be completed: {error:#}")),
     }
 }

@@ -67,7 +67,7 @@ pub(in crate::run) fn execute(
     let progress = Progress::new(sink);
     progress.report(RunEvent::Started { folder: &folder.path, plan: &config.plan });
     progress.report(RunEvent::VirtualTime(Duration::ZERO));
-    progress.info(&format!("{DESCRIPTION}; times are virtual"));
+    progress.info("deterministic run; times are virtual");
     date_note.iter().for_each(|it| progress.info(it));
     let job = job(&config, recipe, support, &variables);
     folder.write_json(Job::FILE, &job)?;
