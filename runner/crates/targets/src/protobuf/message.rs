@@ -12,7 +12,7 @@ use whitewater_checker::internal::secrets::head;
 
 use super::{Misfit, names};
 use crate::description::suggest_names;
-use crate::template::{BINARY, Escape, Scope, Template};
+use crate::template::{Escape, Scope, Template};
 
 /// The value of a field. Its type is known only from the descriptor, so numbers and booleans are text too.
 #[derive(Debug)]
@@ -148,8 +148,7 @@ impl Builder<'_> {
 
 /// The original bytes, if the text is a captured value that was turned into hexadecimal digits.
 fn captured_bytes(text: &Template, scope: &Scope<'_>) -> Option<Vec<u8>> {
-    scope.words.iter().find(|(word, name)| *word == BINARY && text.uses(name))?;
-    let digits = text.expand(scope, Escape::Plain);
+    let digits = text.is_binary(scope).then(|| text.expand(scope, Escape::Plain))?;
     (0..digits.len())
         .step_by(2)
         .map(|at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok())

@@ -379,6 +379,13 @@ impl Template {
         self.parts.iter().any(is_it)
     }
 
+    /// Whether it contains a captured value that holds bytes as hexadecimal digits.
+    pub(crate) fn is_binary(&self, scope: &Scope<'_>) -> bool {
+        let is_set_up = |part: &Part| matches!(part, Part::Placeholder(Placeholder { prefix: Prefix::Variable(it), .. }) if it.is_binary());
+        self.parts.iter().any(is_set_up)
+            || scope.words.iter().any(|(word, name)| *word == BINARY && self.uses(name))
+    }
+
     /// Whether it contains a placeholder with this prefix.
     pub(crate) fn uses_prefix(&self, prefix: &Prefix) -> bool {
         self.parts

@@ -2,6 +2,7 @@
 //! `{setup.NAME}` and `{incarnation}`.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 pub(crate) const CLUSTER_DIR: &str = "cluster.dir";
@@ -15,7 +16,7 @@ pub(crate) const CHOICE: &str = "choice";
 
 /// A value that every template which uses it shares. A node may have its own.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Variable(Arc<RwLock<BTreeMap<Option<u32>, String>>>);
+pub(crate) struct Variable(Arc<RwLock<BTreeMap<Option<u32>, String>>>, Arc<AtomicBool>);
 
 impl Variable {
     pub(super) fn get(&self) -> Option<String> {
@@ -25,6 +26,11 @@ impl Variable {
     pub(super) fn of_node(&self, node: u32) -> Option<String> {
         let values = self.values();
         values.get(&Some(node)).or(values.get(&None)).cloned()
+    }
+
+    /// Whether its value is the hexadecimal digits of bytes.
+    pub(super) fn is_binary(&self) -> bool {
+        self.1.load(Ordering::SeqCst)
     }
 
     fn values(&self) -> RwLockReadGuard<'_, BTreeMap<Option<u32>, String>> {
@@ -57,6 +63,10 @@ impl Variables {
     pub(crate) fn is_chosen(&self, name: &str, value: &str) -> bool {
         self.find(&format!("{CHOICE}.{name}"))
             .is_some_and(|it| it.values().values().all(|it| it == value))
+    }
+
+    pub(crate) fn set_binary(&self, name: &str, is_binary: bool) {
+        self.find(name).iter().for_each(|it| it.1.store(is_binary, Ordering::SeqCst));
     }
 
     /// Does nothing if the name was not declared. A value for all nodes replaces those of single ones.
