@@ -31,6 +31,7 @@ const SUSPECT_ROWS: [usize; 2] = [14, 8];
 const SUSPECT_REACH_NS: u64 = 60_000_000_000;
 /// The minimum time shown before the violation.
 const BEFORE_NS: u64 = 1_000_000_000;
+const READ_WITHIN_NS: u64 = 20_000_000;
 const AFTER_NS: u64 = 300_000_000;
 /// A fault that started at most this long before the violation is shown from its start.
 const FAULT_NS: u64 = 5_000_000_000;
@@ -77,8 +78,10 @@ pub(super) fn of_suspect(run: &Run, story: &Story<'_>) -> Option<Html> {
         (at_ns.saturating_sub(SUSPECT_REACH_NS), at_ns + SUSPECT_REACH_NS),
         &mut lines,
     );
+    // A process's last lines are read just after its exit.
+    let split_ns = at_ns + if story.crash.is_some() { READ_WITHIN_NS } else { 0 };
     let (before, after): (Vec<Row>, Vec<Row>) =
-        lines.into_iter().partition(|row| row.time_ns <= at_ns);
+        lines.into_iter().partition(|row| row.time_ns <= split_ns);
     let mut rows = distinct(before.into_iter().rev(), SUSPECT_ROWS[0]);
     rows.reverse();
     rows.extend(distinct(after.into_iter(), SUSPECT_ROWS[1]));
@@ -92,7 +95,8 @@ pub(super) fn of_suspect(run: &Run, story: &Story<'_>) -> Option<Html> {
             row(at_ns, "nemesis", FAULT, &format!("fault {}{verb}: {}", fault.id, fault.name), true)
         }));
     }
-    rows.push(row(at_ns, &node, ("", STUCK.1), "✕ the finding begins here", true));
+    let mark = row(at_ns, &node, ("", STUCK.1), "✕ the finding begins here", true);
+    rows.extend(story.crash.is_none().then_some(mark));
     rows.order_by_key(|row| row.time_ns);
     let note = format!("around {} · the full log is {}", clock.moment(at_ns), log(&node));
     let title = format!("The log of {node}");

@@ -265,7 +265,7 @@ impl Life<'_> {
             ),
         };
         let explanation = match exit.message() {
-            Some(words) => format!("{ended} Last error in its log: {}", sentence(words)),
+            Some(words) => format!("{ended} Its log says: {}", sentence(words)),
             // The line that matched is in the evidence, or has a finding of its own.
             None if !self.complaints.is_empty() => ended,
             None => format!("{ended} No line of its log could be identified as the reason."),
