@@ -65,7 +65,8 @@ impl Names {
 /// The signature of the log line that the signature of an exit quotes. The line is recorded first,
 /// and `--fail-fast` must not stop for a known assertion before its abort follows.
 fn as_fatal_line(exit: &str) -> Option<String> {
-    match exit.trim_end_matches('/').splitn(4, '/').collect::<Vec<_>>()[..] {
+    // The function is only read at the abort.
+    match exit.split("/@in-").next()?.trim_end_matches('/').splitn(4, '/').collect::<Vec<_>>()[..] {
         [CRASHES, "unexpected-exit" | "crash-on-stop", _how, detail] => {
             Some(format!("{CRASHES}/complaint/{detail}"))
         }

@@ -25,11 +25,12 @@ pub(super) fn identify(line: &str, frame: Option<&str>) -> (Option<String>, Stri
     (place, slug(&text))
 }
 
-/// Like [`identify`]. But a wrapped error ends with its cause, so a long one keeps the first words of that too.
+/// Like [`identify`]. But a wrapped error ends with its cause, so a long one keeps its last words too.
 pub fn place_and_words(line: &str, frame: Option<&str>) -> (Option<String>, String) {
     let (place, text) = place_and_text(line, frame);
-    let (words, cause) = (slug(&text), slug(text.rsplit(": ").next().unwrap_or_default()));
-    let cause = Vec::from_iter(cause.split('-').take(CAUSE_WORDS_MAX));
+    let (words, cause) = (slug(&text), text.rsplit(": ").next().unwrap_or_default());
+    let cause = Vec::from_iter(cause.split_whitespace().map(slug).filter(|it| !it.is_empty()));
+    let cause = &cause[cause.len().saturating_sub(CAUSE_WORDS_MAX)..];
     let kept = (0..=cause.len()).rfind(|count| words.ends_with(&cause[..*count].join("-")));
     match words.contains(&cause.join("-")) {
         _ if words.is_empty() => (place, NO_MESSAGE.to_owned()),

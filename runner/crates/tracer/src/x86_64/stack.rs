@@ -36,6 +36,11 @@ pub(super) fn save_if_fatal(thread: &Thread) -> Option<()> {
     let maps = fs::read_to_string(format!("/proc/{}/maps", thread.id)).ok()?;
     let registers = ptrace::getregs(thread.id).ok()?;
     let mut next = Some(Frame { ip: registers.rip, sp: registers.rsp, bp: registers.rbp });
+    // A call through a bad pointer has only pushed its return address.
+    if !maps.lines().filter_map(code).any(|it| it.0.contains(&registers.rip)) {
+        let ip = (thread.words::<1>(registers.rsp).ok()?[0] as u64).checked_sub(1)?;
+        next = Some(Frame { ip, sp: registers.rsp.wrapping_add(8), bp: registers.rbp });
+    }
     let mut text = String::new();
     for depth in 0..FRAMES_MAX {
         let Some((symbol, path, caller)) = next.and_then(|it| step(thread, &maps, it)) else {

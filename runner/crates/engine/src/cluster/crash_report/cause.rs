@@ -119,7 +119,12 @@ pub(super) fn cause(
             let before = lines[..at].iter().rposition(|it| !it.starts_with([' ', '\t']));
             before.is_some_and(|it| frame_of(&lines, it).is_some())
         };
-        let is_farewell = FAREWELL.is_match(lines[at].as_bytes()) && follows_trace();
+        // A logger may add its class in parentheses.
+        let text = lines[at].rsplit_once(" (").map_or(lines[at], |it| it.0);
+        let is_farewell = FAREWELL.is_match(lines[at].as_bytes()) && follows_trace()
+            || ANNOUNCES_EXIT.is_match(text.as_bytes())
+                && text.ends_with(char::is_numeric)
+                && !text.contains(": ");
         if !is_farewell && !lines[at].contains("#####") && !is_routine(lines[at]) {
             let last =
                 last_record(&lines, at).filter(|it| signal.is_none() && !is_routine(lines[*it]));

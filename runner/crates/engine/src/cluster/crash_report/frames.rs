@@ -20,6 +20,8 @@ static NATIVE: LazyLock<Regex> = LazyLock::new(|| {
         r"^\s*#\d+ +(?:0x[0-9a-f]+ +(?:in )?([^/]*)|([^/ ]+) \S+:\d)",
     ))
 });
+/// A numbered frame that a signal handler has passed through the logger.
+static LOGGED: LazyLock<Regex> = LazyLock::new(|| pattern(r": \d+\. (.*) @ 0x[0-9a-f]+"));
 /// A frame of Java or Node.js, or the second line of a frame of Go.
 static MANAGED: LazyLock<Regex> = LazyLock::new(|| pattern(r"^\s+at \S|^\s+\S+\.(go|s):\d+"));
 /// The frames of runtimes, standard libraries and logging libraries.
@@ -58,6 +60,10 @@ pub(super) fn is_native_frame(line: &str) -> bool {
     NATIVE.is_match(line.as_bytes())
 }
 
+pub(super) fn is_logged_frame(line: &str) -> bool {
+    LOGGED.is_match(line.as_bytes())
+}
+
 pub(super) fn is_own_frame(lines: &[&str], at: usize) -> bool {
     place_of(lines, at).is_some()
 }
@@ -71,7 +77,9 @@ pub(super) fn is_go_frame(lines: &[&str], at: usize) -> bool {
 fn frame(lines: &[&str], at: usize) -> Option<Frame> {
     let line = lines[at];
     let is_library = |text: &str| LIBRARY.is_match(text.as_bytes());
-    if let Some(captures) = NATIVE.captures(line.as_bytes()) {
+    if let Some(captures) =
+        NATIVE.captures(line.as_bytes()).or_else(|| LOGGED.captures(line.as_bytes()))
+    {
         let function = function_name(&symbol_in(&captures));
         let is_own =
             !is_library(line) && !function.is_empty() && !HELPER.is_match(function.as_bytes());

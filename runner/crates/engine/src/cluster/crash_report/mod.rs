@@ -17,7 +17,9 @@ use super::last_words::{is_crash, lines_of_panic};
 use super::log_messages::is_banner;
 pub(super) use cause::crash_signal;
 use cause::{cause, first_choice, handler_start, shell_report};
-use frames::{frame_of, is_native_frame, is_own_frame, own_frame, place_of, traceback_start};
+use frames::{
+    frame_of, is_logged_frame, is_native_frame, is_own_frame, own_frame, place_of, traceback_start,
+};
 pub(super) use kind::{crash_kind, has_defect_below_script};
 pub(super) use name::Sources;
 
@@ -66,18 +68,31 @@ impl Ended<'_> {
         let signal = crash_signal(self.exit).or(reported.map(|it| it.1));
         let trace = trace_start(&lines, signal);
         let cause = cause(&lines, signal, self.is_routine);
-        let mut frame = cause.into_iter().chain(trace).find_map(|at| own_frame(&lines, at));
-        // A crash that has said anything keeps the name that it has in a run without a tracer.
-        if cause.is_none() && frame.is_none() && signal.is_some() && !self.stack.is_empty() {
+        let logged =
+            trace.and_then(|from| (from..lines.len()).find(|at| is_logged_frame(lines[*at])));
+        let mut frame =
+            cause.into_iter().chain(trace).chain(logged).find_map(|at| own_frame(&lines, at));
+        let message = cause.map(|at| self.message(&lines[at..]));
+        let mut name = self.sources.name(message.as_deref().unwrap_or(""), &lines, frame);
+        let has_place = frame.is_some() || name.rfind('/') != Some(0);
+        if !has_place && signal.is_some() && !self.stack.is_empty() {
             let from = lines.len();
             lines.extend([TRACED_STACK].into_iter().chain(self.stack.lines()));
             frame = (from..lines.len()).find(|at| is_own_frame(&lines, *at));
+            // With the function last, the name from a run without a tracer still covers the crash.
+            match (frame.and_then(|at| place_of(&lines, at)), cause) {
+                (Some(function), Some(_)) => name += &format!("/@in-{function}"),
+                (Some(function), None) => name = format!("/{function}{name}"),
+                (None, _) => {}
+            }
         }
         let trace = trace.or(lines.iter().rposition(|it| *it == TRACED_STACK));
         let mut report = self.report_of(&lines, cause, trace);
-        report.frame = frame.and_then(|at| place_of(&lines, at));
-        report.name =
-            Some(self.sources.name(report.message.as_deref().unwrap_or(""), &lines, frame));
+        (report.frame, report.name) = (frame.and_then(|at| place_of(&lines, at)), Some(name));
+        // Nothing else says that the script's own exit code is not the server's.
+        let shells =
+            reported.filter(|_| crash_signal(self.exit).is_none()).map(|it| lines[it.0].to_owned());
+        report.message = message.or(shells);
         let (message, frame) = (report.message.clone(), report.frame.clone());
         let is_implied = former_name == Crash { message, frame, ..Crash::default() }.former_name();
         Some(CrashReport { former_name: (!is_implied).then_some(former_name), ..report })
@@ -87,7 +102,9 @@ impl Ended<'_> {
         let signal = crash_signal(self.exit);
         let (cause, trace) = (first_choice(lines, signal), trace_start(lines, signal));
         let message = cause.map(|at| self.message(&lines[at..]));
-        let frame = cause.into_iter().chain(trace).find_map(|at| frame_of(lines, at));
+        let lines =
+            Vec::from_iter(lines.iter().map(|it| if is_logged_frame(it) { "" } else { *it }));
+        let frame = cause.into_iter().chain(trace).find_map(|at| frame_of(&lines, at));
         Crash { message, frame, ..Crash::default() }.former_name()
     }
 
@@ -124,7 +141,6 @@ impl Ended<'_> {
             last_lines: (from.saturating_sub(LINES_BEFORE)..end).map(last_line).collect(),
             later_lines: lines.len() - end,
             kind: self.kind,
-            message: cause.map(|at| self.message(&lines[at..])),
             fatal_lines: (0..lines.len())
                 .filter(is_fatal)
                 .take(FATAL_LINES_MAX)
