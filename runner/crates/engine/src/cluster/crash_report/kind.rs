@@ -11,10 +11,11 @@ use whitewater_checker::internal::{CrashKind, Exit};
 use super::cause::{SCRIPT_LINES_MAX, crash_signal, handler_start, node_exception, shell_report};
 use crate::cluster::log_messages::pattern;
 
-/// The line with which Go, Rust, the JVM, glibc or a sanitizer begins a report. A leak is no crash.
+/// The line with which Go, Rust or its panic hook, the JVM, C++, glibc or a sanitizer begins a report. A leak is no crash.
 static REPORT: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
         r#"^panic: |^thread '.*' .*panicked at |^Exception in thread ""#,
+        r"|^terminate called after throwing |\[backtrace=.*\[location=",
         r"|ERROR: (Address|Memory|UndefinedBehavior)Sanitizer: ",
         r"|^(free|malloc|realloc|munmap_chunk)\(\): |^double free or ",
     ))
@@ -24,6 +25,7 @@ static DEFECT: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
         r"SIGSEGV|(?i:signal:? 11\b)|Sanitizer: (SEGV|[a-z])|^panic: runtime error: |",
         r"^(free|malloc|realloc|munmap_chunk)\(\): |^double free or |",
+        r"instance of 'std::(out_of_range|bad_optional_access|bad_variant_access)'|",
         r"index out of bounds|on a `None` value|^attempt to .* (overflow|zero)|",
         r"^(Type|Attribute|Name|UnboundLocal|Key|Index|ZeroDivision|Reference|Range)Error\b|",
         r#"(" |^Caused by: )java\.lang\.(NullPointer|\w*IndexOutOfBounds|ClassCast|Arithmetic)Exception\b"#,
@@ -125,6 +127,21 @@ mod tests {
             ("exit code 139", &[""], Some(Defect)),
             ("signal 6", &["ERROR the journal failed"], Some(Abort)),
             ("signal 6", &["#  SIGSEGV (0xb) at pc=0x7f, pid=7"], Some(Defect)),
+            (
+                "signal 6",
+                &["terminate called after throwing an instance of 'std::out_of_range'"],
+                Some(Defect),
+            ),
+            (
+                "signal 6",
+                &["terminate called after throwing an instance of 'std::system_error'"],
+                Some(Abort),
+            ),
+            (
+                "exit code 1",
+                &["[FATAL] [\"no vote\"] [backtrace=\"0\"] [location=a.rs:7]"],
+                Some(Abort),
+            ),
             ("exit code 1", &["ERROR the listener is closed"], None),
             ("exit code 1", &["FATAL TypeError in the request"], None),
             (
