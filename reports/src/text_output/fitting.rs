@@ -13,6 +13,8 @@ pub(super) enum Rank {
     Always,
     /// The headline and the explanation. They are cut if they are too long.
     Reason,
+    /// The signatures of several failures, which only the brief form has. They are cut too.
+    Failures,
     Warning,
     OtherFindings,
     Clue,
@@ -35,8 +37,8 @@ pub(super) fn fit(mut blocks: Vec<Block>, most: usize) -> (Vec<String>, bool) {
         match rank {
             _ if lines.len() <= left => {}
             Rank::Always => {}
-            Rank::Reason => {
-                lines.truncate(left.max(2));
+            Rank::Reason | Rank::Failures => {
+                lines.truncate(if *rank == Rank::Reason { left.max(2) } else { left });
                 lines.last_mut().into_iter().for_each(|it| it.push_str(" ..."));
             }
             _ => lines.clear(),

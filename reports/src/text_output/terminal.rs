@@ -101,7 +101,8 @@ fn render(
     style: TerminalStyle,
 ) -> String {
     let style = TerminalStyle { width: style.width.clamp(WIDTH_MIN, WIDTH_MAX), ..style };
-    let blocks = blocks(record, statistics, story, style).into_iter();
+    let blocks =
+        blocks(record, statistics, story, style).into_iter().filter(|it| it.0 != Rank::Failures);
     let spaced = blocks.flat_map(|(rank, lines)| {
         let is_note = matches!(rank, Rank::Always | Rank::Warning | Rank::Note);
         (!is_note).then(String::new).into_iter().chain(lines)
@@ -239,6 +240,10 @@ fn details(
     let crash = known_flag(record, story)
         .map(|it| vec!["To mark only this crash as known:".to_owned(), plain(&it, style.unicode)]);
     let more = more(story, story.others_total(&record.analysis)).map(|it| paragraph(&it));
+    let signatures = story.failures.iter().map(|it| format!("- {}", plain(&it.1, style.unicode)));
+    let title = format!("This run has {} failures:", story.failures.len());
+    let signatures =
+        (!story.failures.is_empty()).then(|| [title].into_iter().chain(signatures).collect());
     let pattern = story.pattern.as_ref().map(|it| paragraph(&format!("Pattern: {}", it.summary)));
     let blocks = [
         (Rank::Reason, Some(head)),
@@ -256,7 +261,8 @@ fn details(
         (Rank::Clue, clues),
         (Rank::Detail, story.errors.as_ref().map(|it| list(&it.title, it.lines(), style))),
         (Rank::Omitted, crash),
-        (Rank::Evidence, Some(failures(story, style))),
+        (Rank::Omitted, Some(failures(story, style))),
+        (Rank::Failures, signatures),
         (Rank::Omitted, again),
         (Rank::OtherFindings, more),
     ];
