@@ -311,7 +311,7 @@ impl Words {
             ComparisonOutcome::Worse => (Verdict::Violation, "✕ B IS WORSE"),
             ComparisonOutcome::BothBroken => (Verdict::Undecided, "? A IS BROKEN AS WELL"),
             ComparisonOutcome::ABroken => (Verdict::Undecided, "? A IS BROKEN"),
-            ComparisonOutcome::Undecided => (Verdict::Undecided, "? CAN’T TELL"),
+            ComparisonOutcome::Undecided => (Verdict::Undecided, "? UNDECIDED"),
             ComparisonOutcome::Same => (Verdict::Pass, "= SAME"),
             ComparisonOutcome::Better => (Verdict::Pass, "✓ B IS BETTER"),
         };
@@ -446,7 +446,7 @@ fn sentence(judgement: &Conclusion, word: MeasureResult) -> Option<String> {
         MeasureResult::Worse => format!("B is worse in {list}."),
         MeasureResult::Better => format!("B is better in {list}."),
         MeasureResult::Same => format!("The same within the margin: {list}."),
-        MeasureResult::CantTell => format!("Can’t tell: {list}."),
+        MeasureResult::CantTell => format!("Undecided: {list}."),
     })
 }
 
@@ -532,7 +532,7 @@ fn word_of(word: MeasureResult) -> (&'static str, &'static str) {
         MeasureResult::Worse => ("bad", "✕ worse"),
         MeasureResult::Better => ("good", "✓ better"),
         MeasureResult::Same => ("", "= same"),
-        MeasureResult::CantTell => ("warn", "? can’t tell"),
+        MeasureResult::CantTell => ("warn", "? undecided"),
     }
 }
 

@@ -7,7 +7,7 @@
 //! - **worse** or **better**: the confidence interval excludes zero, and the change exceeds the
 //!   margin;
 //! - **same**: the whole 90% interval lies within the margin;
-//! - **can't tell**: neither applies.
+//! - **undecided**: neither applies.
 //!
 //! Identical builds must rarely appear to differ. The 5% error rate is therefore divided among the
 //! measures and among the points at which the comparison may stop ([`may_end_at`]).

@@ -145,7 +145,7 @@ Exit codes:
 With --failure:
   0  Fixed, or with --bisect, the first bad commit was found
   1  Not fixed: B fails in the same way, or in another way
-  3  Cannot tell; the message says what would decide it
+  3  Undecided; the message says what would decide it
 
 Examples:
   # Does the working tree fix the latest failure?

@@ -54,7 +54,7 @@ impl Conclusion {
             Outcome::Fixed => ("FIXED", Exit::Pass),
             Outcome::NotFixed => ("NOT FIXED", Exit::Violation),
             Outcome::Found => ("FOUND", Exit::Pass),
-            Outcome::CannotTell => ("CANNOT TELL", Exit::Undecided),
+            Outcome::CannotTell => ("UNDECIDED", Exit::Undecided),
         };
         let (folder, file) = (inquiry.folder(), inquiry.reproducer.as_ref().map(|_| &inquiry.file));
         self.run
