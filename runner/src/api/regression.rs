@@ -29,7 +29,7 @@ pub(super) fn run(file: &Path, test: &mut dyn FnMut() -> Settings) -> Result<Out
         // The rate holds only for the kind of run in which it was measured.
         harness.is_deterministic = false;
         let outcome = settings.run(&harness)?;
-        tally.add(&outcome.observation.shows(signature), &outcome.observation);
+        tally.add(signature, &outcome.observation.shows(signature), &outcome.observation);
         let (verdict, sentence) = match tally.answer(measured.passes_needed(), measured) {
             _ if outcome.verdict() == Verdict::Error => return Ok(outcome),
             None => continue,

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 use whitewater::{ChaosTest, Server, Verdict};
 
-use crate::harness::{Bench, call_inside, finish, one_core, shell, signal, until};
+use crate::harness::{Bench, Outcome, call_inside, finish, one_core, shell, signal, until};
 use crate::line_coverage::{BRIEF, NODE, bench};
 
 pub(crate) const COMMIT: &str = "git -c user.name=t -c user.email=t@localhost -c commit.gpgsign=false commit --allow-empty -qam";
@@ -73,6 +73,60 @@ fn only_the_real_fix_is_called_fixed() {
     shell(&bench, "sed -i '1i promises.persistent = false' t.toml");
     let weakened = call_inside(&bench, &regression).expect(2);
     assert!(format!("{weakened:?}").contains("no longer promises `persistent`"), "{weakened:?}");
+}
+
+/// The server is really fixed here, so B passes whatever else has changed. Only noticing the change prevents `FIXED`.
+#[test]
+#[ignore = "in .ci/acceptance"]
+fn no_change_to_the_test_is_called_a_fix() {
+    const TARGET: &str = r#"ports = ["http"]
+command = "./node {dir}/started sh {here}/start.sh {here}/misbehaving.py none {id} {dir} {all.http}"
+env.MODE = "{env.STORE_MODE:-direct}"
+build = { command = "cc -o node node.c", program = "node" }
+client.shim.command = "python3 misbehaving_shim.py none"
+"#;
+    let Some(bench) = bench() else { return };
+    let _slots = one_core();
+    fs::write(bench.path("t.toml"), TARGET).unwrap();
+    fs::write(bench.path("start.sh"), "exec python3 \"$1\" \"$2\" \"$3\" \"$4\" \"$5\"\n").unwrap();
+    plant(&bench, "no lock");
+    call_inside(&bench, &format!("run {BRIEF}")).expect(1);
+    call_inside(&bench, "shrink").expect(0);
+    let add = "cp runs/last-failed/shrunk/reproducer.toml r.toml; git add *.py *.sh *.toml node.c";
+    shell(&bench, &format!("git init -q; {add}; {COMMIT} bug"));
+    fs::write(bench.path("node.c"), NODE).unwrap();
+    shell(&bench, &format!("{COMMIT} fix"));
+    let line = "compare --failure r.toml --json";
+    let expect_undecided = |outcome: Outcome, why: &str| {
+        let answer = outcome.expect(3).json();
+        assert!(answer["reason"].as_str().unwrap().contains(why), "{answer}");
+    };
+    let (shim, renamed) = (
+        "echo >>misbehaving_shim.py",
+        "git show HEAD~1:node.c | sed 's/no lock/bad lock/' >node.c",
+    );
+    let known = format!(
+        "{renamed}; echo 'known = [{{ signature = \"processes/panic/bad-lock\" }}]' >>t.toml"
+    );
+    for (edit, flags, why) in [
+        ("echo 'times.liveness = \"9s\"' >>t.toml", "", "the target file has changed"),
+        (shim, "", "the script misbehaving_shim.py has changed"),
+        ("echo >>start.sh", "", "the script start.sh has changed"),
+        (shim, "--a HEAD~1", "the script misbehaving_shim.py differs between A and B"),
+        ("sed -i 's/^keys = .*/keys = 7/' r.toml", "", "test has changed"),
+        ("sed -i 's/^deterministic = true/deterministic = false/' r.toml", "", "test has changed"),
+        ("true", "--server-arg=x", "--server-arg"),
+        (renamed, "--known processes/panic/bad-lock", "the known crash processes/panic/bad-lock"),
+        (&known, "--a HEAD~1", "the known crash processes/panic/bad-lock"),
+    ] {
+        shell(&bench, edit);
+        expect_undecided(call_inside(&bench, format!("{line} {flags}").trim_end()), why);
+        shell(&bench, "git checkout -q .");
+    }
+    let child =
+        bench.command(line).current_dir(bench.path("")).env("STORE_MODE", "batched").spawn();
+    expect_undecided(finish(child.unwrap(), line), "the variable STORE_MODE has changed");
+    call_inside(&bench, line).expect(0);
 }
 
 #[test]

@@ -3,52 +3,64 @@
 //! If the build that failed is gone, the stored rate stands for it. A run that passes then shows a fix only if it was the
 //! same test. Otherwise a forgotten variable, or a target file that no longer sees the bug, would look like one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
-use whitewater_target::internal::inputs_of;
+use serde_json::{Value, json};
+use whitewater_target::internal::{build_output, expand_variables, inputs_of};
 
 use super::Reproducer;
-use crate::machine::environment::fingerprint;
+use crate::machine::environment::{digest, fingerprint};
 
 const TARGET: &str = "target";
 const TEST: &str = "test";
+/// The keys of a target file that start or configure the server. The commands of all others are clients or faults.
+const SERVER_KEYS: [&str; 8] =
+    ["command", "prepare", "prepare_first", "bootstrap", "join", "env", "files", "services"];
+/// A script with another extension is recognized by its `#!`.
+const SCRIPTS: [&str; 13] =
+    ["sh", "py", "js", "mjs", "cjs", "ts", "rb", "pl", "java", "lua", "php", "exs", "clj"];
 
-/// A digest for the target file, for the reproducer's own test, and for each `env.NAME`. Reproducers of release eab67bb9 have none.
+/// A digest for the target file, for the reproducer's own test, for each `env.NAME` and for each `script.PATH`. Reproducers
+/// of release eab67bb9 have none.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Conditions(BTreeMap<String, String>);
 
 impl Conditions {
     /// Those under which `reproducer` would now run with the target of this name.
     pub fn now(reproducer: &Reproducer, target: &str) -> Self {
-        Self::with_variables(reproducer, target, |name| std::env::var(name).ok())
+        Self::of_target(target).with_test(reproducer)
     }
 
-    fn with_variables(
-        reproducer: &Reproducer,
-        target: &str,
-        variable: impl Fn(&str) -> Option<String>,
-    ) -> Self {
-        let digest = |text: String| format!("{:08x}", crc32fast::hash(text.as_bytes()));
+    /// Those of any run with the target of this name.
+    pub fn of_target(target: &str) -> Self {
+        Self::with_variables(target, |name| std::env::var(name).ok())
+    }
+
+    fn with_variables(target: &str, variable: impl Fn(&str) -> Option<String>) -> Self {
         let (settings, names) = inputs_of(target);
-        let Reproducer { signature, program, flags, deterministic, .. } = reproducer;
-        // Known findings are left out, because users add them between two comparisons.
-        let own = super::Settings { known: Vec::new(), ..reproducer.settings.clone() };
-        let test = super::table(&json!(own))
-            + &json!([signature, program, flags, deterministic]).to_string();
-        let target = settings.map_or_else(|| target.to_owned(), |it| it.to_string());
         let variables = names.into_iter().map(|name| {
             let value =
                 variable(&name).map_or("unset".into(), |it| format!("{:04x}", fingerprint(&it)));
             (format!("env.{name}"), value)
         });
-        Self(
-            [(TARGET.into(), digest(target)), (TEST.into(), digest(test))]
-                .into_iter()
-                .chain(variables)
-                .collect(),
-        )
+        let mut all = BTreeMap::from_iter(variables);
+        all.extend(settings.iter().flat_map(|it| test_scripts(it, target)));
+        all.insert(TARGET.into(), checksum(&settings.map_or(target.into(), |it| it.to_string())));
+        Self(all)
+    }
+
+    fn with_test(mut self, reproducer: &Reproducer) -> Self {
+        let Reproducer { signature, program, flags, deterministic, .. } = reproducer;
+        // Known findings are left out, because users add them between two comparisons.
+        let own = super::Settings { known: Vec::new(), ..reproducer.settings.clone() };
+        let test = super::table(&json!(own))
+            + &json!([signature, program, flags, deterministic]).to_string();
+        self.0.insert(TEST.into(), checksum(&test));
+        self
     }
 
     pub fn are_unknown(&self) -> bool {
@@ -62,8 +74,61 @@ impl Conditions {
         Some(match changed.0.as_str() {
             TARGET => "the target file".into(),
             TEST => "the reproducer's test".into(),
-            key => format!("the variable {}", key.trim_start_matches("env.")),
+            key => match key.strip_prefix("script.") {
+                Some(path) => format!("the script {path}"),
+                None => format!("the variable {}", key.trim_start_matches("env.")),
+            },
         })
+    }
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32fast::hash(text.as_bytes()))
+}
+
+/// The digests of the scripts that belong to the test: those of clients and faults, and shell scripts that start the
+/// server. A compiled client is left out, because every build of the server may change it.
+fn test_scripts(settings: &Value, target: &str) -> Vec<(String, String)> {
+    let (mut server, mut test) = <(BTreeSet<_>, BTreeSet<_>)>::default();
+    for (key, value) in settings.as_object().into_iter().flatten() {
+        add_words(value, if SERVER_KEYS.contains(&&**key) { &mut server } else { &mut test });
+    }
+    let (target_path, built) =
+        (std::path::absolute(target).unwrap_or_default(), build_output(target));
+    let script = |word: &&str| {
+        let file = target_path.parent()?.join(expand_variables(word).ok()?);
+        let is_shell = is_shell_script(&file)?;
+        let is_server = server.contains(word) && !is_shell || built.as_ref() == Some(&file);
+        Some((format!("script.{word}"), digest(&file).filter(|_| !is_server)?))
+    };
+    server.union(&test).filter_map(script).collect()
+}
+
+/// Adds each word that could be the path of a file.
+fn add_words<'a>(value: &'a Value, words: &mut BTreeSet<&'a str>) {
+    match value {
+        Value::String(text) => words.extend(
+            text.split(|it: char| it.is_whitespace() || "=;'\"".contains(it))
+                .chain([text.as_str()])
+                .map(|it| it.trim_start_matches("{here}/").trim_start_matches("./")),
+        ),
+        Value::Array(all) => all.iter().for_each(|it| add_words(it, words)),
+        Value::Object(all) => all.values().for_each(|it| add_words(it, words)),
+        _ => {}
+    }
+}
+
+/// `None` if the file is no script at all.
+fn is_shell_script(file: &Path) -> Option<bool> {
+    let mut start = Vec::new();
+    File::open(file.is_file().then_some(file)?).ok()?.take(200).read_to_end(&mut start).ok()?;
+    let start = String::from_utf8_lossy(&start);
+    match start.lines().next().and_then(|it| it.strip_prefix("#!")) {
+        Some(line) => Some(line.split_whitespace().any(|it| it.ends_with("sh"))),
+        None => SCRIPTS
+            .iter()
+            .find(|it| file.extension().is_some_and(|own| own == **it))
+            .map(|it| *it == "sh"),
     }
 }
 
@@ -80,7 +145,8 @@ mod tests {
             let path = folder.path().join("t.toml");
             std::fs::write(&path, target).unwrap();
             let own = Reproducer::parse("f", file).unwrap();
-            Conditions::with_variables(&own, path.to_str().unwrap(), |_| mode.map(Into::into))
+            Conditions::with_variables(path.to_str().unwrap(), |_| mode.map(Into::into))
+                .with_test(&own)
         };
         let then = conditions(FILE, STORE, Some("batched"));
         let change = |file, target, mode| {
@@ -105,6 +171,34 @@ mod tests {
         for edited in edits.map(|(old, new)| FILE.replace(old, new)) {
             let now = conditions(&edited, STORE, Some("batched"));
             assert_eq!(then.first_change(&now).unwrap(), "the reproducer's test", "{edited}");
+        }
+    }
+
+    #[test]
+    fn the_scripts_of_the_test_are_told_from_those_of_the_server() {
+        const STORE: &str = "command = './start python3 {here}/store.py store.conf'
+            prepare = 'sh -c \"sh format.sh; true\"'
+            client.shim.command = ['python3', 'my shim.py', '--log=shim.log']
+            state.command = { run = 'python3 store.py hash', hash = '(.*)' }
+            admin.snapshot = './ctl snapshot'";
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+        let now = || Conditions::of_target(folder.path().join("t.toml").to_str().unwrap());
+        let files = [
+            ("start", "#!/usr/bin/env bash\n", true),
+            ("format.sh", "", true),
+            ("my shim.py", "", true),
+            ("store.py", "", false),
+            ("store.conf", "", false),
+            ("shim.log", "", false),
+            ("ctl", "\x7fELF", false),
+        ];
+        write("t.toml", STORE);
+        files.iter().for_each(|it| write(it.0, it.1));
+        for (name, text, is_test) in files {
+            let then = now();
+            write(name, &format!("{text}edited"));
+            assert_eq!(then.first_change(&now()), is_test.then(|| format!("the script {name}")));
         }
     }
 }

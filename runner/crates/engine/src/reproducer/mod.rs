@@ -91,6 +91,9 @@ pub struct Measured {
     pub served_per_second: Served,
     /// The share of the time in which running nodes gave no status, if the failure may show only there.
     pub silent_percent: Option<u64>,
+    /// If the failure is a crash, the other crashes of those runs. They are not this one with another message.
+    #[serde(default)]
+    pub other_crashes: Vec<String>,
 }
 
 impl Measured {
@@ -103,6 +106,7 @@ impl Measured {
             runs: tally.runs,
             served_per_second: tally.served(),
             silent_percent,
+            other_crashes: tally.other_crashes.iter().cloned().collect(),
         }
     }
 

@@ -10,7 +10,9 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::{Names, is_covered, violation_signatures};
+use whitewater_checker::internal::{
+    Names, is_covered, violation_signatures, violation_signatures_as,
+};
 use whitewater_checker::run::ranking::{
     self, CheckLevel, KnownFinding, check_level, known_findings,
 };
@@ -18,10 +20,11 @@ use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_history::analysis::CheckState;
+use whitewater_history::internal::CRASHES;
 
 use super::Measured;
 use super::silence::Silence;
-use super::symptoms::{file_of, is_same_failure};
+use super::symptoms::{file_of, is_same_failure, is_same_symptom};
 
 /// The failures at which a rate counts as measured.
 pub const HITS: u64 = 5;
@@ -72,20 +75,30 @@ pub struct Observation {
 
 impl Observation {
     pub fn new(folder: &Path, record: &RunRecord, statistics: &Statistics) -> Self {
-        let analysis = &record.analysis;
-        let known = known_findings(analysis).into_iter().flat_map(|it| &it.findings);
-        let known = Vec::from_iter(known.map(|it| it.anomaly.clone()));
+        let own = Self::from_record(record);
         let entries = KnownFinding::read_all(folder).unwrap_or_default().into_iter();
         let mut known_by = Vec::from_iter(entries.map(|it| it.signature));
-        known_by.retain(|entry| known.iter().any(|it| is_covered(entry, it)));
+        known_by.retain(|entry| own.known.iter().any(|it| is_covered(entry, it)));
+        let functions = statistics.functions.iter();
+        Self {
+            known_by,
+            operations_ok: functions.map(|it| (it.function.clone(), it.counts.ok)).collect(),
+            silence: Silence::of_run(folder, statistics),
+            ..own
+        }
+    }
+
+    /// Enough to look for a failure. To confirm a fix, use [`Self::new`], which also sees how well the run was served.
+    pub fn from_record(record: &RunRecord) -> Self {
+        let analysis = &record.analysis;
+        let known = known_findings(analysis).into_iter().flat_map(|it| &it.findings);
         let undecided =
             ranking::ranked(analysis).into_iter().filter(|it| it.0.state == CheckState::Undecided);
         let exercised = analysis.checks.iter().filter(|it| it.state != CheckState::NotExercised);
         let files = record.environment.server_files.keys();
         Self {
             violations: violation_signatures(analysis),
-            known,
-            known_by,
+            known: known.map(|it| it.anomaly.clone()).collect(),
             aliases: ranking::ranked(analysis)
                 .into_iter()
                 .flat_map(|it| Names::of(it).aliases)
@@ -95,13 +108,8 @@ impl Observation {
                 .then(|| whitewater_reports::sentences(record).1),
             undecided: undecided.map(ranking::full_signature).collect(),
             exercised: exercised.map(|it| it.name.clone()).collect(),
-            operations_ok: statistics
-                .functions
-                .iter()
-                .map(|it| (it.function.clone(), it.counts.ok))
-                .collect(),
             duration_ms: record.duration_ms,
-            silence: Silence::of_run(folder, statistics),
+            ..Self::default()
         }
     }
 
@@ -117,6 +125,7 @@ impl Observation {
         all.find(|it| is_same_failure(signature, it) && is_same_file(it))
     }
 
+    /// What this run says about a failure of any build.
     pub fn shows(&self, signature: &str) -> Shown {
         let check = signature.split('/').next().unwrap_or_default();
         let is_service = check_level(check) == CheckLevel::Service;
@@ -141,6 +150,22 @@ impl Observation {
             }
             (None, None) => Shown::Passed,
         }
+    }
+}
+
+/// What a run says about a failure of its own build. There, a crash at another line is another crash, and a known finding
+/// is not the failure, because that was a violation under the same entries.
+pub fn shown_again(record: &RunRecord, signature: &str) -> Shown {
+    let mut found = violation_signatures_as(&record.analysis, &[signature]);
+    // A simulated run has no analysis.
+    found.extend(record.signature.clone().filter(|_| record.analysis.checks.is_empty()));
+    // The short name of another crash is used only if it differs from that of the wanted one.
+    let short = record.signature.as_ref().filter(|it| !is_covered(it, signature));
+    match short.or(found.first()) {
+        _ if found.iter().any(|it| is_same_symptom(signature, it)) => Shown::Same,
+        Some(other) => Shown::Other(other.clone()),
+        None if record.verdict == Verdict::Pass => Shown::Passed,
+        None => Shown::Undecided(record.verdict.to_string()),
     }
 }
 
@@ -176,6 +201,12 @@ pub struct Tally {
     /// Why the latest undecided run was.
     #[serde(skip)]
     pub doubt: String,
+    /// The known findings of the runs that passed.
+    #[serde(skip)]
+    pub known: BTreeSet<String>,
+    /// If the failure is a crash, all others, whether known or not.
+    #[serde(skip)]
+    pub(super) other_crashes: BTreeSet<String>,
     #[serde(skip)]
     is_suspect: bool,
     #[serde(skip)]
@@ -187,8 +218,13 @@ pub struct Tally {
 }
 
 impl Tally {
-    pub fn add(&mut self, shown: &Shown, run: &Observation) {
+    /// Counts a run that has `shown` this about the failure with `signature`.
+    pub fn add(&mut self, signature: &str, shown: &Shown, run: &Observation) {
         self.runs += 1;
+        let are_crashes = |it: &&String| is_covered(CRASHES, signature) && is_covered(CRASHES, it);
+        let crashes = run.violations.iter().chain(&run.known).filter(are_crashes);
+        self.other_crashes.extend(crashes.filter(|it| !is_same_failure(signature, it)).cloned());
+        self.known.extend(run.known.iter().filter(|_| *shown == Shown::Passed).cloned());
         self.is_suspect |= matches!(shown, Shown::Suspect(_));
         match shown {
             Shown::Same => self.failed += 1,
@@ -219,13 +255,9 @@ impl Tally {
     pub fn answer(&self, needed: u64, failing: &Measured) -> Option<Answer> {
         let Self { runs, passed, doubt, .. } = self;
         let undecided = runs - passed;
-        let starved = failing
-            .served_per_second
-            .iter()
-            .find(|(kind, then)| self.per_second(kind) < SERVED_SHARE * **then as f64);
-        Some(match (self.others.keys().next(), starved) {
+        Some(match self.others.keys().next() {
             _ if self.failed > 0 => Answer::SameFailure,
-            (Some(other), _) => Answer::OtherFailure(other.clone()),
+            Some(other) => Answer::OtherFailure(other.clone()),
             _ if self.is_suspect => Answer::CannotTell(format!(
                 "a run may have had a milder form of the failure: {doubt}"
             )),
@@ -233,21 +265,38 @@ impl Tally {
                 "{undecided} of {runs} runs were undecided, and only a pass counts. The last one says: {doubt}"
             )),
             _ if *passed < needed => return None,
-            // A server that answers few reads has few stale ones.
-            (None, Some((kind, then))) => Answer::CannotTell(format!(
-                "{passed} runs passed, but only {:.1} `{kind}` operations succeeded per second, against {then} on the build that \
-                 failed. The server must serve its clients for the bug to show",
-                self.per_second(kind)
-            )),
-            (None, None) => match (self.silence.percent().unwrap_or(100), failing.silent_percent) {
-                (now, Some(then)) if now.saturating_sub(SILENT_MARGIN) > then.saturating_mul(2) => {
-                    Answer::CannotTell(format!(
-                        "{passed} runs passed, but running nodes gave no status for {now}% of the time, against {then}% on the build \
-                     that failed. They must report it for the bug to show"
-                    ))
-                }
-                _ => Answer::Fixed,
+            None => match self.objection(failing) {
+                Some(why) => Answer::CannotTell(format!("{passed} runs passed, but {why}")),
+                None => Answer::Fixed,
             },
+        })
+    }
+
+    /// How these runs differ from those of the failing build in a way that could hide the failure.
+    fn objection(&self, failing: &Measured) -> Option<String> {
+        let is_new =
+            |it: &&String| !failing.other_crashes.iter().any(|then| is_same_failure(then, it));
+        if let Some(crash) = self.other_crashes.intersection(&self.known).find(is_new) {
+            return Some(format!(
+                "a node had the known crash {crash}, and the build that failed did not. It may be the same bug with \
+                 another message. If it is not, fix it too, or add it to `other_crashes` in the reproducer's [measured]"
+            ));
+        }
+        // A server that answers few reads has few stale ones.
+        let is_starved = |it: &(&String, &u64)| self.per_second(it.0) < SERVED_SHARE * *it.1 as f64;
+        if let Some((kind, then)) = failing.served_per_second.iter().find(is_starved) {
+            return Some(format!(
+                "only {:.1} `{kind}` operations succeeded per second, against {then} on the build that failed. The \
+                 server must serve its clients for the bug to show",
+                self.per_second(kind)
+            ));
+        }
+        let (now, then) = (self.silence.percent().unwrap_or(100), failing.silent_percent?);
+        (now.saturating_sub(SILENT_MARGIN) > then.saturating_mul(2)).then(|| {
+            format!(
+                "running nodes gave no status for {now}% of the time, against {then}% on the build that failed. They \
+                 must report it for the bug to show"
+            )
         })
     }
 }

@@ -9,7 +9,7 @@ use super::*;
 fn is_called_fixed(rng: &mut SeededRng, [a, b]: [u64; 2], most: u64) -> bool {
     let mut run = |tally: &mut Tally, percent| {
         let shown = if rng.below(100) < percent { Shown::Same } else { Shown::Passed };
-        tally.add(&shown, &Observation::default());
+        tally.add("a/b", &shown, &Observation::default());
     };
     let [mut old, mut new] = <[Tally; 2]>::default();
     while old.failed < HITS && old.runs < most {
@@ -65,6 +65,7 @@ fn answer(signature: &str, runs: &[&Observation]) -> Answer {
     let (mut tally, mut failing) = <(Tally, Tally)>::default();
     let operations_ok = [("read".into(), 100)].into();
     failing.add(
+        signature,
         &Shown::Same,
         &Observation {
             operations_ok,
@@ -75,7 +76,7 @@ fn answer(signature: &str, runs: &[&Observation]) -> Answer {
     );
     let failing = Measured::new(&failing, signature);
     let mut answers = runs.iter().cycle().filter_map(|run| {
-        tally.add(&run.shows(signature), run);
+        tally.add(signature, &run.shows(signature), run);
         tally.answer(PASSES_MIN, &failing)
     });
     answers.next().unwrap()
@@ -125,6 +126,22 @@ fn a_known_finding_is_unrelated_only_if_its_entry_does_not_cover_the_failure() {
     };
     assert!(matches!(shown("log.go:7", "log.go:7/torn-at-entry"), Shown::Suspect(_)));
     assert_eq!(shown("vote.go:7", "vote.go:7/torn"), Shown::Passed);
+}
+
+#[test]
+fn a_known_crash_is_unrelated_to_a_crash_only_if_the_failing_build_had_both() {
+    let [failure, then, now] = ["log.go:7/torn", "log.go:9/short-read", "log.go:12/short-read"]
+        .map(|it| format!("processes/panic/{it}"));
+    let answer = |violations: &[&String]| {
+        let [mut a, mut b] = <[Tally; 2]>::default();
+        let violations = violations.iter().copied().cloned().collect();
+        a.add(&failure, &Shown::Same, &Observation { violations, ..Observation::default() });
+        let run = Observation { known: vec![now.clone()], ..Observation::default() };
+        b.add(&failure, &run.shows(&failure), &run);
+        b.answer(1, &Measured::new(&a, &failure)).unwrap()
+    };
+    assert!(matches!(answer(&[&failure]), Answer::CannotTell(it) if it.contains(&now)));
+    assert_eq!(answer(&[&failure, &then]), Answer::Fixed);
 }
 
 #[test]

@@ -114,7 +114,12 @@ impl<'a> Seeds<'a> {
         // A build that passes the test does not have this bug.
         let first_within = self.reproducer.measured.passes_needed().saturating_mul(2);
         self.pursue(executor, Goal::Rate(first_within.min(RUNS_PER_HIT_MAX)))?;
-        Ok(Measured::new(&self.tally, &self.reproducer.signature))
+        let mut measured = Measured::new(&self.tally, &self.reproducer.signature);
+        // A rare crash need not occur in every measurement.
+        measured.other_crashes.extend(self.reproducer.measured.other_crashes.clone());
+        measured.other_crashes.sort();
+        measured.other_crashes.dedup();
+        Ok(measured)
     }
 
     /// Runs until the build has passed `needed` times in all, or there is another answer.
@@ -194,10 +199,12 @@ impl Strategy for Seeds<'_> {
         let (shown, run) = observe(&ended, &self.reproducer.signature)?;
         let words = in_words(&shown);
         match &shown {
-            Shown::Other(_) if self.skips_others => {
-                self.tally.add(&Shown::Undecided(format!("it {words}")), &run)
-            }
-            shown => self.tally.add(shown, &run),
+            Shown::Other(_) if self.skips_others => self.tally.add(
+                &self.reproducer.signature,
+                &Shown::Undecided(format!("it {words}")),
+                &run,
+            ),
+            shown => self.tally.add(&self.reproducer.signature, shown, &run),
         }
         let count = match self.goal {
             Goal::Rate(_) => format!("{} of {HITS} failures", self.tally.failed),

@@ -153,7 +153,7 @@ impl Strategy for Selection<'_> {
     fn record(&mut self, at: usize, ended: RunResult) -> anyhow::Result<()> {
         let Candidate { name, reproducer, tally, .. } = &mut self.candidates[at];
         let (shown, run) = observe(&ended, &reproducer.signature)?;
-        tally.add(&shown, &run);
+        tally.add(&reproducer.signature, &shown, &run);
         self.context.say(&format!("{name}: a new seed {}", in_words(&shown)));
         // Another violation may never recur.
         if !matches!(shown, Shown::Other(it) if tally.others[&it] == 1) {

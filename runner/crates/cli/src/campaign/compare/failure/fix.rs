@@ -8,7 +8,7 @@ use serde_json::json;
 use whitewater_checker::internal::{is_covered, violation_signatures};
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_engine::machine::environment::digest;
-use whitewater_engine::reproducer::rule::{Answer, HITS, PASSES_MIN};
+use whitewater_engine::reproducer::rule::{Answer, HITS, PASSES_MIN, Tally};
 use whitewater_engine::reproducer::{Measured, Reproducer};
 use whitewater_engine::run::relative_to_cwd;
 use whitewater_history::internal::CRASHES;
@@ -67,12 +67,11 @@ fn compare(
     let mut seeds = Seeds::new("B", &b.build, reproducer, inquiry.context("b", 1));
     let mut answer = seeds.confirm(&mut inquiry.executor, PASSES_MIN, &Measured::default())?;
     let mut measured = reproducer.measured.clone();
-    if answer == Answer::Fixed {
-        let enough;
-        (measured, enough) = match a {
-            Some(a) => inquiry.measure("A", &a.build, reproducer)?,
-            None => (measured, stored_rate_holds(inquiry, reproducer, &b.build)),
-        };
+    if seeds.tally.passed >= PASSES_MIN {
+        let mut enough = is_same_test(inquiry, reproducer, a.map(|it| &it.build), &b.build);
+        if let Some(a) = a.filter(|_| enough.is_ok()) {
+            (measured, enough) = inquiry.measure("A", &a.build, reproducer)?;
+        }
         answer = match enough {
             Ok(()) => seeds.test(&mut inquiry.executor, &measured)?,
             Err(why) => Answer::CannotTell(why),
@@ -104,28 +103,37 @@ fn compare(
     if let Some(found) = seeds.found.as_ref().filter(|it| **it != inquiry.signature) {
         conclusion.line("note", format!("B has {found}, which counts as the same failure"));
     }
-    if conclusion.outcome == Outcome::Fixed && a.is_none() && reproducer.measured_with.are_unknown()
-    {
-        conclusion.line(
-            "note",
-            "the reproducer does not record its target file and variables, so this assumes that they are unchanged",
-        );
-    }
-    if conclusion.outcome == Outcome::Fixed && is_covered(CRASHES, &inquiry.signature) {
-        conclusion.line(
-            "note",
-            "only the crash showed this bug, so removing an assertion would pass too",
-        );
-    }
-    match conclusion.outcome {
-        Outcome::Fixed if inquiry.run.is_some() => {
-            conclusion.line("commit", keep_command(&inquiry.file, &inquiry.signature))
+    if conclusion.outcome == Outcome::Fixed {
+        assumptions(reproducer, a.is_some(), tally)
+            .iter()
+            .for_each(|it| conclusion.line("note", it));
+        if inquiry.run.is_some() {
+            conclusion.line("commit", keep_command(&inquiry.file, &inquiry.signature));
         }
-        Outcome::Fixed => {}
-        _ => conclusion.run = seeds.evidence.folder.clone(),
+    } else {
+        conclusion.run = seeds.evidence.folder.clone();
     }
     conclusion.details = json!({ "a": { "failed": failed, "runs": runs, "is_measured": inquiry.is_measured }, "b": tally });
     Ok(conclusion)
+}
+
+/// What a fix rests on that no run could show.
+fn assumptions(reproducer: &Reproducer, has_a: bool, b: &Tally) -> Vec<String> {
+    let unseen = match reproducer.measured_with.are_unknown() {
+        true => {
+            "the reproducer does not record its target file, variables and scripts, so this assumes that they are unchanged"
+        }
+        false => {
+            "A was not run, so a change to a compiled client, a configuration file or a library counts as a fix too"
+        }
+    };
+    let crash = "only the crash showed this bug, so removing an assertion would pass too";
+    let notes = [(!has_a, unseen), (is_covered(CRASHES, &reproducer.signature), crash)];
+    let known = b
+        .known
+        .iter()
+        .map(|it| format!("B has the known finding {it}; this assumes that it is another bug"));
+    notes.into_iter().filter(|it| it.0).map(|it| it.1.into()).chain(known).collect()
 }
 
 /// One bug often fails several checks, so the advice names all that the run has failed. Otherwise the user would
@@ -142,12 +150,20 @@ fn other_failure(leading: String, run: Option<&Path>) -> Conclusion {
     conclusion
 }
 
-/// Whether the reproducer's own rate can stand for an A that is gone.
-fn stored_rate_holds(
+/// Whether B differs from A only in its server. If A is gone, the reproducer's own rate must stand for it.
+fn is_same_test(
     inquiry: &Inquiry<'_>,
     reproducer: &Reproducer,
+    a: Option<&Build>,
     b: &Build,
 ) -> Result<(), String> {
+    if let Some(a) = a {
+        // A revision has its own version of each script that git tracks.
+        let changed = a.conditions(reproducer).first_change(&b.conditions(reproducer));
+        return changed.map_or(Ok(()), |it| Err(format!(
+            "{it} differs between A and B, so B may pass without a fix. Give both the same one: pass A's program as --a, or name a script by its absolute path"
+        )));
+    }
     if let Some(changed) = reproducer.measured_with.first_change(&b.conditions(reproducer)) {
         return Err(format!(
             "{changed} has changed since the reproducer's rate was measured, so B may pass without a fix. Undo that change, \
@@ -193,6 +209,7 @@ fn sides(inquiry: &Inquiry<'_>, copies: &Path) -> anyhow::Result<(Option<Side>, 
     flags.remove("mutant");
     let side = |(name, mut flags): (String, ExplicitFlags), own: &[String]| {
         flags.add("server_arg", own.iter());
+        let name = name + if own.is_empty() { "" } else { ", with its own server arguments" };
         Build::as_it_is(flags).map(|build| Side { name, build })
     };
     let a = a.map(|it| side(it, &arguments.a_server_arg)).transpose()?;
