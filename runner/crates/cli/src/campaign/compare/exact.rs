@@ -9,6 +9,7 @@ use whitewater_checker::internal::{
 };
 use whitewater_checker::store::run_folder::comparison::{self, ComparedBuild, ComparedRun, Side};
 use whitewater_checker::store::run_folder::{PLAN, STORED_FAULTS};
+use whitewater_engine::reproducer::rule::Observation;
 use whitewater_engine::run::relative_to_cwd;
 use whitewater_history::internal::SharedSort;
 use whitewater_schedule::plan::Plan;
@@ -185,7 +186,7 @@ impl Comparison {
             }
             let [b, a] = results;
             // A fix may turn a crash into a loss of data.
-            let new = Vec::from_iter(&signatures(&b) - &signatures(&a)).join(", ");
+            let new = new_violations(&a, &b).join(", ");
             let is_new = a.verdict().is_some() && !new.is_empty();
             let other_way = format!("fails on B in another way than on A: {new}");
             let result = match (b.verdict(), a.verdict()) {
@@ -215,8 +216,11 @@ impl Comparison {
     }
 }
 
-fn signatures(run: &RunResult) -> BTreeSet<String> {
-    run.record.iter().flat_map(|it| violation_signatures(&it.analysis)).collect()
+/// The violations of B's run that A's run does not show.
+fn new_violations(a: &RunResult, b: &RunResult) -> Vec<String> {
+    let a = a.record.as_ref().map(Observation::from_record).unwrap_or_default();
+    let all = b.record.iter().flat_map(|it| violation_signatures(&it.analysis));
+    all.filter(|it| a.name_of(it).is_none()).collect()
 }
 
 /// The newest stored failure of each signature, with its smallest plan. Those of mutants are left out.

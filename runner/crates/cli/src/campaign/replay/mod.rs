@@ -16,7 +16,6 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 use whitewater_checker::Verdict;
-use whitewater_checker::internal::{is_covered, violation_signatures, violation_signatures_as};
 use whitewater_checker::run::custom::Test;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
@@ -25,6 +24,7 @@ use whitewater_checker::store::run_folder::{
     WITNESS_PLAN,
 };
 use whitewater_engine::machine::environment;
+use whitewater_engine::reproducer::rule::{Shown, shown_again};
 use whitewater_engine::run::deterministic::{Execution, StopAt};
 use whitewater_engine::run::relative_to_cwd;
 use whitewater_engine::store::{RunFolder, Store};
@@ -492,6 +492,7 @@ impl OriginalRun {
     }
 }
 
+/// The result of a repeated run, as a replay reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reproduction {
     Same,
@@ -503,44 +504,14 @@ pub(crate) enum Reproduction {
 }
 
 impl Reproduction {
-    fn new(verdict: Verdict, signature: Option<String>, wanted: &str) -> Self {
-        match signature.filter(|_| verdict == Verdict::Violation) {
-            Some(signature) if signature == wanted => Reproduction::Same,
-            Some(signature) => Reproduction::Other(signature),
-            None => Reproduction::Nothing(verdict),
-        }
-    }
-
     pub(crate) fn from_run(ended: &RunResult, wanted: &str) -> Self {
-        // The signature of a crash without a message begins those of other crashes.
-        let is_whole = wanted.split('/').count() > 2;
         match (ended.error(), &ended.record) {
-            (error @ Some(_), _) | (error, None) => Reproduction::Failed(error.unwrap_or_default()),
-            // A server can have several bugs, so the wanted violation may not be the first in the
-            // report.
-            (None, Some(record))
-                if violation_signatures_as(&record.analysis, &[wanted])
-                    .iter()
-                    .any(|it| it == wanted || !is_whole && is_covered(wanted, it)) =>
-            {
-                Reproduction::Same
-            }
-            // Another crash has the same short signature as the wanted one.
-            (None, Some(record))
-                if record
-                    .signature
-                    .as_ref()
-                    .is_some_and(|it| it != wanted && is_covered(it, wanted)) =>
-            {
-                Reproduction::new(
-                    record.verdict,
-                    violation_signatures(&record.analysis).into_iter().next(),
-                    wanted,
-                )
-            }
-            (None, Some(record)) => {
-                Reproduction::new(record.verdict, record.signature.clone(), wanted)
-            }
+            (None, Some(record)) => match shown_again(record, wanted) {
+                Shown::Same => Reproduction::Same,
+                Shown::Other(signature) => Reproduction::Other(signature),
+                _ => Reproduction::Nothing(record.verdict),
+            },
+            (error, _) => Reproduction::Failed(error.unwrap_or_default()),
         }
     }
 
