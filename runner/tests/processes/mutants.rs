@@ -54,7 +54,9 @@ fn leader_local_read_is_a_stale_read() {
 #[ignore = "in .ci/run"]
 fn a_mutation_test_finds_a_mutant_in_one_run_and_the_page_links_to_its_report() {
     let (_slots, bench) = (one_core(), Bench::new());
-    let row = bench.call("power --aimed --mutants ack-on-append --json --runs 1").expect(0).json();
+    let line = "power --aimed --mutants ack-on-append --json --runs 1";
+    let row = bench.call(line).expect(0).json();
+    assert_eq!(bench.call(line).expect(0).json(), row, "the run is not executed again");
     assert_eq!(row["real_found"], 1, "{row}");
     assert_eq!(row["real"][0]["check"], "answered-after-commit");
     let report = format!("{}/report.html", row["real"][0]["run"].as_str().unwrap());

@@ -24,6 +24,7 @@ use whitewater_checker::run::ranking;
 use whitewater_checker::store::run_folder::{Part, RunRecord};
 use whitewater_engine::error as error_message;
 use whitewater_engine::machine::environment::digest_of;
+use whitewater_engine::reproducer::Conditions;
 use whitewater_engine::store::removal::remove_tree;
 use whitewater_processes::{OWN_PROGRAM, helper_command};
 use whitewater_schedule::plan::Plan;
@@ -58,6 +59,8 @@ pub(crate) struct RunRequest {
     pub(crate) inherits_stderr: bool,
     /// Whether it must have the machine to itself, because it measures speed or builds the server.
     pub(crate) is_exclusive: bool,
+    /// Whether only its verdict and findings are needed. The journal keeps those, so its folder may be deleted.
+    pub(crate) is_disposable: bool,
 }
 
 impl RunRequest {
@@ -65,9 +68,12 @@ impl RunRequest {
         self.arguments.iter().any(|it| it == DETERMINISTIC)
     }
 
-    /// A text that differs between requests for different runs.
+    /// A text that differs between requests for different runs, and changes with the target's file, scripts and variables.
     pub(crate) fn identity(&self) -> String {
-        digest_of(format!("{self:?}").into_bytes())
+        let words = Vec::from_iter(self.arguments.iter().filter_map(|it| it.to_str()));
+        let apart = words.windows(2).filter(|it| it[0] == "--target").map(|it| it[1]);
+        let target = words.iter().filter_map(|it| it.strip_prefix("--target=")).chain(apart).next();
+        digest_of(format!("{self:?} {:?}", target.map(Conditions::of_target)).into_bytes())
     }
 
     fn write_plan(&self, plan: &Plan) -> anyhow::Result<PathBuf> {
@@ -99,6 +105,8 @@ pub(crate) struct RunResult {
     pub(crate) took: Duration,
     /// The file of the request's plan. It is kept, because the run's report names it.
     pub(crate) plan_file: Option<PathBuf>,
+    /// Whether it comes from the journal.
+    pub(crate) is_earlier: bool,
 }
 
 impl RunResult {

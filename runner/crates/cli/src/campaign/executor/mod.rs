@@ -20,11 +20,11 @@ use whitewater_engine::machine::environment::cores;
 
 use crate::campaign::child_run::{self, RunRequest, RunResult, Stop};
 use crate::console::exit::{Exit, SetupError};
-use crate::console::progress::Verbosity;
+use crate::console::progress::{Verbosity, print_error};
 use crate::console::signals::Signals;
 use crate::console::task_progress::TaskProgress;
-use journal::Journal;
 pub(crate) use journal::Origin;
+use journal::{Journal, Name};
 
 /// This many runs in a row that cannot be executed show a problem that more runs would not solve.
 pub(crate) const FAILED_MAX: usize = 3;
@@ -54,8 +54,9 @@ impl Jobs {
 
 pub(crate) enum Job {
     Run(Box<RunRequest>),
-    /// Work for one thread of this process. If it is abandoned, it runs to its end, but nothing waits for it.
-    Simulation(Box<dyn FnOnce() -> anyhow::Result<RunResult> + Send>),
+    /// Work for one thread of this process. If it is abandoned, it runs to its end, but nothing waits for it. The text
+    /// identifies it in the journal.
+    Simulation(String, Box<dyn FnOnce() -> anyhow::Result<RunResult> + Send>),
 }
 
 impl From<RunRequest> for Job {
@@ -126,8 +127,8 @@ struct Slot<K> {
     /// `None` once it has been abandoned.
     key: Option<K>,
     cores: u32,
-    /// Its name in the journal.
-    identity: Option<String>,
+    /// `None` if there is no journal.
+    name: Option<Name>,
     state: State,
 }
 
@@ -173,9 +174,30 @@ impl Executor {
         origin: Origin,
         resumes: bool,
     ) -> anyhow::Result<Origin> {
-        let (journal, origin) = Journal::open(runs_dir, command, origin, resumes)?;
+        let (journal, earlier) = Journal::open(runs_dir, command, &origin, resumes)?;
+        if resumes && earlier.is_none() {
+            print_error(
+                "warning: --resume: no command with these arguments is unfinished, so this one starts over",
+            );
+        }
         self.journal = Some(journal);
-        Ok(origin)
+        Ok(earlier.unwrap_or(origin))
+    }
+
+    /// Does work that has a journal of its own, also as a part of another command. That journal stays for the next time.
+    pub(crate) fn with_journal<T>(
+        &mut self,
+        runs_dir: &Path,
+        command: &[String],
+        resumes: bool,
+        work: impl FnOnce(&mut Self, Origin) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let new = Origin::new(None);
+        let (journal, earlier) = Journal::open(runs_dir, command, &new, resumes)?;
+        let outer = self.journal.replace(journal);
+        let result = work(self, earlier.unwrap_or(new));
+        self.journal = outer;
+        result
     }
 
     /// Deletes the journal of a command that has its answer.
@@ -187,6 +209,7 @@ impl Executor {
     pub(crate) fn execute<S: Strategy>(&mut self, strategy: &mut S) -> anyhow::Result<End> {
         let mut series =
             Series { slots: Vec::new(), tasks: JoinSet::new(), asked: 0, failed: 0, end: None };
+        self.journal.iter_mut().for_each(|it| it.digests.clear());
         let result = self.drive(strategy, &mut series);
         series.abandon(|_| true);
         self.runtime.block_on(series.tasks.join_all());
@@ -205,7 +228,7 @@ impl Executor {
         self.wait(series, Some(Instant::now()))?;
         loop {
             progress.suspend(|| {
-                series.deliver(strategy)?;
+                series.deliver(strategy, self.journal.as_mut())?;
                 self.start_jobs(strategy, series)
             })?;
             if series.slots.is_empty() {
@@ -266,15 +289,21 @@ impl Executor {
             }
             _ => 1,
         };
-        let identity = request.map(|it| it.identity());
-        let earlier = self.journal.as_mut().zip(identity.as_ref()).and_then(|it| it.0.take(it.1));
+        let name = self.journal.as_ref().map(|_| match &job {
+            Job::Run(it) => Name { identity: it.identity(), is_disposable: it.is_disposable },
+            Job::Simulation(identity, _) => {
+                Name { identity: identity.clone(), is_disposable: true }
+            }
+        });
+        let earlier =
+            self.journal.as_mut().zip(name.as_ref()).and_then(|it| it.0.take(&it.1.identity));
         let state = earlier.map_or(State::Waiting(job), |it| State::Ended(Box::new(it)));
-        Slot { number, key: Some(key), cores, identity, state }
+        Slot { number, key: Some(key), cores, name, state }
     }
 
     /// Waits for a signal, the end of a job, or the deadline.
     fn wait<K>(&mut self, series: &mut Series<K>, deadline: Option<Instant>) -> anyhow::Result<()> {
-        let Self { runtime, signals, journal, .. } = self;
+        let Self { runtime, signals, .. } = self;
         let ended = runtime.block_on(async {
             // The runtime must have its turn, in which it notices signals.
             tokio::task::yield_now().await;
@@ -292,12 +321,6 @@ impl Executor {
         };
         let result = result?;
         let slot = series.slots.iter_mut().find(|it| it.number == number).context("find a run")?;
-        if let Some((journal, identity)) = journal.as_mut().zip(slot.identity.as_ref())
-            && slot.key.is_some()
-            && series.end.is_none()
-        {
-            journal.add(identity, &result)?;
-        }
         slot.state = State::Ended(Box::new(result));
         Ok(())
     }
@@ -313,14 +336,19 @@ impl<K> Series<K> {
         })
     }
 
-    fn deliver<S: Strategy<Key = K>>(&mut self, strategy: &mut S) -> anyhow::Result<()> {
-        while let Some(Slot { key, state: State::Ended(result), .. }) =
+    fn deliver<S: Strategy<Key = K>>(
+        &mut self,
+        strategy: &mut S,
+        mut journal: Option<&mut Journal>,
+    ) -> anyhow::Result<()> {
+        while let Some(Slot { key, name, state: State::Ended(result), .. }) =
             self.deliverable(strategy).map(|at| self.slots.remove(at))
         {
             match key {
                 None => result.discard(),
                 Some(key) if self.end.is_some() => strategy.record_interrupted(key, *result)?,
                 Some(key) => {
+                    journal.as_mut().zip(name).map_or(Ok(()), |it| it.0.add(it.1, &result))?;
                     let error = result.error();
                     self.failed = if error.is_some() { self.failed + 1 } else { 0 };
                     strategy.record(key, *result)?;
@@ -375,7 +403,7 @@ impl Job {
     async fn execute(self, mut stops: mpsc::UnboundedReceiver<Stop>) -> anyhow::Result<RunResult> {
         let simulate = match self {
             Job::Run(request) => return child_run::execute(&request, stops).await,
-            Job::Simulation(simulate) => simulate,
+            Job::Simulation(_, simulate) => simulate,
         };
         let (finished, result) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || finished.send(simulate()).is_ok());

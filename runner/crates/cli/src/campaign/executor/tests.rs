@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::mpsc::{Sender, channel};
 
 use whitewater_checker::store::run_folder::RunRecord;
+use whitewater_engine::machine::environment::digest;
 
 use super::*;
 
@@ -38,10 +39,13 @@ impl Strategy for Listed {
 }
 
 fn job(work: impl FnOnce() + Send + 'static) -> Job {
-    Job::Simulation(Box::new(|| {
-        work();
-        Ok(RunResult { record: Some(RunRecord::default()), ..RunResult::default() })
-    }))
+    Job::Simulation(
+        String::new(),
+        Box::new(|| {
+            work();
+            Ok(RunResult { record: Some(RunRecord::default()), ..RunResult::default() })
+        }),
+    )
 }
 
 /// A job that ends when its sender is dropped.
@@ -84,11 +88,50 @@ fn the_deadline_ends_only_a_series_that_has_work_left() {
 #[test]
 fn only_errors_in_a_row_end_a_series() {
     let jobs = "xx.xxx.".chars().map(|it| match it {
-        'x' => Job::Simulation(Box::new(|| Ok(RunResult::default()))),
+        'x' => Job::Simulation(String::new(), Box::new(|| Ok(RunResult::default()))),
         _ => job(|| ()),
     });
     let (end, recorded) = execute(jobs, Listed::default());
     assert!(matches!(end, End::Errors(_)) && recorded.len() == 6, "{end:?} {recorded:?}");
+}
+
+#[test]
+fn a_journal_has_the_runs_that_were_deleted_but_not_those_of_another_server() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = folder.path().join("server");
+    let executes = |resumes| {
+        let (started, starts) = channel();
+        let mut record = RunRecord::default();
+        record.environment.server_files = [(server.clone(), digest(&server).unwrap())].into();
+        let run = move || {
+            started.send(()).unwrap();
+            Ok(RunResult { record: Some(record), ..RunResult::default() })
+        };
+        let jobs = [(1, Job::Simulation("a".into(), Box::new(run)))].into();
+        let mut strategy = Listed { jobs, ..Listed::default() };
+        let work = |executor: &mut Executor, _| executor.execute(&mut strategy);
+        executor(None, 2).with_journal(folder.path(), &[], resumes, work).unwrap();
+        assert_eq!(strategy.recorded, [1]);
+        starts.try_recv().is_ok()
+    };
+    std::fs::write(&server, "old").unwrap();
+    assert_eq!([true, true, false].map(executes), [true, false, true]);
+    std::fs::write(&server, "new").unwrap();
+    assert_eq!([true, true].map(executes), [true, false]);
+}
+
+#[test]
+fn a_run_with_another_shim_is_another_run() {
+    let folder = tempfile::tempdir().unwrap();
+    let target = folder.path().join("t.toml");
+    std::fs::write(&target, "client.shim.command = 'python3 shim.py'").unwrap();
+    let request =
+        RunRequest { arguments: vec!["--target".into(), target.into()], ..RunRequest::default() };
+    let [old, new] = ["old", "new"].map(|text| {
+        std::fs::write(folder.path().join("shim.py"), text).unwrap();
+        request.identity()
+    });
+    assert_ne!(old, new);
 }
 
 #[test]

@@ -9,7 +9,6 @@ use anyhow::Context;
 use whitewater_checker::store::run_folder::{PLAN, POWER, POWER_PAGE, PowerRun, write_json};
 use whitewater_engine::machine::environment::digest;
 use whitewater_engine::run::relative_to_cwd;
-use whitewater_history::internal::SharedSort;
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_reports::{Power, PowerRow, write_power};
 use whitewater_schedule::plan::Plan;
@@ -41,7 +40,7 @@ pub(super) struct Measurement {
     pub(super) is_aimed: bool,
     /// Extra arguments for every real run.
     pub(super) words: Vec<String>,
-    /// Reuse saved results of real runs, and write an HTML summary.
+    /// Whether earlier real runs count, and the results are stored.
     pub(super) is_resumable: bool,
     pub(super) runs_dir: PathBuf,
     /// The number of simulator threads, or 0 for one per core.
@@ -149,38 +148,35 @@ impl Measurement {
         Ok(Some(Detection::from(&summary)))
     }
 
-    /// Executes the runs whose results are not saved yet. The inner `Err` is the exit status after a signal.
+    /// The inner `Err` is the exit status after a signal.
     fn real_runs(
         &self,
         executor: &mut Executor,
         subject: &Subject,
         work: &TaskProgress,
     ) -> anyhow::Result<Result<Detection, Exit>> {
-        let (programs, mut runs, mut open) = (self.programs(subject), Vec::new(), Vec::new());
-        for seed in self.real.iter().flat_map(|(seeds, _)| seeds.clone()) {
-            match self.saved_run(&programs, &self.arguments(subject, seed)) {
-                Some(run) => runs.push(run),
-                None => open.push((seed, self.request(subject, seed)?)),
+        let (programs, mut runs) = (self.programs(subject), Vec::new());
+        let seeds = Vec::from_iter(self.real.iter().flat_map(|(seeds, _)| seeds.clone()));
+        let requests = seeds
+            .iter()
+            .map(|it| self.request(subject, *it))
+            .collect::<anyhow::Result<Vec<_>>>()?;
+        let each = &mut Each::new(requests.into_iter(), |at, ended| {
+            let arguments = self.arguments(subject, seeds[at]);
+            let run = PowerRun { programs: programs.clone(), arguments, ..real(seeds[at], ended) };
+            if self.is_resumable && run.failed.is_none() {
+                self.note(&run)?;
             }
-        }
-        runs.iter().for_each(|_| work.step(&subject.name));
-        let end =
-            executor.execute(&mut Each::new(open.iter().map(|it| it.1.clone()), |at, ended| {
-                let (seed, programs) = (open[at].0, programs.clone());
-                let run = PowerRun {
-                    programs,
-                    arguments: self.arguments(subject, seed),
-                    ..real(seed, ended)
-                };
-                // A run that could not be executed is not saved, so it is retried next time.
-                if self.is_resumable && run.failed.is_none() {
-                    self.note(&run)?;
-                }
-                runs.push(run);
-                work.step(&subject.name);
-                Ok(true)
-            }))?;
-        runs.order_by_key(|it| it.seed);
+            runs.push(run);
+            work.step(&subject.name);
+            Ok(true)
+        });
+        // Each subject has its own journal, so that separate commands add up to one measurement.
+        let name = [&programs[..], std::slice::from_ref(&subject.name)].concat();
+        let end = match self.is_resumable {
+            true => executor.with_journal(&self.runs_dir, &name, true, |it, _| it.execute(each))?,
+            false => executor.execute(each)?,
+        };
         Ok(end.signal().map_or(Ok(Detection(runs)), Err))
     }
 
@@ -197,26 +193,20 @@ impl Measurement {
             runs_dir: self.runs_dir.clone(),
             is_exclusive: subject.program.is_none()
                 && self.words.iter().filter_map(|it| it.strip_prefix("--target=")).any(has_build),
+            is_disposable: true,
             ..RunRequest::default()
         })
     }
 
+    /// Adds a run to the file of results, or replaces the earlier result of the same run.
     pub(super) fn note(&self, run: &PowerRun) -> anyhow::Result<()> {
-        // Another measurement may be running. If the file system has no locks, a lost result only
-        // means that the run is repeated.
+        // Another measurement may be running. If the file system has no locks, the next command restores a lost line.
         let _held = File::open(&self.runs_dir).ok().filter(|folder| folder.lock().is_ok());
-        POWER
-            .write(&self.runs_dir, self.saved().iter().chain([run]))
-            .context("save the result of a run")
-    }
-
-    pub(super) fn saved(&self) -> Vec<PowerRun> {
-        POWER.read_leniently(&self.runs_dir, &mut Vec::new())
-    }
-
-    pub(super) fn saved_run(&self, programs: &[String], arguments: &[String]) -> Option<PowerRun> {
-        let saved = if self.is_resumable { self.saved() } else { Vec::new() };
-        saved.into_iter().find(|run| run.programs == programs && run.arguments == arguments)
+        let mut all = POWER.read_leniently(&self.runs_dir, &mut Vec::new());
+        all.retain(|it| {
+            (it.seed, &it.programs, &it.arguments) != (run.seed, &run.programs, &run.arguments)
+        });
+        POWER.write(&self.runs_dir, all.iter().chain([run])).context("save the result of a run")
     }
 
     /// The digests that identify the runner, the server and the target file.

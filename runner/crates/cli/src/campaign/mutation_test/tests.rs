@@ -76,27 +76,7 @@ fn aimed_runs_use_the_settings_that_expose_the_bug() {
 }
 
 #[test]
-fn a_measurement_resumes_only_with_the_same_programs_and_arguments() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut measurement = measurement(folder.path());
-    let [subject] = &subjects("--mutants no-dedupe")[..] else { panic!() };
-    let (programs, arguments) = (measurement.programs(subject), measurement.arguments(subject, 1));
-    let Detection(made) = runs(&[Verdict::Violation]).unwrap();
-    let made = PowerRun { programs, arguments, ..made[0].clone() };
-    POWER.write(folder.path(), [&made]).unwrap();
-    assert_eq!(measurement.saved_run(&made.programs, &made.arguments), Some(made.clone()));
-    let is_made = |it: &Measurement, programs: &[String], seed| {
-        it.saved_run(programs, &it.arguments(subject, seed)).is_some()
-    };
-    assert!(is_made(&measurement, &made.programs, 1));
-    assert!(!is_made(&measurement, &made.programs, 2));
-    assert!(!is_made(&measurement, &["another".into()], 1));
-    measurement.is_resumable = false;
-    assert!(!is_made(&measurement, &made.programs, 1), "`mutants` always measures again");
-}
-
-#[test]
-fn measurements_side_by_side_lose_no_run() {
+fn measurements_side_by_side_lose_no_run_and_list_none_twice() {
     let folder = tempfile::tempdir().unwrap();
     let measurement = &measurement(folder.path());
     let note = |seed| measurement.note(&PowerRun { seed, ..PowerRun::default() }).unwrap();
@@ -105,7 +85,8 @@ fn measurements_side_by_side_lose_no_run() {
             scope.spawn(move || (first..first + 10).for_each(note));
         }
     });
-    assert_eq!(measurement.saved().len(), 40);
+    note(7);
+    assert_eq!(POWER.read_leniently(folder.path(), &mut Vec::new()).len(), 40);
 }
 
 #[test]

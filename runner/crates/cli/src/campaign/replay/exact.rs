@@ -159,11 +159,11 @@ fn request(
         } else {
             run.folder.join(REPLAY_RUNS)
         },
-        plan: None,
         variables: variables.chain(own.map(|(name, it)| (name.into(), Some(it)))).collect(),
         inherits_stderr: arguments.stops(),
         // It may build the server.
         is_exclusive: true,
+        ..RunRequest::default()
     })
 }
 

@@ -190,7 +190,7 @@ impl Driver<'_> {
             let mutant = original.mutant()?;
             let simulate =
                 move || Ok(simulated(&sim::outcome(&plan, plan.seed, mutant).map_err(usage)?));
-            return Ok(Job::Simulation(Box::new(simulate)));
+            return Ok(Job::Simulation(String::new(), Box::new(simulate)));
         }
         // After another crash, a run would mostly wait for a recovery. But if the original had that crash first too, this
         // one must go on.
