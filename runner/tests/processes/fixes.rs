@@ -75,6 +75,32 @@ fn only_the_real_fix_is_called_fixed() {
     assert!(format!("{weakened:?}").contains("no longer promises `persistent`"), "{weakened:?}");
 }
 
+#[test]
+#[ignore = "in .ci/run"]
+fn an_interrupted_search_leaves_a_reproducer_and_no_run_is_repeated() {
+    let Some(bench) = bench() else { return };
+    let _slots = one_core();
+    plant(&bench, "no lock");
+    call_inside(&bench, &format!("run {BRIEF}")).expect(1);
+    let reproducer =
+        || fs::read_to_string(bench.path("runs/last-failed/shrunk/reproducer.toml")).ok();
+    let child = bench.command("shrink --jobs 1").current_dir(bench.path("")).spawn().unwrap();
+    let first = until("a reproducer", reproducer);
+    signal(&child, Signal::SIGINT);
+    assert!(first.contains("\nfailed = 1\n"), "the runs that select it are not its rate: {first}");
+    let interrupted = finish(child, "shrink").expect(130);
+    assert!(interrupted.stdout.contains("shrunk/reproducer.toml"), "{interrupted:?}");
+    call_inside(&bench, "shrink --jobs 1 --budget 10m").expect(0);
+    let measured = reproducer().unwrap();
+    assert!(measured.contains("\nfailed = 5\n"), "{measured}");
+    let again = call_inside(&bench, "shrink --jobs 1").expect(0);
+    assert!(
+        again.stdout.contains("nothing is left to try") && !again.stderr.contains("seed"),
+        "{again:?}"
+    );
+    assert_eq!(reproducer().unwrap(), measured);
+}
+
 /// The server is really fixed here, so B passes whatever else has changed. Only noticing the change prevents `FIXED`.
 #[test]
 #[ignore = "in .ci/acceptance"]

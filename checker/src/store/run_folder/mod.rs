@@ -128,11 +128,11 @@ pub const WITNESS_PLAN: &str = "replays/witness-plan.json";
 pub const SHRUNK_PLAN: &str = "shrunk/plan.json";
 /// The [`Shrunk`] summary of that plan.
 pub const SHRUNK: &str = "shrunk/shrunk.json";
-/// The progress of the shrinker, so that it can resume.
+/// The progress of the shrinker of earlier releases. Their run folders may have it.
 pub const SHRINK_STEPS: &str = "shrunk/steps.json";
 /// The plan that the shrinker of earlier releases was trying. Their run folders may have it.
 pub const SHRINK_CANDIDATE: &str = "shrunk/candidate.json";
-/// The runs directory of the shrinker. The newest run with the violation is kept.
+/// The runs directory of the shrinker. It keeps the runs of the plans that failed, and its journal.
 pub const SHRINK_RUNS: &str = "shrunk/runs";
 /// The explanation of the witness, as text.
 pub const EXPLANATION: &str = "witness/explain.txt";

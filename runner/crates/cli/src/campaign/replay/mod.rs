@@ -453,15 +453,6 @@ impl OriginalRun {
         BTreeMap::from([(program.into(), server_digest.clone())])
     }
 
-    /// The current digest of the server. Returns `None` if one of its files is missing, since a run
-    /// may still build it.
-    pub(crate) fn current_server_digest(&self) -> Option<String> {
-        let files = self.record.environment.server_files.keys();
-        let files = files.map(|file| Some((file.clone(), environment::digest(file)?)));
-        let files = files.collect::<Option<BTreeMap<_, _>>>().filter(|files| !files.is_empty());
-        files.map(|files| environment::digest_of_all(&files))
-    }
-
     /// Whether `record` used a different server than the original run. The target file may have
     /// rebuilt it in between.
     pub(crate) fn has_other_server(&self, record: &RunRecord) -> bool {
@@ -613,21 +604,10 @@ mod tests {
         assert!(
             !then.warn_of_another_build(Verbosity::SILENT) && !then.has_other_server(&record())
         );
-        assert_eq!(
-            then.current_server_digest().as_ref(),
-            Some(&then.record.environment.server_digest)
-        );
         std::fs::write(&script, "2").unwrap();
         assert!(then.warn_of_another_build(Verbosity::SILENT) && then.has_other_server(&record()));
-        assert_ne!(
-            then.current_server_digest().as_ref(),
-            Some(&then.record.environment.server_digest)
-        );
         std::fs::remove_file(&script).unwrap();
-        assert!(
-            !then.warn_of_another_build(Verbosity::SILENT)
-                && then.current_server_digest().is_none()
-        );
+        assert!(!then.warn_of_another_build(Verbosity::SILENT));
         assert!(!then.has_other_server(&RunRecord::default()), "the server is unknown");
     }
 

@@ -66,6 +66,10 @@ impl Build {
         })
     }
 
+    pub(crate) fn is_deterministic(&self) -> bool {
+        self.flags.get("deterministic") == Some("true")
+    }
+
     pub(crate) fn words(&self) -> Vec<String> {
         self.flags.to_split_args(&flags::RUN, is_passed_on)
     }

@@ -1,9 +1,10 @@
 //! Runs a reproducer on one build, with one new seed after another.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use whitewater_checker::store::run_folder::Part;
+use whitewater_checker::store::run_folder::{Part, RunRecord};
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_engine::reproducer::rule::{Answer, HITS, Observation, Shown, Tally};
 use whitewater_engine::reproducer::{Measured, Reproducer};
@@ -39,13 +40,17 @@ impl Context {
 }
 
 /// What a run says about a failure. A mistake in its arguments is an error, because every run would have it.
-pub(super) fn observe(ended: &RunResult, signature: &str) -> anyhow::Result<(Shown, Observation)> {
+pub(super) fn observe(
+    ended: &RunResult,
+    signature: &str,
+    read: impl FnOnce(&Path, &RunRecord) -> io::Result<Observation>,
+) -> anyhow::Result<(Shown, Observation)> {
     match (ended.error(), &ended.record, &ended.folder) {
         (Some(why), ..) if ended.code == Some(Exit::Usage.code()) => {
             Err(usage(format!("could not run the reproducer: {why}")))
         }
         (None, Some(record), Some(folder)) => {
-            let run = Observation::new(folder, record, &Statistics::of_run(folder)?);
+            let run = read(folder, record)?;
             Ok((run.shows(signature), run))
         }
         (why, ..) => Ok((Shown::Undecided(why.unwrap_or_default()), Observation::default())),
@@ -196,7 +201,9 @@ impl Strategy for Seeds<'_> {
     }
 
     fn record(&mut self, seed: u64, mut ended: RunResult) -> anyhow::Result<()> {
-        let (shown, run) = observe(&ended, &self.reproducer.signature)?;
+        let (shown, run) = observe(&ended, &self.reproducer.signature, |folder, record| {
+            Ok(Observation::new(folder, record, &Statistics::of_run(folder)?))
+        })?;
         let words = in_words(&shown);
         match &shown {
             Shown::Other(_) if self.skips_others => self.tally.add(
@@ -210,7 +217,9 @@ impl Strategy for Seeds<'_> {
             Goal::Rate(_) => format!("{} of {HITS} failures", self.tally.failed),
             Goal::Passes(needed, _) => format!("{} of {needed} passes", self.tally.passed),
         };
-        self.context.say(&format!("{} {words} with seed {seed} ({count})", self.name));
+        if !ended.is_earlier {
+            self.context.say(&format!("{} {words} with seed {seed} ({count})", self.name));
+        }
         if shown == Shown::Passed {
             // The run folder has the plan too, and nobody repeats a pass.
             let _ = ended.plan_file.take().map(std::fs::remove_file);

@@ -1,176 +1,228 @@
-//! Makes a reproducer: selects the variant that fails most often, and measures its rate.
+//! Makes a reproducer: selects the variant with the most failures for its time, and measures its rate.
+//!
+//! The runs that select a variant overstate its rate, so it is measured with other seeds. For the same reason, no
+//! measurement has a say in which variant is kept.
 
-use std::time::Instant;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use whitewater_engine::reproducer::rule::{Shown, Tally};
+use anyhow::Context as _;
+use whitewater_checker::store::run_folder::write_whole;
+use whitewater_engine::reproducer::rule::{HITS, Observation, Shown};
 use whitewater_engine::reproducer::{Measured, Reproducer, is_stored_flag};
 use whitewater_schedule::timing::Timing;
 
 use super::build::Build;
+use super::file;
+use super::ranking::{Ranking, Trial};
 use super::seeds::{Context, Seeds, in_words, observe};
 pub(crate) use super::variants::Plans;
 use super::variants::{Variant, variants};
-use crate::campaign::child_run::RunResult;
+use crate::campaign::child_run::{RunRequest, RunResult};
 use crate::campaign::executor::{End, Executor, Job, Strategy};
 use crate::console::flags;
 
-/// The first variant with this many failures is taken.
-const WINNING_HITS: u64 = 3;
-/// The most runs of all variants together.
-const RUNS_MAX: u64 = 200;
+/// The most new runs of all variants together.
+const RUNS_MAX: u32 = 200;
+/// The distance between the seeds that select a variant and those that measure it.
+const SEEDS_APART: u64 = 1_000_000;
 
-/// Why there is no reproducer.
-pub(crate) struct Missing {
-    pub(crate) end: End,
-    pub(crate) why: String,
+/// Keeps the best reproducer so far in a file.
+pub(crate) struct Selection {
+    build: Build,
+    context: Context,
+    path: PathBuf,
+    signature: String,
+    target: String,
+    candidates: Vec<(String, Reproducer)>,
+    ranking: Ranking,
+    new_runs: u32,
+    /// The candidate that this command has measured.
+    measured: Option<usize>,
+    /// When to give up, and when any variant that has failed will do, because its measurement needs the rest.
+    deadlines: [Option<Instant>; 2],
+    /// The rate in the file.
+    pub(crate) stored: Option<Measured>,
 }
 
-pub(crate) fn make(
-    executor: &mut Executor,
-    build: &Build,
-    signature: &str,
-    plans: Plans<'_>,
-    context: &Context,
-) -> anyhow::Result<Result<Reproducer, Missing>> {
-    let mut selection = Selection::new(build, signature, plans, context)?;
-    let end = executor.execute(&mut selection)?;
-    let missing = |end: End, runs: u64| {
-        let why = match &end {
+impl Selection {
+    /// `target` is what the file at `path` calls the target.
+    pub(crate) fn new(
+        build: Build,
+        signature: &str,
+        target: String,
+        path: PathBuf,
+        context: Context,
+    ) -> Self {
+        let earlier =
+            file::read(&path).ok().filter(|it| it.deterministic == build.is_deterministic());
+        let (candidates, ranking, new_runs, measured, deadlines) = Default::default();
+        let (signature, stored) = (signature.into(), earlier.map(|it| it.measured));
+        Self {
+            build,
+            context,
+            path,
+            signature,
+            target,
+            candidates,
+            ranking,
+            new_runs,
+            measured,
+            deadlines,
+            stored,
+        }
+    }
+
+    pub(crate) fn is_measured(&self) -> bool {
+        self.stored.as_ref().is_some_and(|it| it.failed >= HITS)
+    }
+
+    /// Why there is no reproducer after a series with this end.
+    pub(crate) fn why_missing(&self, end: &End) -> String {
+        let runs = self.ranking.runs(None);
+        match end {
             End::Done => format!("none of {runs} runs with new seeds failed in the same way"),
             End::Budget => format!("the time ran out after {runs} runs with new seeds"),
             End::Errors(why) => why.clone(),
             End::Signal(_) => "it was interrupted".into(),
-        };
-        Ok(Err(Missing { end, why }))
-    };
-    let runs = selection.candidates.iter().map(|it| it.tally.runs).sum();
-    let failing =
-        selection.candidates.into_iter().filter(|it| it.tally.failed > 0 && end.signal().is_none());
-    let best = failing.max_by_key(|it| (it.tally.failed, std::cmp::Reverse(it.tally.runs)));
-    let Some(Candidate { mut reproducer, tally, .. }) = best else { return missing(end, runs) };
-    // The winner's own runs would overstate its rate, so it is measured with other seeds.
-    reproducer.measured = Measured::new(&tally, signature);
-    let context =
-        Context { first_seed: context.first_seed.wrapping_add(RUNS_MAX), ..context.clone() };
-    let mut seeds = Seeds::new("the reproducer", build, &reproducer, context);
-    let measured = seeds.measure(executor)?;
-    if measured.failed == 0 || seeds.end.signal().is_some() {
-        return missing(seeds.end, measured.runs);
+        }
     }
-    reproducer.measured = measured;
-    reproducer.measured_with = build.conditions(&reproducer);
-    Ok(Ok(reproducer))
-}
 
-struct Candidate {
-    name: String,
-    worth: f64,
-    reproducer: Reproducer,
-    tally: Tally,
-}
-
-impl Candidate {
-    /// Its expected rate by Laplace's rule, so a variant stays in front while it fails. A run that neither fails nor
-    /// passes counts twice, because such runs could not confirm a fix.
-    fn promise(&self, pending: usize) -> f64 {
-        let Tally { runs, failed, passed, .. } = self.tally;
-        self.worth * (failed + 1) as f64
-            / ((2 * runs - failed - passed + 2) as f64 + pending as f64 / 3.0)
-    }
-}
-
-struct Selection<'a> {
-    build: &'a Build,
-    context: &'a Context,
-    candidates: Vec<Candidate>,
-    started: u64,
-    /// The time from which any variant that has failed will do, because the measurement needs the rest.
-    settles_at: Option<Instant>,
-}
-
-impl<'a> Selection<'a> {
-    fn new(
-        build: &'a Build,
-        signature: &str,
+    /// Adds the variants of these plans, and measures the best of all unless that has been done. If no variant has
+    /// failed after one in `parts` of the remaining time, it gives up.
+    pub(crate) fn improve(
+        &mut self,
+        executor: &mut Executor,
         plans: Plans<'_>,
-        context: &'a Context,
-    ) -> anyhow::Result<Self> {
-        let (mut candidates, mut refusal) = (Vec::new(), None);
-        for Variant { name, program, settings, worth } in
-            variants(plans, signature, Timing::for_target(&*build.target).election_ms)
+        parts: u32,
+    ) -> anyhow::Result<End> {
+        self.add(plans)?;
+        let (now, deadline) = (Instant::now(), self.context.deadline);
+        self.deadlines = [parts, 3]
+            .map(|parts| deadline.map(|it| now + it.saturating_duration_since(now) / parts));
+        self.ranking.begin(executor.widths()[usize::from(self.build.is_deterministic())] as usize);
+        let end = executor.execute(self)?;
+        let best = self.ranking.best().filter(|it| self.measured != Some(*it));
+        let Some(best) = best.filter(|_| end.signal().is_none()) else { return Ok(end) };
+        // If a slow measurement were dropped and a fast one kept, the rate would be too high on average.
+        let left =
+            deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()));
+        if self.is_measured()
+            && self.measured.is_some()
+            && left < self.ranking.time_per_failure(best) * 4 * HITS as u32
         {
-            let mut reproducer = Reproducer::new(signature, program, settings);
-            reproducer.deterministic = build.flags.get("deterministic") == Some("true");
+            return Ok(end);
+        }
+        self.measured = Some(best);
+        let mut reproducer = self.candidates[best].1.clone();
+        reproducer.measured = self.ranking.rate(best);
+        let first_seed = self.context.first_seed.wrapping_add(SEEDS_APART);
+        let context = Context { first_seed, ..self.context.clone() };
+        let mut seeds = Seeds::new("the reproducer", &self.build, &reproducer, context);
+        let (measured, end) = (seeds.measure(executor)?, seeds.end);
+        self.store(
+            best,
+            if measured.failed > 0 { measured } else { self.unmeasured(measured.runs) },
+        )?;
+        Ok(end)
+    }
+
+    fn add(&mut self, plans: Plans<'_>) -> anyhow::Result<()> {
+        let (build, mut refusal) = (&self.build, None);
+        let election_ms = Timing::for_target(&*build.target).election_ms;
+        for Variant { name, program, settings, worth } in
+            variants(plans, &self.signature, election_ms)
+        {
+            let mut reproducer = Reproducer::new(&self.signature, program, settings);
+            (reproducer.target, reproducer.deterministic) =
+                (self.target.clone(), build.is_deterministic());
             reproducer.flags = build.flags.clone().without_secrets().to_args(&flags::RUN, |_| true);
             reproducer.flags.retain(|it| is_stored_flag(it));
             reproducer.promises = reproducer.promises_of(&*build.target);
+            reproducer.measured_with = build.conditions(&reproducer);
             // A program has stricter rules than a plan.
-            match build.request(&reproducer, 0, &context.runs_dir, None) {
-                Ok(_) => {
-                    candidates.push(Candidate { name, worth, reproducer, tally: Tally::default() })
+            match build.request(&reproducer, 0, &self.context.runs_dir, None) {
+                _ if self.candidates.iter().any(|it| it.1 == reproducer) => {}
+                Ok(request) => {
+                    self.ranking.add(request.time, worth);
+                    self.candidates.push((name, reproducer));
                 }
                 Err(error) => {
-                    context.say(&format!("{name}: not possible: {error}"));
+                    self.context.say(&format!("{name}: not possible: {error}"));
                     refusal = Some(error);
                 }
             }
         }
-        refusal.filter(|_| candidates.is_empty()).map_or(Ok(()), Err)?;
-        let now = Instant::now();
-        let settles_at = context.deadline.map(|it| now + it.saturating_duration_since(now) / 3);
-        Ok(Self { build, context, candidates, started: 0, settles_at })
+        refusal.filter(|_| self.candidates.is_empty()).map_or(Ok(()), Err)
     }
 
-    fn has_hits(&self, hits: u64) -> bool {
-        self.candidates.iter().any(|it| it.tally.failed >= hits)
+    /// The rate of a variant that has failed only while it was being selected. One failure in the runs of all variants
+    /// requires a thousand passes for each of them, and `compare` never takes it in place of A.
+    fn unmeasured(&self, further_runs: u64) -> Measured {
+        Measured { failed: 1, runs: self.ranking.runs(None) + further_runs, ..Measured::default() }
+    }
+
+    /// Writes the file, unless only the one that is there has a full measurement.
+    fn store(&mut self, at: usize, measured: Measured) -> anyhow::Result<()> {
+        if measured.failed >= HITS || !self.is_measured() {
+            let mut reproducer = self.candidates[at].1.clone();
+            reproducer.measured = measured;
+            write_whole(&self.path, reproducer.to_toml().as_bytes())
+                .with_context(|| format!("write {}", self.path.display()))?;
+            self.stored = Some(reproducer.measured);
+        }
+        Ok(())
     }
 }
 
-impl Strategy for Selection<'_> {
+impl Strategy for Selection {
     /// The candidate's position.
     type Key = usize;
 
     fn next(&mut self, pending: &[&usize]) -> anyhow::Result<Option<(usize, Job)>> {
-        let promise = |at: &usize| {
-            self.candidates[*at].promise(pending.iter().filter(|it| **it == at).count())
-        };
-        let best =
-            (0..self.candidates.len()).max_by(|one, other| promise(one).total_cmp(&promise(other)));
-        let Some(at) = best.filter(|it| self.started < RUNS_MAX && self.is_wanted(it)) else {
+        let Some(at) = self.ranking.next(pending).filter(|it| self.is_wanted(it)) else {
             return Ok(None);
         };
-        let Context { runs_dir, part, first_seed, .. } = self.context;
-        let seed = first_seed.wrapping_add(self.started);
-        self.started += 1;
-        Ok(Some((
-            at,
-            self.build
-                .request(&self.candidates[at].reproducer, seed, runs_dir, part.clone())?
-                .into(),
-        )))
+        let Context { runs_dir, part, first_seed, .. } = &self.context;
+        let number =
+            self.ranking.runs(Some(at)) + pending.iter().filter(|it| ***it == at).count() as u64;
+        let request = self.build.request(
+            &self.candidates[at].1,
+            first_seed.wrapping_add(number),
+            runs_dir,
+            part.clone(),
+        )?;
+        Ok(Some((at, RunRequest { is_disposable: true, ..request }.into())))
     }
 
     fn record(&mut self, at: usize, ended: RunResult) -> anyhow::Result<()> {
-        let Candidate { name, reproducer, tally, .. } = &mut self.candidates[at];
-        let (shown, run) = observe(&ended, &reproducer.signature)?;
-        tally.add(&reproducer.signature, &shown, &run);
-        self.context.say(&format!("{name}: a new seed {}", in_words(&shown)));
+        let (shown, _) =
+            observe(&ended, &self.signature, |_, record| Ok(Observation::from_record(record)))?;
+        if !ended.is_earlier {
+            self.new_runs += 1;
+            self.context.say(&format!(
+                "{}: a new seed {}",
+                self.candidates[at].0,
+                in_words(&shown)
+            ));
+        }
+        let is_new_violation = matches!(shown, Shown::Other(_)) && !self.ranking.has_seen(&shown);
+        self.ranking.record(Trial { variant: at, shown, took: ended.took });
         // Another violation may never recur.
-        if !matches!(shown, Shown::Other(it) if tally.others[&it] == 1) {
+        if !is_new_violation {
             ended.discard();
         }
-        Ok(())
+        // Even a command that is killed leaves a reproducer.
+        let best =
+            self.ranking.best().filter(|_| self.stored.as_ref().is_none_or(|it| it.failed == 1));
+        best.map_or(Ok(()), |it| self.store(it, self.unmeasured(0)))
     }
 
     fn is_wanted(&self, _: &usize) -> bool {
-        !self.has_hits(WINNING_HITS)
+        self.new_runs < RUNS_MAX && !self.ranking.is_settled()
     }
 
     fn deadline(&self) -> Option<Instant> {
-        if self.has_hits(1) { self.settles_at } else { self.context.deadline }
-    }
-
-    fn is_ordered(&self) -> bool {
-        false
+        self.deadlines[usize::from(self.ranking.best().is_some())]
     }
 }

@@ -11,8 +11,9 @@ use whitewater_schedule::nemesis::{Block, Role, Statement, UntilFailover, find};
 use whitewater_schedule::plan::Plan;
 use whitewater_schedule::program::{Times, block, body, print};
 
-/// The rounds of a short variant take about this long, so that the cluster's start is a small part of a run.
-const ROUNDS_MS: u64 = 4_000;
+/// The rounds of a short variant take about as long as the rest of a run. A fix must pass at least 20 runs, so more
+/// rounds pay only if the failure is rare.
+const ROUNDS_MS: u64 = 2_000;
 /// The pause before each round, in which the clients write what the faults may lose.
 const PAUSE: &str = "wait for 200..600ms";
 /// Every program has about this much time without faults before and after it.
@@ -25,7 +26,8 @@ pub(super) struct Variant {
     pub(super) name: String,
     pub(super) program: String,
     pub(super) settings: Settings,
-    /// How much it is preferred at the same rate, because it is cheaper or depends less on timing.
+    /// How much it is preferred at the same rate and length, because it is plainer, depends less on timing, or
+    /// has more rounds in which to fail.
     pub(super) worth: f64,
 }
 
@@ -62,20 +64,25 @@ pub(super) fn variants(
     };
     for (name, plan, times, factor, settings, worth) in [
         ("with ranges", smallest, Times::Ranges, 1, &usual, 1.0),
-        ("with more latency", smallest, Times::Ranges, 1, &slow, 0.85),
-        ("with more load", smallest, Times::Ranges, 1, &busy, 0.8),
-        ("with the plan's times", smallest, Times::Exact, 1, &small, 0.75),
-        ("with ranges", smallest, Times::Ranges, 3, &usual, 0.7),
-        ("with more latency", smallest, Times::Ranges, 3, &slow, 0.72),
-        ("of a larger plan", first, Times::Ranges, 1, &full, 0.6),
-        ("with more load", smallest, Times::Ranges, 4, &busy, 0.55),
-        ("with the plan's times", smallest, Times::Exact, 4, &usual, 0.5),
+        ("with more latency", smallest, Times::Ranges, 1, &slow, 0.9),
+        ("with more load", smallest, Times::Ranges, 1, &busy, 0.7),
+        ("with the plan's times", smallest, Times::Exact, 1, &small, 0.7),
+        ("with ranges", smallest, Times::Ranges, 3, &usual, 1.3),
+        ("with more latency", smallest, Times::Ranges, 3, &slow, 1.3),
+        ("of a larger plan", first, Times::Ranges, 1, &full, 0.8),
+        ("with more load", smallest, Times::Ranges, 6, &busy, 1.3),
+        ("with the plan's times", smallest, Times::Exact, 6, &usual, 1.2),
     ] {
         if let Some((program, rounds)) = in_rounds(plan, times, factor, election_ms) {
-            add(format!("{rounds} rounds {name}"), program, settings, worth);
+            add(
+                format!("{rounds} round{} {name}", if rounds == 1 { "" } else { "s" }),
+                program,
+                settings,
+                worth,
+            );
         }
     }
-    add("the plan as it is".into(), as_it_is(smallest), &small, 0.6);
+    add("the plan as it is".into(), as_it_is(smallest), &small, 0.5);
     add("a larger plan as it is".into(), as_it_is(first), &full, 0.45);
     all
 }
@@ -109,7 +116,7 @@ fn in_rounds(plan: &Plan, times: Times, factor: u64, election_ms: u64) -> Option
         return None;
     }
     let (start_ms, end_ms) = (plan.faults.first().map_or(0, |it| it.at_ms), end_ms(&plan.faults));
-    let rounds = factor * (ROUNDS_MS / (end_ms - start_ms + MARGIN_MS)).clamp(2, 4);
+    let rounds = factor * (ROUNDS_MS / (end_ms - start_ms + MARGIN_MS)).max(1);
     let sequences = groups(&plan).into_iter().flat_map(|it| sequence(&it, times));
     lines.extend(margin(start_ms));
     lines.extend(block(

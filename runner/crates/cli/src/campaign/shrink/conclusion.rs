@@ -2,35 +2,26 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::json;
 use whitewater_checker::internal::{ExactRun, SHRUNK_PROGRAM, ShrinkResult};
 use whitewater_checker::store::rate::Rate;
-use whitewater_checker::store::run_folder::{
-    REPORT, SHRINK_RUNS, SHRINK_STEPS, SHRUNK, SHRUNK_PLAN, Shrunk, write_whole,
-};
+use whitewater_checker::store::run_folder::{REPORT, SHRINK_RUNS, SHRUNK, SHRUNK_PLAN, Shrunk};
 use whitewater_engine::reproducer::Measured;
 use whitewater_engine::reproducer::rule::HITS;
 use whitewater_engine::run::relative_to_cwd;
-use whitewater_engine::store::{RunFolder, Store};
+use whitewater_engine::store::Store;
 use whitewater_schedule::plan::{Plan, Size};
 use whitewater_schedule::program;
 use whitewater_sim as sim;
 
-use super::driver::{Mode, OtherViolation, State, numbered, short};
+use super::driver::{Driver, Mode, OtherViolation, numbered, short};
 use crate::campaign::child_run::FollowUp;
-use crate::campaign::executor::{End, Executor};
-use crate::campaign::replay::OriginalRun;
-use crate::campaign::reproducer::build::{Build, parse_flags};
-use crate::campaign::reproducer::file::{self, SHRUNK_REPRODUCER};
-use crate::campaign::reproducer::seeds::Context;
-use crate::campaign::reproducer::selection::{Missing, Plans, make};
+use crate::campaign::executor::End;
+use crate::campaign::reproducer::file::SHRUNK_REPRODUCER;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::invocation::command;
-use crate::console::progress::Verbosity;
-use crate::console::run_options::format_duration;
 use crate::simulated::Origin;
 
 /// A plan's faults, after a comment with the settings that they may need to fail.
@@ -57,87 +48,33 @@ fn program_file(plan: &Plan) -> String {
 }
 
 pub(super) struct Conclusion<'a> {
-    pub(super) original: &'a OriginalRun,
-    /// The folder that holds `shrunk/`.
-    pub(super) folder: &'a RunFolder,
-    pub(super) state: State,
+    pub(super) driver: Driver<'a>,
+    /// Why the search ended.
     pub(super) end: End,
-    pub(super) runs: u32,
-    /// The time that the search had.
-    pub(super) budget: Duration,
-    pub(super) verbosity: Verbosity,
     /// The reproducer's rate, or why there is none. `None` if there was no plan for one.
     pub(super) reproducer: Option<Result<Measured, String>>,
 }
 
 impl Conclusion<'_> {
     /// How often the smallest plan failed, if there is one.
-    fn rate(&self) -> Option<Rate> {
+    pub(super) fn rate(&self) -> Option<Rate> {
         // An exact run whose every edit passes is its own smallest plan.
-        let is_own = self.state.search.has_result() && self.end == End::Done;
-        self.state.search.rate.or(is_own.then_some(Rate { hits: 1, runs: 1 }))
-    }
-
-    /// `target` is the failed run's own, and not its copy in a revision. `is_new` says whether the plan has changed.
-    pub(super) fn make_reproducer(
-        &mut self,
-        executor: &mut Executor,
-        context: &Context,
-        target: Option<&str>,
-        is_new: bool,
-    ) -> anyhow::Result<()> {
-        let path = self.folder.join(SHRUNK_REPRODUCER);
-        let is_deterministic = self.state.mode == Mode::Deterministic;
-        let earlier = file::read(&path)
-            .ok()
-            .filter(|it| it.deterministic == is_deterministic && it.measured.failed >= HITS);
-        self.reproducer = earlier.map(|it| Ok(it.measured));
-        let is_possible = self.state.mode != Mode::Simulated
-            && self.rate().is_some()
-            && self.end.signal().is_none();
-        if !is_possible || self.reproducer.is_some() && !is_new {
-            return Ok(());
-        }
-        let mut flags = parse_flags(&self.original.setup())?;
-        flags.set("deterministic", is_deterministic);
-        flags.set("keep_data", "never");
-        let own = &numbered(&self.state.search.smallest);
-        let [first, smallest] = self.state.failed.as_ref().map_or([own; 2], <[_; 2]>::each_ref);
-        let plans = Plans { smallest, first };
-        let made = Build::as_it_is(flags)
-            .and_then(|it| make(executor, &it, &self.state.signature, plans, context));
-        // The smaller plan is worth having in any case.
-        match made.unwrap_or_else(|it| Err(Missing { end: End::Done, why: format!("{it:#}") })) {
-            Ok(made) if made.measured.failed < HITS && self.reproducer.is_some() => {}
-            Ok(mut made) => {
-                made.target =
-                    relative_to_cwd(Path::new(target.unwrap_or(whitewater_target::BUNDLED)))
-                        .display()
-                        .to_string();
-                write_whole(&path, made.to_toml().as_bytes())
-                    .with_context(|| format!("write {}", path.display()))?;
-                self.reproducer = Some(Ok(made.measured));
-            }
-            Err(Missing { end: end @ End::Signal(_), .. }) => self.end = end,
-            Err(Missing { why, .. }) => {
-                _ = self.reproducer.get_or_insert(Err(format!("no reproducer: {why}")))
-            }
-        }
-        Ok(())
+        let is_own = self.driver.search.has_result() && self.end == End::Done;
+        self.driver.search.rate.or(is_own.then_some(Rate { hits: 1, runs: 1 }))
     }
 
     pub(super) fn report(mut self) -> anyhow::Result<FollowUp> {
         let rate = self.rate();
         let after = rate.map(|rate| self.store(rate)).transpose()?;
-        let (before, why) = (self.original.plan.size(), self.end_in_words());
+        let (before, why) = (self.driver.original.plan.size(), self.end_in_words());
         self.add_to_report(after.is_some(), &why)?;
         match (&self.end, after) {
             (End::Errors(reason), None) => {
                 return Err(SetupError::Environment(reason.clone()).into());
             }
-            (_, None) => self.verbosity.info(&format!("no smaller plan: {why}")),
+            (_, None) => self.driver.verbosity.info(&format!("no smaller plan: {why}")),
             (_, Some(after)) => {
-                self.verbosity.info(&format!("{before} -> {after}\n  search   {why}"))
+                self.driver.verbosity.info(&format!("{before} -> {after}\n  search   {why}"))
             }
         }
         self.print_details(rate);
@@ -149,14 +86,15 @@ impl Conclusion<'_> {
             (End::Done, None) => ("seldom", "exhausted", Exit::Undecided),
             (End::Budget, None) => ("out-of-time", "budget", Exit::Undecided),
         };
-        let (folder, Rate { hits, runs }) = (&self.original.folder, rate.unwrap_or_default());
-        self.verbosity.event(&json!({
+        let (folder, Rate { hits, runs }) =
+            (&self.driver.original.folder, rate.unwrap_or_default());
+        self.driver.verbosity.event(&json!({
             "event": "summary", "result": result, "ended_by": ended_by, "run": folder.path,
-            "signature": short(&self.state.signature), "before": before, "after": after, "hits": hits, "runs": runs,
-            "plan": after.map(|_| self.folder.join(SHRUNK_PLAN)), "newest": self.state.newest,
-            "reproducer": matches!(self.reproducer, Some(Ok(_))).then(|| self.folder.join(SHRUNK_REPRODUCER)),
+            "signature": short(&self.driver.signature), "before": before, "after": after, "hits": hits, "runs": runs,
+            "plan": after.map(|_| self.driver.folder.join(SHRUNK_PLAN)), "newest": self.driver.seen.newest,
+            "reproducer": matches!(self.reproducer, Some(Ok(_))).then(|| self.driver.folder.join(SHRUNK_REPRODUCER)),
         }));
-        let others = self.state.others.into_iter();
+        let others = self.driver.seen.others.into_iter();
         let others =
             others.filter_map(|(signature, other)| Some((signature, other.run?))).collect();
         Ok(FollowUp {
@@ -170,94 +108,99 @@ impl Conclusion<'_> {
     }
 
     fn end_in_words(&self) -> String {
-        let mut flag = Vec::from_iter(self.adds_deterministic().then_some("--deterministic"));
+        let mut flag =
+            Vec::from_iter(self.driver.adds_deterministic().then_some("--deterministic"));
         flag.extend(
-            ["--signature", &self.state.signature].into_iter().filter(|_| !self.is_leading()),
+            ["--signature", &self.driver.signature].into_iter().filter(|_| !self.is_leading()),
         );
-        let folder = relative_to_cwd(&self.original.folder.path).display().to_string();
+        let folder = relative_to_cwd(&self.driver.original.folder.path).display().to_string();
         let again = command(["shrink", &folder].into_iter().chain(flag));
-        let runs = format!("{} run{}", self.runs, if self.runs == 1 { "" } else { "s" });
+        let runs = format!(
+            "{} run{}",
+            self.driver.seen.runs,
+            if self.driver.seen.runs == 1 { "" } else { "s" }
+        );
         match &self.end {
-            End::Done if self.runs == 0 => {
+            End::Done if self.driver.seen.runs == 0 => {
                 "nothing is left to try; use `--anew` to start again".into()
             }
-            End::Done if self.state.search.has_result() => {
+            End::Done if self.driver.search.has_result() => {
                 format!("complete after {runs}: no edit of this plan fails in the same way")
             }
-            End::Done if self.state.rules().wanted.hits > 1 => {
+            End::Done if self.driver.search.rules.wanted.hits > 1 => {
                 format!(
                     "no plan failed often enough in {runs}, not even the original one; try `{again} --min-hits 1/5`"
                 )
             }
             End::Done => format!("no plan failed in the same way in {runs}"),
-            End::Budget => {
-                let budget =
-                    format_duration(Duration::from_secs(self.budget.as_secs_f64().round() as u64));
+            End::Budget if self.driver.has_stalled() => {
                 format!(
-                    "the search used its share of the budget ({budget}) in {runs}; continue with `{again}`"
+                    "the plan stopped shrinking after {runs}; try more edits with `{again} --budget 10m`"
                 )
             }
+            End::Budget => format!(
+                "the search used its share of the budget in {runs}; continue with `{again}`"
+            ),
             End::Errors(reason) => format!("stopped, because {reason}"),
             End::Signal(_) => format!("interrupted; resume with `{again}`"),
         }
     }
 
     fn is_leading(&self) -> bool {
-        self.folder.path == self.original.folder.path
-    }
-
-    fn adds_deterministic(&self) -> bool {
-        self.state.mode == Mode::Deterministic && !self.original.is_deterministic()
+        self.driver.folder.path == self.driver.original.folder.path
     }
 
     fn add_to_report(&self, has_plan: bool, ending: &str) -> anyhow::Result<()> {
-        let faults = self.state.search.smallest.faults.iter().filter(|it| !it.is_wait());
+        let faults = self.driver.search.smallest.faults.iter().filter(|it| !it.is_wait());
         let needed = has_plan.then(|| faults.map(|it| it.id).collect());
         let result = ShrinkResult {
             needed,
-            is_minimal: self.state.search.is_minimal(),
+            is_minimal: self.driver.search.is_minimal(),
             ending: ending.into(),
         };
         // The plan of an earlier search is still there, and its result still describes it.
-        if has_plan || Shrunk::read(&self.folder.path).is_none() {
-            self.folder.write_json(ShrinkResult::FILE, &result)?;
+        if has_plan || Shrunk::read(&self.driver.folder.path).is_none() {
+            self.driver.folder.write_json(ShrinkResult::FILE, &result)?;
         }
-        whitewater_reports::write_all(&self.original.folder.path).context("write the report")
+        whitewater_reports::write_all(&self.driver.original.folder.path).context("write the report")
     }
 
     /// Writes the smallest plan.
     fn store(&mut self, rate: Rate) -> anyhow::Result<Size> {
-        let (folder, plan) = (self.folder, numbered(&self.state.search.smallest));
+        let (folder, plan) = (self.driver.folder, numbered(&self.driver.search.smallest));
         folder.write_json(SHRUNK_PLAN, &plan)?;
         let path = folder.join(SHRUNK_PROGRAM);
         fs::write(&path, program_file(&plan))
             .with_context(|| format!("write {}", path.display()))?;
         let shrunk = Shrunk {
-            faults_before: self.original.plan.size().faults as u64,
+            faults_before: self.driver.original.plan.size().faults as u64,
             faults: plan.size().faults as u64,
             size: plan.size().to_string(),
             rate,
             command: self.again(),
         };
         folder.write_json(SHRUNK, &shrunk)?;
-        if self.state.mode == Mode::Simulated && self.state.newest.is_none() {
-            self.state.newest = Some(self.keep_simulated(&plan)?);
+        if self.driver.mode == Mode::Simulated && self.driver.seen.newest.is_none() {
+            self.driver.seen.newest = Some(self.keep_simulated(&plan)?);
         }
-        if let Some(run) =
-            self.state.newest.as_ref().filter(|_| self.adds_deterministic() && self.is_leading())
+        if let Some(run) = self
+            .driver
+            .seen
+            .newest
+            .as_ref()
+            .filter(|_| self.driver.adds_deterministic() && self.is_leading())
         {
             let run = Path::new(SHRINK_RUNS).join(run.file_name().unwrap_or_default());
             folder.write_json(ExactRun::FILE, &ExactRun { run })?;
         }
-        folder.write_json(SHRINK_STEPS, &self.state)?;
         Ok(plan.size())
     }
 
     fn keep_simulated(&self, plan: &Plan) -> anyhow::Result<PathBuf> {
-        let mutant = self.original.mutant()?;
+        let mutant = self.driver.original.mutant()?;
         let origin = Origin { command: self.again(), mutant: mutant.map(|it| it.to_string()) };
         let effective = sim::effective_plan(plan, plan.seed).map_err(usage)?;
-        let store = Store::new(self.folder.join(SHRINK_RUNS));
+        let store = Store::new(self.driver.folder.join(SHRINK_RUNS));
         Ok(crate::simulated::save(&store, &effective, &sim::simulate(&effective, mutant), &origin)?
             .path)
     }
@@ -265,15 +208,16 @@ impl Conclusion<'_> {
     /// The command that runs the smallest plan.
     fn again(&self) -> String {
         let shown = |path: &Path| relative_to_cwd(path).display().to_string();
-        let plan = shown(&self.folder.join(SHRUNK_PLAN));
-        let mut setup = self.original.setup();
-        setup.extend(self.adds_deterministic().then(|| "--deterministic".into()));
-        let mutant = self.original.record.settings.mutant.iter().flat_map(|it| ["--mutant", it]);
-        match self.state.mode {
+        let plan = shown(&self.driver.folder.join(SHRUNK_PLAN));
+        let mut setup = self.driver.original.setup();
+        setup.extend(self.driver.adds_deterministic().then(|| "--deterministic".into()));
+        let mutant =
+            self.driver.original.record.settings.mutant.iter().flat_map(|it| ["--mutant", it]);
+        match self.driver.mode {
             Mode::Simulated => command(["sim", "--plan", &plan].into_iter().chain(mutant)),
             // The original measured the server as it went, so its plan alone may give another run.
-            _ if self.state.search.rate.is_none() => {
-                command(["replay", &shown(&self.original.folder.path)])
+            _ if self.driver.search.rate.is_none() => {
+                command(["replay", &shown(&self.driver.original.folder.path)])
             }
             _ => command(
                 ["run", "--plan", &plan].into_iter().chain(setup.iter().map(String::as_str)),
@@ -282,9 +226,10 @@ impl Conclusion<'_> {
     }
 
     fn print_details(&self, rate: Option<Rate>) {
-        let line = |label: &str, text: &str| self.verbosity.info(&format!("  {label:8} {text}"));
+        let line =
+            |label: &str, text: &str| self.driver.verbosity.info(&format!("  {label:8} {text}"));
         let report = |run: &PathBuf| relative_to_cwd(&run.join(REPORT)).display().to_string();
-        for (signature, OtherViolation { count, run }) in &self.state.others {
+        for (signature, OtherViolation { count, run }) in &self.driver.seen.others {
             let (runs, report) =
                 (if *count == 1 { "run" } else { "runs" }, run.as_ref().map(report));
             line(
@@ -296,8 +241,10 @@ impl Conclusion<'_> {
                 .trim_end(),
             );
         }
-        let (Some(Rate { hits, runs }), plan) = (rate, &self.state.search.smallest) else { return };
-        match self.state.mode {
+        let (Some(Rate { hits, runs }), plan) = (rate, &self.driver.search.smallest) else {
+            return;
+        };
+        match self.driver.mode {
             Mode::RealTime => line("fails", &format!("in {hits} of {runs} runs")),
             _ => line(
                 "fails",
@@ -307,30 +254,21 @@ impl Conclusion<'_> {
         if !plan.faults.is_empty() {
             line(
                 "program",
-                &relative_to_cwd(&self.folder.join(SHRUNK_PROGRAM)).display().to_string(),
+                &relative_to_cwd(&self.driver.folder.join(SHRUNK_PROGRAM)).display().to_string(),
             );
         }
         line("repeat", &self.again());
-        self.state.newest.iter().for_each(|run| line("report", &report(run)));
-        let path = relative_to_cwd(&self.folder.join(SHRUNK_REPRODUCER));
+        self.driver.seen.newest.iter().for_each(|run| line("report", &report(run)));
+        let path = relative_to_cwd(&self.driver.folder.join(SHRUNK_REPRODUCER));
         match &self.reproducer {
             Some(Ok(it @ Measured { failed, runs, .. })) => {
-                let needed = it.passes_needed();
-                line(
-                    "test",
-                    &format!(
-                        "{} fails with {failed} of {runs} new seeds, so a fix must pass {needed}",
-                        path.display()
-                    ),
-                );
-                if *failed < HITS {
-                    line(
-                        "",
-                        "its rate is not fully measured; shrink again, so that a fix needs fewer",
-                    );
-                }
-                let run = relative_to_cwd(&self.original.folder.path).display().to_string();
-                let other = ["--signature", &self.state.signature]
+                let rate = match *failed >= HITS {
+                    true => format!("fails with {failed} of {runs} new seeds, so a fix must pass {}", it.passes_needed()),
+                    false => "has failed, but its rate is not fully measured; shrink again before you change the server".into(),
+                };
+                line("test", &format!("{} {rate}", path.display()));
+                let run = relative_to_cwd(&self.driver.original.folder.path).display().to_string();
+                let other = ["--signature", &self.driver.signature]
                     .into_iter()
                     .filter(|_| !self.is_leading());
                 line("fixed?", &command(["compare", "--failure", &run].into_iter().chain(other)));

@@ -1,196 +1,186 @@
-//! The [`Strategy`] that gives a [`Search`] its runs, until it is exhausted or the time is up.
+//! The [`Strategy`] that gives a [`Search`] its runs, until it is exhausted, makes no progress, or the time is up.
 //!
-//! The state is saved after each run, so that an interrupted search can be resumed.
+//! Results count in the order of their runs. The search is therefore the same on any machine, and when it is resumed.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use whitewater_checker::internal::violation_signatures;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
-use whitewater_checker::store::run_folder::{Part, SHRINK_RUNS, SHRINK_STEPS, STORED_FAULTS};
-use whitewater_engine::reproducer::symptoms::{is_same_failure, is_same_symptom};
+use whitewater_checker::store::run_folder::{Part, SHRINK_RUNS, STORED_FAULTS};
+use whitewater_engine::machine::environment::digest_of;
+use whitewater_engine::reproducer::rule::{Observation, Shown, shown_again};
 use whitewater_engine::store::RunFolder;
 use whitewater_schedule::nemesis::MEMBERSHIP;
 use whitewater_schedule::plan::Plan;
 use whitewater_sim as sim;
 
 use super::guesses::Guess;
-use super::search::{Attempt, Decided, Rules, Search};
-use crate::campaign::child_run::{DETERMINISTIC, RunResult};
+use super::search::{Attempt, Decided, Search};
+use crate::campaign::child_run::{DETERMINISTIC, RunRequest, RunResult};
 use crate::campaign::executor::{Job, Strategy};
-use crate::campaign::replay::{OriginalRun, Reproduction, simulated};
+use crate::campaign::replay::{OriginalRun, simulated};
 use crate::console::exit::usage;
 use crate::console::progress::Verbosity;
 
 /// A person can read a plan with this many faults at a glance.
 const SMALL_FAULTS: usize = 3;
-/// The time for the likeliest edits of such a plan, if other work is waiting.
-const AFTER_SMALL: Duration = Duration::from_secs(20);
-/// The same for a plan that is still short enough for a reproducer, from its last loss of a fault.
+/// A plan with this many is still short enough for a reproducer.
 const USABLE_FAULTS: usize = 20;
-const AFTER_USABLE: Duration = Duration::from_secs(45);
-/// Printed if the saved progress was for a different server build.
-pub(super) const REBUILT: &str =
-    "the server has been rebuilt since the last search; starting again";
+/// After this many runs without progress, a plan's likeliest edits have been tried. Those that would make a small
+/// plan's reproducer cheaper take half as many.
+const PATIENCE: u32 = 12;
 
 /// How plans are executed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     RealTime,
     Deterministic,
     Simulated,
 }
 
-/// The content of `steps.json`.
-#[derive(Serialize, Deserialize)]
-pub(super) struct State {
-    /// The signature that a run must have. For a crash it includes the message.
-    pub(super) signature: String,
-    pub(super) mode: Mode,
-    /// The digest of the server under test, once it is known. Results do not carry over to another build.
-    pub(super) server: String,
-    /// Other violations found during the search, by signature.
-    pub(super) others: BTreeMap<String, OtherViolation>,
-    /// The folder of a failed run of the smallest plan.
-    pub(super) newest: Option<PathBuf>,
-    pub(super) search: Search,
-    /// The first and the latest plan of the search that failed, [as they happened](as_happened).
-    #[serde(default)]
-    pub(super) failed: Option<[Plan; 2]>,
+/// When a search stops before it is exhausted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// At a plan that is small enough for a reproducer, and has stopped losing faults.
+    Reproducer,
+    /// At a small plan whose likeliest edits have all passed.
+    Readable,
+    Smallest,
 }
 
 /// A violation other than the one being shrunk.
-#[derive(Serialize, Deserialize)]
 pub(super) struct OtherViolation {
     pub(super) count: u64,
     /// The first run that had it. `None` for simulated runs, which are not stored.
     pub(super) run: Option<PathBuf>,
 }
 
-impl State {
-    pub(super) fn new(signature: String, mode: Mode, search: Search) -> Self {
-        Self {
-            signature,
-            mode,
-            server: String::new(),
-            others: BTreeMap::new(),
-            newest: None,
-            failed: None,
-            search,
-        }
-    }
-
-    pub(super) fn rules(&self) -> Rules {
-        self.search.rules
-    }
-}
-
 pub(super) struct Driver<'a> {
     pub(super) original: &'a OriginalRun,
     /// The folder that holds `shrunk/`.
     pub(super) folder: &'a RunFolder,
+    /// The signature that a run must have. For a crash it includes the message.
+    pub(super) signature: String,
+    pub(super) mode: Mode,
     pub(super) guesses: Vec<Guess>,
-    pub(super) state: State,
+    pub(super) search: Search,
     pub(super) begun: Instant,
     pub(super) verbosity: Verbosity,
-    /// The runs that this command has completed.
+    pub(super) goal: Goal,
+    /// When the search must end while it has no plan, and once it has one.
+    pub(super) deadlines: [Instant; 2],
+    pub(super) seen: Seen,
+}
+
+/// What the runs of a search have shown.
+#[derive(Default)]
+pub(super) struct Seen {
+    /// Without those from the journal.
     pub(super) runs: u32,
-    pub(super) budget: Duration,
-    /// Whether a small plan reduces the budget.
-    pub(super) ends_when_small: bool,
-    /// Since when the plan has had this number of faults.
-    pub(super) small_since: Option<(Instant, usize)>,
-    /// How often the smallest plan has changed.
-    pub(super) changes: u32,
-    /// Whether the search has already restarted because the server changed.
-    pub(super) has_restarted: bool,
+    /// Other violations, by signature.
+    pub(super) others: BTreeMap<String, OtherViolation>,
+    /// The folder of a failed run of the smallest plan.
+    pub(super) newest: Option<PathBuf>,
+    /// The first and the latest plan of the search that failed, [as they happened](as_happened).
+    pub(super) failed: Option<[Plan; 2]>,
+    /// The runs since the last progress toward the goal.
+    pub(super) idle: u32,
+    hits: u32,
+    /// The digest of the server, and whether it has ever changed.
+    server: Option<(String, bool)>,
+    printed: String,
 }
 
 impl Strategy for Driver<'_> {
-    /// With the number of changes before it.
+    /// With the number of hits before it. It was chosen on the assumption that there would be no other.
     type Key = (Attempt, u32);
 
     fn next(&mut self, pending: &[&Self::Key]) -> anyhow::Result<Option<(Self::Key, Job)>> {
-        let search = &self.state.search;
-        let faults = search.smallest.size().faults.max(SMALL_FAULTS);
-        let is_fewer = faults < self.small_since.map_or(USABLE_FAULTS + 1, |it| it.1);
-        if self.ends_when_small && search.rate.is_some() && is_fewer {
-            self.small_since = Some((Instant::now(), faults));
-        }
         let pending = Vec::from_iter(pending.iter().map(|it| &it.0));
-        let Some(attempt) = search.next(&self.guesses, &pending) else { return Ok(None) };
+        let attempt = self.search.next(&self.guesses, &pending).filter(|_| !self.has_stalled());
+        let Some(attempt) = attempt else { return Ok(None) };
         let job = self.job(numbered(&attempt.plan))?;
-        Ok(Some(((attempt, self.changes), job)))
+        Ok(Some(((attempt, self.seen.hits), job)))
     }
 
     fn record(&mut self, (attempt, _): Self::Key, mut ended: RunResult) -> anyhow::Result<()> {
-        let is_simulated = self.state.mode == Mode::Simulated;
-        let signature = &self.state.signature;
-        let signature = if is_simulated { &short(signature) } else { signature };
-        let record = ended.record.as_ref().filter(|_| !is_simulated);
-        let server = record.map(|it| it.environment.server_digest.clone());
-        let is_same = if self.original.is_other_build { is_same_failure } else { is_same_symptom };
-        let found =
-            Vec::from_iter(record.into_iter().flat_map(|it| violation_signatures(&it.analysis)));
-        let same = found.iter().find(|it| is_same(signature, it));
-        match Reproduction::from_run(&ended, same.unwrap_or(signature)) {
-            failed @ Reproduction::Failed(_) => {
-                self.verbosity.info(&failed.to_string());
-                self.state.search.reject(&attempt);
+        let (None, Some(record)) = (ended.error(), &ended.record) else {
+            let why = ended.error().unwrap_or_default();
+            self.verbosity.info(&format!("could not be executed (not counted): {why}"));
+            self.search.reject(&attempt);
+            ended.discard();
+            return Ok(());
+        };
+        let shown = match self.mode {
+            Mode::Simulated => shown_again(record, &short(&self.signature)),
+            _ if self.original.is_other_build => {
+                Observation::from_record(record).shows(&self.signature)
             }
-            _ if self.restarts_for(server) => self.changes += 1,
-            shown => {
-                self.runs += 1;
-                if let Reproduction::Other(signature) = &shown {
-                    self.note_other(signature, &mut ended);
-                }
-                let decided = self.state.search.record(&attempt, shown == Reproduction::Same);
-                if matches!(decided, Decided::Fails(_)) {
-                    let plan = as_happened(&attempt.plan, &ended);
-                    self.state.failed.get_or_insert_with(|| [plan.clone(), plan.clone()])[1] =
-                        plan.clone();
-                    std::mem::swap(&mut self.state.newest, &mut ended.folder);
-                    (self.changes, ended.plan_file) = (self.changes + 1, None);
-                }
-                self.report(&attempt.plan, decided);
-                self.folder.write_json(SHRINK_STEPS, &self.state)?;
-            }
+            _ => shown_again(record, &self.signature),
+        };
+        self.note_server(&record.environment.server_digest);
+        let (before, is_hit) =
+            (self.search.rate.map(|_| self.search.smallest.size()), shown == Shown::Same);
+        let decided = self.search.record(&attempt, is_hit);
+        let is_accepted = matches!(decided, Decided::Fails(_));
+        if !ended.is_earlier {
+            self.seen.runs += 1;
+            self.report(&attempt.plan, decided, before == Some(attempt.plan.size()));
+        }
+        let has_lost_faults = before.is_none_or(|it| attempt.plan.size().faults < it.faults);
+        self.seen.hits += u32::from(is_hit);
+        self.seen.idle = match self.goal {
+            Goal::Reproducer if is_accepted && has_lost_faults => 0,
+            Goal::Reproducer => self.seen.idle + u32::from(is_accepted || !is_hit),
+            _ if is_hit => 0,
+            // A command that is repeated goes further than before.
+            _ => self.seen.idle + u32::from(!ended.is_earlier),
+        };
+        if is_accepted {
+            // The run is kept, because a resumed search reads its faults again.
+            let plan = as_happened(&attempt.plan, &ended);
+            self.seen.failed.get_or_insert_with(|| [plan.clone(), plan.clone()])[1] = plan.clone();
+            self.seen.newest = std::mem::take(&mut ended).folder;
+        } else if let Shown::Other(signature) = shown {
+            self.note_other(&signature, &mut ended);
         }
         ended.discard();
         Ok(())
     }
 
-    fn is_wanted(&self, (attempt, changes): &Self::Key) -> bool {
-        *changes == self.changes || !self.is_ordered() && self.state.search.is_useful(attempt)
+    fn is_wanted(&self, (_, hits): &Self::Key) -> bool {
+        *hits == self.seen.hits && !self.has_stalled()
     }
 
     fn deadline(&self) -> Option<Instant> {
-        // Once there is a plan for it, the reproducer gets a third of the time.
-        let is_shared = self.state.mode != Mode::Simulated && self.state.search.rate.is_some();
-        let end = self.begun + if is_shared { self.budget * 2 / 3 } else { self.budget };
-        let patience = |faults| if faults == SMALL_FAULTS { AFTER_SMALL } else { AFTER_USABLE };
-        Some(self.small_since.map_or(end, |(since, faults)| end.min(since + patience(faults))))
-    }
-
-    /// The result of a simulated search must not depend on the machine.
-    fn is_ordered(&self) -> bool {
-        self.state.mode == Mode::Simulated
+        Some(self.deadlines[usize::from(self.search.rate.is_some())])
     }
 }
 
 impl Driver<'_> {
+    /// Whether the search has reached its goal, although it may have edits left.
+    pub(super) fn has_stalled(&self) -> bool {
+        let (faults, idle) = (self.search.smallest.size().faults, self.seen.idle);
+        match self.goal {
+            _ if self.search.rate.is_none() => false,
+            Goal::Reproducer if faults <= SMALL_FAULTS => idle >= PATIENCE / 2,
+            Goal::Reproducer => faults <= USABLE_FAULTS && idle >= PATIENCE,
+            Goal::Readable => faults <= SMALL_FAULTS && idle >= PATIENCE,
+            Goal::Smallest => false,
+        }
+    }
+
     fn job(&self, plan: Plan) -> anyhow::Result<Job> {
-        let (original, signature) = (self.original, &self.state.signature);
-        if self.state.mode == Mode::Simulated {
-            let mutant = original.mutant()?;
+        let (original, signature) = (self.original, &self.signature);
+        if self.mode == Mode::Simulated {
+            let (mutant, identity) = (original.mutant()?, digest_of(serde_json::to_vec(&plan)?));
             let simulate =
                 move || Ok(simulated(&sim::outcome(&plan, plan.seed, mutant).map_err(usage)?));
-            return Ok(Job::Simulation(String::new(), Box::new(simulate)));
+            return Ok(Job::Simulation(identity, Box::new(simulate)));
         }
         // After another crash, a run would mostly wait for a recovery. But if the original had that crash first too, this
         // one must go on.
@@ -199,26 +189,22 @@ impl Driver<'_> {
         let part = Part::Shrink { run: original.folder.id.clone() };
         let mut request =
             original.run_request(plan, self.folder.join(SHRINK_RUNS), part, Some(stops_at));
-        if self.state.mode == Mode::Deterministic && !original.is_deterministic() {
-            request.arguments.push(DETERMINISTIC.into());
-        }
-        Ok(request.into())
+        request.arguments.extend(self.adds_deterministic().then(|| DETERMINISTIC.into()));
+        Ok(RunRequest { is_disposable: true, ..request }.into())
     }
 
-    /// Starts again if a run used another server than the earlier ones. It does so only once, because a server may
-    /// modify its own files in every run.
-    fn restarts_for(&mut self, server: Option<String>) -> bool {
-        let Some(server) = server.filter(|it| *it != self.state.server && !self.has_restarted)
-        else {
-            return false;
-        };
-        self.has_restarted = !std::mem::replace(&mut self.state.server, server).is_empty();
-        if self.has_restarted {
-            self.verbosity.info(REBUILT);
-            self.state.failed = None;
-            self.state.search = Search::new(self.original.plan.clone(), self.state.rules(), false);
+    pub(super) fn adds_deterministic(&self) -> bool {
+        self.mode == Mode::Deterministic && !self.original.is_deterministic()
+    }
+
+    /// Warns only once, because a server may modify its own files in every run.
+    fn note_server(&mut self, digest: &str) {
+        let (first, has_changed) = self.seen.server.get_or_insert_with(|| (digest.into(), false));
+        if first != digest && !std::mem::replace(has_changed, true) {
+            self.verbosity.warn(
+                "the server has changed during the search; shrink again to use only the new build",
+            );
         }
-        self.has_restarted
     }
 
     /// Keeps the first run of every other violation, because it may never recur.
@@ -229,18 +215,21 @@ impl Driver<'_> {
             folder.iter().for_each(|run| self.verbosity.event(&event(run)));
             OtherViolation { count: 0, run: folder }
         };
-        self.state.others.entry(signature.to_owned()).or_insert_with(first).count += 1;
+        self.seen.others.entry(signature.to_owned()).or_insert_with(first).count += 1;
     }
 
-    fn report(&self, plan: &Plan, decided: Decided) {
+    /// Many edits change only a setting. People are not shown the same size again for each.
+    fn report(&mut self, plan: &Plan, decided: Decided, is_same_size: bool) {
         let (fails, Rate { hits, runs }) = match decided {
             Decided::Nothing => return,
             Decided::Fails(rate) => (true, rate),
             Decided::Passes(rate) => (false, rate),
         };
         let (word, size) = (if fails { "fails" } else { "passes" }, plan.size());
-        let elapsed_s = self.begun.elapsed().as_secs_f64();
-        self.verbosity.info(&format!("[{elapsed_s:7.1}s] {word:8}  {hits} of {runs}  {size}"));
+        let line = format!("{word:8}  {hits} of {runs}  {size}");
+        if !is_same_size && std::mem::replace(&mut self.seen.printed, line.clone()) != line {
+            self.verbosity.info(&format!("[{:7.1}s] {line}", self.begun.elapsed().as_secs_f64()));
+        }
         self.verbosity.event(
             &json!({ "event": "plan", "fails": fails, "hits": hits, "runs": runs, "size": size }),
         );

@@ -1,7 +1,7 @@
 //! `whitewater shrink`: finds a smaller plan that causes the same violation.
 //!
-//! [`search`] chooses among the [`guesses`] and [`edits`], and [`driver`] executes its choices. This module starts or
-//! resumes a search, and [`conclusion`] stores and reports its result.
+//! [`search`] chooses among the [`guesses`] and [`edits`], and [`driver`] executes its choices. This module makes a
+//! reproducer as soon as the plan is small, and only then improves both. [`conclusion`] stores and reports the result.
 
 mod conclusion;
 mod driver;
@@ -11,31 +11,33 @@ mod search;
 #[cfg(test)]
 mod tests;
 
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use clap::Args;
 use whitewater_checker::internal::{Names, shrink_folder, violation_signatures};
 use whitewater_checker::run::ranking::ranked;
 use whitewater_checker::store::run_folder::{
     LAST_FAILED, Part, SHRINK_RUNS, SHRINK_STEPS, STORED_FAULTS,
 };
+use whitewater_engine::machine::environment::digest;
+use whitewater_engine::run::relative_to_cwd;
 use whitewater_engine::store::RunFolder;
-use whitewater_schedule::plan::for_target::random_seed;
+use whitewater_processes::OWN_PROGRAM;
+use whitewater_target::BUNDLED;
 
-use crate::campaign::child_run::DETERMINISTIC;
-use crate::campaign::child_run::FollowUp;
-use crate::campaign::executor::{Executor, Jobs};
+use crate::campaign::child_run::{DETERMINISTIC, FollowUp};
+use crate::campaign::executor::{End, Executor, Jobs};
 use crate::campaign::replay::OriginalRun;
-use crate::campaign::reproducer::build::parse_flags;
+use crate::campaign::reproducer::build::{Build, parse_flags};
+use crate::campaign::reproducer::file::SHRUNK_REPRODUCER;
 use crate::campaign::reproducer::seeds::Context;
+use crate::campaign::reproducer::selection::{Plans, Selection};
 use crate::console::exit::{Exit, usage};
 use crate::console::flags::{SHRINK_BUDGET, StoreArguments, duration};
 use crate::console::progress::Verbosity;
 use conclusion::Conclusion;
-use driver::{Driver, Mode, REBUILT, State};
+use driver::{Driver, Goal, Mode, Seen, numbered};
 use guesses::{Clues, guesses};
 use search::{MinHits, Rules, Search};
 
@@ -45,9 +47,10 @@ pub(crate) struct ShrinkArguments {
     /// A run with a violation: a folder, an id prefix, `latest` or `last-failed`
     #[arg(default_value = LAST_FAILED)]
     run: String,
-    /// Time limit for the search and for making the reproducer. Run the command again to continue
-    #[arg(long, default_value = SHRINK_BUDGET, value_parser = duration, value_name = "DURATION")]
-    budget: Duration,
+    /// Search for this long, even after the plan is small. Run the command again to continue [default: until the plan
+    /// is small and stops shrinking, for up to 10m]
+    #[arg(long, value_parser = duration, value_name = "DURATION")]
+    budget: Option<Duration>,
     /// Shrink the violation with this signature, if the run has several [default: the one that its report leads with]
     #[arg(long)]
     signature: Option<String>,
@@ -69,7 +72,7 @@ pub(crate) struct ShrinkArguments {
     #[arg(long)]
     json: bool,
     #[arg(skip)]
-    ends_when_small: bool,
+    goal: Option<Goal>,
     /// The flags of another build that has the bug.
     #[arg(skip)]
     setup: Option<Vec<String>>,
@@ -95,7 +98,7 @@ impl ShrinkArguments {
     fn new(folder: &Path, budget: Duration) -> Self {
         ShrinkArguments {
             run: folder.display().to_string(),
-            budget,
+            budget: Some(budget),
             signature: None,
             deterministic: false,
             min_hits: None,
@@ -103,7 +106,7 @@ impl ShrinkArguments {
             jobs: Jobs::default(),
             store: StoreArguments::containing(folder),
             json: false,
-            ends_when_small: false,
+            goal: None,
             setup: None,
         }
     }
@@ -130,7 +133,7 @@ pub(crate) fn in_campaign(
     let (signature, usual) = (Some(signature.into()), ShrinkArguments::new(folder, budget));
     shrink(
         executor,
-        &ShrinkArguments { signature, deterministic, ends_when_small: true, ..usual },
+        &ShrinkArguments { signature, deterministic, goal: Some(Goal::Readable), ..usual },
         Verbosity::SILENT,
     )
 }
@@ -150,7 +153,7 @@ pub(crate) fn for_comparison(
         signature,
         deterministic,
         setup: Some(setup),
-        ends_when_small: true,
+        goal: Some(Goal::Reproducer),
         ..usual
     };
     shrink(executor, &arguments, verbosity)
@@ -170,50 +173,110 @@ fn shrink(
     verbosity.info(&format!("{}: {signature}, {}", original.folder.id, original.plan.size()));
     let path = shrink_folder(&original.folder.path, &original.record.analysis, &signature);
     let folder = &RunFolder { path, ..original.folder.clone() };
-    let state = initial_state(arguments, original, (folder, signature), verbosity);
+    let end = begun + arguments.budget.map_or_else(|| duration(SHRINK_BUDGET), Ok)?;
+    let (mode, search) = new_search(arguments, original, verbosity);
     let faults = STORED_FAULTS.read_leniently(&original.folder.path, &mut Vec::new());
-    let guesses = guesses(&original.plan, &Clues::new(&original.record, &faults, &state.signature));
-    let runs_dir = folder.join(SHRINK_RUNS);
-    fs::create_dir_all(&runs_dir).with_context(|| format!("create {}", runs_dir.display()))?;
-    let mut driver = Driver {
+    let guesses = guesses(&original.plan, &Clues::new(&original.record, &faults, &signature));
+    let usual = if arguments.budget.is_some() { Goal::Smallest } else { Goal::Readable };
+    // Simulated runs are cheap, and have no reproducer.
+    let goal =
+        arguments.goal.unwrap_or(if mode == Mode::Simulated { Goal::Smallest } else { usual });
+    let name =
+        [format!("{signature} {mode:?} {:?} {:?}", search.rules, digest(OWN_PROGRAM.as_ref()))];
+    let (deadlines, seen) = ([end; 2], Seen::default());
+    let driver = Driver {
         original,
         folder,
+        signature,
+        mode,
         guesses,
-        state,
+        search,
         begun,
         verbosity,
-        runs: 0,
-        budget: arguments.budget,
-        ends_when_small: arguments.ends_when_small,
-        changes: 0,
-        small_since: None,
-        has_restarted: false,
+        goal,
+        deadlines,
+        seen,
     };
-    let end = executor.execute(&mut driver)?;
-    let Driver { state, runs, changes, .. } = driver;
-    let mut conclusion = Conclusion {
-        original,
-        folder,
-        state,
-        end,
-        runs,
-        budget: begun.elapsed(),
-        verbosity,
-        reproducer: None,
-    };
-    let context = Context {
-        runs_dir,
-        part: Some(Part::Shrink { run: original.folder.id.clone() }),
-        // Another try must not repeat the seeds of this one.
-        first_seed: random_seed(),
-        begun,
-        deadline: Some(begun + arguments.budget),
-        quiet: verbosity.quiet,
-    };
-    conclusion.make_reproducer(executor, &context, own_flags.get("target"), changes > 0)?;
-    // A comparison goes on, and has its own advice.
-    conclusion.verbosity.quiet |= arguments.setup.is_some();
-    conclusion.report()
+    if std::fs::remove_file(folder.join(SHRINK_STEPS)).is_ok() {
+        verbosity.info("the saved search is from another version of whitewater; starting again");
+    }
+    let target = relative_to_cwd(own_flags.get("target").unwrap_or(BUNDLED).as_ref());
+    executor.with_journal(&folder.join(SHRINK_RUNS), &name, !arguments.anew, |executor, origin| {
+        let mut conclusion = Conclusion { driver, end: End::Done, reproducer: None };
+        if mode == Mode::Simulated {
+            conclusion.end = executor.execute(&mut conclusion.driver)?;
+        } else {
+            search_and_reproduce(executor, &mut conclusion, &target, origin.seed)?;
+        }
+        // In real time, a search that found nothing may have had bad luck.
+        if mode == Mode::RealTime && conclusion.end == End::Done && conclusion.rate().is_none() {
+            executor.finish();
+        }
+        // A comparison goes on, and has its own advice.
+        conclusion.driver.verbosity.quiet |= arguments.setup.is_some();
+        conclusion.report()
+    })
+}
+
+/// Searches until the plan is good enough for a reproducer, and makes that. Then it does both again, for the final goal.
+/// `target` is the failed run's own, and not its copy in a revision.
+fn search_and_reproduce(
+    executor: &mut Executor,
+    conclusion: &mut Conclusion<'_>,
+    target: &Path,
+    first_seed: u64,
+) -> anyhow::Result<()> {
+    let Driver { goal: last_goal, deadlines: [end, _], .. } = conclusion.driver;
+    let mut selection = new_selection(&conclusion.driver, target, first_seed);
+    let stored = |it: &anyhow::Result<Selection>| it.as_ref().ok()?.stored.clone().map(Ok);
+    conclusion.reproducer = stored(&selection);
+    let is_final = last_goal != Goal::Reproducer;
+    for (goal, parts) in
+        [(Goal::Reproducer, 2), (if is_final { last_goal } else { Goal::Readable }, 1)]
+    {
+        let (driver, now) = (&mut conclusion.driver, Instant::now());
+        // The reproducer needs the rest of the time.
+        driver.deadlines[1] = now + end.saturating_duration_since(now) * 2 / (2 + parts);
+        (driver.goal, driver.seen.idle) = (goal, 0);
+        conclusion.end = executor.execute(driver)?;
+        if conclusion.end == End::Done && driver.search.next(&driver.guesses, &[]).is_some() {
+            conclusion.end = End::Budget;
+        }
+        if conclusion.rate().is_none() || conclusion.end.signal().is_some() {
+            break;
+        }
+        let own = &numbered(&conclusion.driver.search.smallest);
+        let [first, smallest] =
+            conclusion.driver.seen.failed.as_ref().map_or([own; 2], <[_; 2]>::each_ref);
+        let made = selection.as_mut().map_err(|why| format!("{why:#}")).and_then(|it| {
+            let end = it
+                .improve(executor, Plans { smallest, first }, parts)
+                .map_err(|why| format!("{why:#}"))?;
+            conclusion.end = end.signal().map_or(conclusion.end.clone(), End::Signal);
+            Ok(it.why_missing(&end))
+        });
+        // The smaller plan is worth having even without a reproducer.
+        let (Ok(why) | Err(why)) = made;
+        conclusion.reproducer = stored(&selection).or(Some(Err(format!("no reproducer: {why}"))));
+        let is_enough = !is_final && selection.as_ref().is_ok_and(Selection::is_measured);
+        if is_enough || matches!(conclusion.end, End::Signal(_) | End::Errors(_)) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn new_selection(driver: &Driver<'_>, target: &Path, first_seed: u64) -> anyhow::Result<Selection> {
+    let Driver { original, folder, begun, deadlines: [end, _], verbosity, .. } = *driver;
+    let mut flags = parse_flags(&original.setup())?;
+    flags.set("deterministic", driver.mode == Mode::Deterministic);
+    flags.set("keep_data", "never");
+    let (runs_dir, part) =
+        (folder.join(SHRINK_RUNS), Some(Part::Shrink { run: original.folder.id.clone() }));
+    let context =
+        Context { runs_dir, part, first_seed, begun, deadline: Some(end), quiet: verbosity.quiet };
+    let (target, path) = (target.display().to_string(), folder.join(SHRUNK_REPRODUCER));
+    Ok(Selection::new(Build::as_it_is(flags)?, &driver.signature, target, path, context))
 }
 
 /// The signature of a crash includes its message, because the smaller plan of another crash would explain nothing.
@@ -238,13 +301,11 @@ pub(crate) fn full_signature(
     })
 }
 
-/// The saved state if it belongs to the same search, or else a new one.
-fn initial_state(
+fn new_search(
     arguments: &ShrinkArguments,
     original: &OriginalRun,
-    (folder, signature): (&RunFolder, String),
     verbosity: Verbosity,
-) -> State {
+) -> (Mode, Search) {
     let (mode, usual) = match original.record.settings.is_simulated() {
         true => (Mode::Simulated, MinHits::EXACT),
         false if original.is_deterministic() || arguments.deterministic => {
@@ -258,31 +319,7 @@ fn initial_state(
         adapts: arguments.min_hits.is_none() && mode != Mode::Simulated,
     };
     let is_same_server = !original.warn_of_another_build(verbosity) && !original.is_other_build;
-    let server = original.current_server_digest();
-    let saved = fs::read(folder.join(SHRINK_STEPS)).ok().filter(|_| !arguments.anew);
-    match saved.map(|it| serde_json::from_slice::<State>(&it)) {
-        Some(Ok(it))
-            if !it.server.is_empty() && server.as_ref().is_some_and(|now| *now != it.server) =>
-        {
-            verbosity.info(REBUILT)
-        }
-        // A search that found nothing may have had bad luck, so it is repeated.
-        Some(Ok(it))
-            if (&it.signature, it.mode, it.rules()) == (&signature, mode, rules)
-                && (it.search.has_result() || rules.is_exact) =>
-        {
-            verbosity.info(&format!("resuming from {}", it.search.smallest.size()));
-            return it;
-        }
-        Some(Err(_)) => {
-            verbosity.info("the saved search is from another version of whitewater; starting again")
-        }
-        Some(Ok(_)) | None => {}
-    }
     let was_exact = mode == Mode::Simulated || original.is_deterministic();
     let is_proven = was_exact && is_same_server && rules.wanted.hits == 1;
-    let mut state =
-        State::new(signature, mode, Search::new(original.plan.clone(), rules, is_proven));
-    state.server = server.filter(|_| mode == Mode::Simulated).unwrap_or_default();
-    state
+    (mode, Search::new(original.plan.clone(), rules, is_proven))
 }

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
 use whitewater_checker::store::rate::Rate;
 use whitewater_schedule::plan::Plan;
 
@@ -23,7 +22,7 @@ const MISS_EXPONENT: f64 = 1.5;
 const GUESS_FACTOR: u32 = 4;
 
 /// How runs are counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Rules {
     pub(super) wanted: MinHits,
     /// Whether a seed always gives the same run. Each run of a plan then gets another seed.
@@ -32,8 +31,8 @@ pub(super) struct Rules {
     pub(super) adapts: bool,
 }
 
-/// The state of a search. It can be saved between any two runs.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// The state of a search. It depends only on the results so far, so a journal of those restores it.
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Search {
     pub(super) rules: Rules,
     /// The smallest failing plan so far, with a failing seed. Its faults have their original ids.
@@ -65,7 +64,7 @@ pub(super) enum Decided {
     Passes(Rate),
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Tries {
     hits: u32,
     /// The seed of each run.
@@ -114,11 +113,6 @@ impl Search {
             plan.is_none_or(|it| self.tries.contains_key(&hash(&it)))
         };
         self.smallest.faults.iter().filter(|it| !it.is_wait()).all(|it| is_tried(it.id))
-    }
-
-    /// Whether a run is still worth finishing after the smallest plan has changed.
-    pub(super) fn is_useful(&self, attempt: &Attempt) -> bool {
-        attempt.plan.size().faults < self.smallest.size().faults
     }
 
     /// Records whether a run failed in the same way as the original one.
@@ -219,7 +213,7 @@ const TRIES_MAX: u32 = 100;
 
 /// The threshold at which a plan counts as failing. `2/3` means that two of three runs must fail in
 /// the same way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MinHits {
     pub(crate) hits: u32,
     pub(crate) tries: u32,

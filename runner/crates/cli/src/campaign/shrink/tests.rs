@@ -161,7 +161,7 @@ fn a_failure_that_never_recurs_has_no_result_and_gets_no_edits() {
 }
 
 #[test]
-fn parallel_and_resumed_searches_give_the_same_result_as_a_plain_one() {
+fn parallel_searches_give_the_same_result_as_a_plain_one() {
     let plan = generated(3);
     let needed = ids(&plan)[7];
     let fails = |it: &Plan| ids(it).contains(&needed);
@@ -181,7 +181,6 @@ fn parallel_and_resumed_searches_give_the_same_result_as_a_plain_one() {
             running
                 .iter()
                 .find(|it| matches!(search.record(it, fails(&it.plan)), Decided::Fails(_)));
-            search = serde_json::from_str(&serde_json::to_string(&search).unwrap()).unwrap();
         }
         assert_eq!(search.smallest, plain, "{jobs}");
     }
