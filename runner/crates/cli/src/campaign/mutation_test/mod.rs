@@ -1,8 +1,7 @@
 //! `whitewater mutation-test` (alias `power`) and `whitewater mutants`: measure how often and how
 //! quickly runs detect each mutant. Positive and negative controls validate the measurement.
 //!
-//! `mutation-test` saves each real run's result immediately, so an interrupted measurement loses at
-//! most one run and can be resumed.
+//! `mutation-test` keeps a journal, so an interrupted measurement can be resumed.
 
 pub(crate) mod detection;
 mod measurement;

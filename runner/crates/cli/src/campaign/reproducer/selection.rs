@@ -80,12 +80,13 @@ impl Selection {
     /// Why there is no reproducer after a series with this end.
     pub(crate) fn why_missing(&self, end: &End) -> String {
         let runs = self.ranking.runs(None);
-        match end {
+        let why = match end {
             End::Done => format!("none of {runs} runs with new seeds failed in the same way"),
             End::Budget => format!("the time ran out after {runs} runs with new seeds"),
             End::Errors(why) => why.clone(),
             End::Signal(_) => "it was interrupted".into(),
-        }
+        };
+        format!("no reproducer: {why}")
     }
 
     /// Adds the variants of these plans, and measures the best of all unless that has been done. If no variant has

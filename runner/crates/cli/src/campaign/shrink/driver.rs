@@ -12,6 +12,7 @@ use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{Part, SHRINK_RUNS, STORED_FAULTS};
 use whitewater_engine::machine::environment::digest_of;
+use whitewater_engine::reproducer::Measured;
 use whitewater_engine::reproducer::rule::{Observation, Shown, shown_again};
 use whitewater_engine::store::RunFolder;
 use whitewater_schedule::nemesis::MEMBERSHIP;
@@ -21,7 +22,7 @@ use whitewater_sim as sim;
 use super::guesses::Guess;
 use super::search::{Attempt, Decided, Search};
 use crate::campaign::child_run::{DETERMINISTIC, RunRequest, RunResult};
-use crate::campaign::executor::{Job, Strategy};
+use crate::campaign::executor::{End, Executor, Job, Strategy};
 use crate::campaign::replay::{OriginalRun, simulated};
 use crate::console::exit::usage;
 use crate::console::progress::Verbosity;
@@ -30,7 +31,7 @@ use crate::console::progress::Verbosity;
 const SMALL_FAULTS: usize = 3;
 /// A plan with this many is still short enough for a reproducer.
 const USABLE_FAULTS: usize = 20;
-/// After this many runs without progress, a plan's likeliest edits have been tried. Those that would make a small
+/// After this many runs without the loss of a fault, a plan's likeliest edits have been tried. Those that would make a small
 /// plan's reproducer cheaper take half as many.
 const PATIENCE: u32 = 12;
 
@@ -43,11 +44,11 @@ pub(super) enum Mode {
 }
 
 /// When a search stops before it is exhausted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Goal {
     /// At a plan that is small enough for a reproducer, and has stopped losing faults.
     Reproducer,
-    /// At a small plan whose likeliest edits have all passed.
+    /// At a small plan whose likeliest edits have been tried.
     Readable,
     Smallest,
 }
@@ -73,6 +74,8 @@ pub(super) struct Driver<'a> {
     pub(super) goal: Goal,
     /// When the search must end while it has no plan, and once it has one.
     pub(super) deadlines: [Instant; 2],
+    /// Why the search ended.
+    pub(super) end: End,
     pub(super) seen: Seen,
 }
 
@@ -87,8 +90,10 @@ pub(super) struct Seen {
     pub(super) newest: Option<PathBuf>,
     /// The first and the latest plan of the search that failed, [as they happened](as_happened).
     pub(super) failed: Option<[Plan; 2]>,
-    /// The runs since the last progress toward the goal.
-    pub(super) idle: u32,
+    /// The reproducer's rate, or why there is none. `None` if there was no plan for one.
+    pub(super) reproducer: Option<Result<Measured, String>>,
+    /// The runs that count against the [`PATIENCE`].
+    idle: u32,
     hits: u32,
     /// The digest of the server, and whether it has ever changed.
     server: Option<(String, bool)>,
@@ -129,16 +134,15 @@ impl Strategy for Driver<'_> {
         let is_accepted = matches!(decided, Decided::Fails(_));
         if !ended.is_earlier {
             self.seen.runs += 1;
-            self.report(&attempt.plan, decided, before == Some(attempt.plan.size()));
+            self.show_progress(&attempt.plan, decided, before == Some(attempt.plan.size()));
         }
         let has_lost_faults = before.is_none_or(|it| attempt.plan.size().faults < it.faults);
         self.seen.hits += u32::from(is_hit);
         self.seen.idle = match self.goal {
-            Goal::Reproducer if is_accepted && has_lost_faults => 0,
+            _ if is_accepted && has_lost_faults => 0,
             Goal::Reproducer => self.seen.idle + u32::from(is_accepted || !is_hit),
-            _ if is_hit => 0,
             // A command that is repeated goes further than before.
-            _ => self.seen.idle + u32::from(!ended.is_earlier),
+            _ => self.seen.idle + u32::from(!is_hit && !ended.is_earlier),
         };
         if is_accepted {
             // The run is kept, because a resumed search reads its faults again.
@@ -162,6 +166,20 @@ impl Strategy for Driver<'_> {
 }
 
 impl Driver<'_> {
+    /// Continues the search, up to this goal.
+    pub(super) fn pursue(&mut self, executor: &mut Executor, goal: Goal) -> anyhow::Result<()> {
+        (self.goal, self.seen.idle) = (goal, 0);
+        self.end = match executor.execute(self)? {
+            End::Done if !self.is_exhausted() => End::Budget,
+            end => end,
+        };
+        Ok(())
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.search.next(&self.guesses, &[]).is_none()
+    }
+
     /// Whether the search has reached its goal, although it may have edits left.
     pub(super) fn has_stalled(&self) -> bool {
         let (faults, idle) = (self.search.smallest.size().faults, self.seen.idle);
@@ -219,7 +237,7 @@ impl Driver<'_> {
     }
 
     /// Many edits change only a setting. People are not shown the same size again for each.
-    fn report(&mut self, plan: &Plan, decided: Decided, is_same_size: bool) {
+    fn show_progress(&mut self, plan: &Plan, decided: Decided, is_same_size: bool) {
         let (fails, Rate { hits, runs }) = match decided {
             Decided::Nothing => return,
             Decided::Fails(rate) => (true, rate),

@@ -36,7 +36,6 @@ use crate::campaign::reproducer::selection::{Plans, Selection};
 use crate::console::exit::{Exit, usage};
 use crate::console::flags::{SHRINK_BUDGET, StoreArguments, duration};
 use crate::console::progress::Verbosity;
-use conclusion::Conclusion;
 use driver::{Driver, Goal, Mode, Seen, numbered};
 use guesses::{Clues, guesses};
 use search::{MinHits, Rules, Search};
@@ -173,93 +172,88 @@ fn shrink(
     verbosity.info(&format!("{}: {signature}, {}", original.folder.id, original.plan.size()));
     let path = shrink_folder(&original.folder.path, &original.record.analysis, &signature);
     let folder = &RunFolder { path, ..original.folder.clone() };
-    let end = begun + arguments.budget.map_or_else(|| duration(SHRINK_BUDGET), Ok)?;
+    if std::fs::remove_file(folder.join(SHRINK_STEPS)).is_ok() {
+        verbosity.info("the saved search is from another version of whitewater; starting again");
+    }
     let (mode, search) = new_search(arguments, original, verbosity);
     let faults = STORED_FAULTS.read_leniently(&original.folder.path, &mut Vec::new());
-    let guesses = guesses(&original.plan, &Clues::new(&original.record, &faults, &signature));
-    let usual = if arguments.budget.is_some() { Goal::Smallest } else { Goal::Readable };
-    // Simulated runs are cheap, and have no reproducer.
-    let goal =
-        arguments.goal.unwrap_or(if mode == Mode::Simulated { Goal::Smallest } else { usual });
+    // Simulated runs are cheap.
+    let is_thorough = arguments.budget.is_some() || mode == Mode::Simulated;
+    let goal = arguments.goal.unwrap_or(if is_thorough { Goal::Smallest } else { Goal::Readable });
     let name =
-        [format!("{signature} {mode:?} {:?} {:?}", search.rules, digest(OWN_PROGRAM.as_ref()))];
-    let (deadlines, seen) = ([end; 2], Seen::default());
-    let driver = Driver {
+        format!("{signature} {mode:?} {:?} {:?}", search.rules, digest(OWN_PROGRAM.as_ref()));
+    let mut driver = Driver {
+        guesses: guesses(&original.plan, &Clues::new(&original.record, &faults, &signature)),
+        deadlines: [begun + arguments.budget.map_or_else(|| duration(SHRINK_BUDGET), Ok)?; 2],
+        end: End::Done,
+        seen: Seen::default(),
         original,
         folder,
         signature,
         mode,
-        guesses,
         search,
         begun,
         verbosity,
         goal,
-        deadlines,
-        seen,
     };
-    if std::fs::remove_file(folder.join(SHRINK_STEPS)).is_ok() {
-        verbosity.info("the saved search is from another version of whitewater; starting again");
-    }
     let target = relative_to_cwd(own_flags.get("target").unwrap_or(BUNDLED).as_ref());
-    executor.with_journal(&folder.join(SHRINK_RUNS), &name, !arguments.anew, |executor, origin| {
-        let mut conclusion = Conclusion { driver, end: End::Done, reproducer: None };
-        if mode == Mode::Simulated {
-            conclusion.end = executor.execute(&mut conclusion.driver)?;
-        } else {
-            search_and_reproduce(executor, &mut conclusion, &target, origin.seed)?;
-        }
-        // In real time, a search that found nothing may have had bad luck.
-        if mode == Mode::RealTime && conclusion.end == End::Done && conclusion.rate().is_none() {
-            executor.finish();
-        }
-        // A comparison goes on, and has its own advice.
-        conclusion.driver.verbosity.quiet |= arguments.setup.is_some();
-        conclusion.report()
-    })
+    executor.with_journal(
+        &folder.join(SHRINK_RUNS),
+        &[name],
+        !arguments.anew,
+        |executor, origin| {
+            match mode {
+                Mode::Simulated => driver.pursue(executor, goal)?,
+                _ => search_and_reproduce(executor, &mut driver, &target, origin.seed)?,
+            }
+            // In real time, a search that found nothing may have had bad luck.
+            if mode == Mode::RealTime && driver.end == End::Done && driver.rate().is_none() {
+                executor.finish();
+            }
+            // A comparison goes on, and has its own advice.
+            driver.verbosity.quiet |= arguments.setup.is_some();
+            driver.report()
+        },
+    )
 }
 
 /// Searches until the plan is good enough for a reproducer, and makes that. Then it does both again, for the final goal.
 /// `target` is the failed run's own, and not its copy in a revision.
 fn search_and_reproduce(
     executor: &mut Executor,
-    conclusion: &mut Conclusion<'_>,
+    driver: &mut Driver<'_>,
     target: &Path,
     first_seed: u64,
 ) -> anyhow::Result<()> {
-    let Driver { goal: last_goal, deadlines: [end, _], .. } = conclusion.driver;
-    let mut selection = new_selection(&conclusion.driver, target, first_seed);
-    let stored = |it: &anyhow::Result<Selection>| it.as_ref().ok()?.stored.clone().map(Ok);
-    conclusion.reproducer = stored(&selection);
-    let is_final = last_goal != Goal::Reproducer;
-    for (goal, parts) in
-        [(Goal::Reproducer, 2), (if is_final { last_goal } else { Goal::Readable }, 1)]
-    {
-        let (driver, now) = (&mut conclusion.driver, Instant::now());
-        // The reproducer needs the rest of the time.
-        driver.deadlines[1] = now + end.saturating_duration_since(now) * 2 / (2 + parts);
-        (driver.goal, driver.seen.idle) = (goal, 0);
-        conclusion.end = executor.execute(driver)?;
-        if conclusion.end == End::Done && driver.search.next(&driver.guesses, &[]).is_some() {
-            conclusion.end = End::Budget;
+    let goal = driver.goal;
+    // The smaller plan is worth having even without a reproducer.
+    let mut selection = match new_selection(driver, target, first_seed) {
+        Ok(selection) => selection,
+        Err(why) => {
+            driver.seen.reproducer = Some(Err(format!("no reproducer: {why:#}")));
+            return driver.pursue(executor, goal);
         }
-        if conclusion.rate().is_none() || conclusion.end.signal().is_some() {
+    };
+    driver.seen.reproducer = selection.stored.clone().map(Ok);
+    // Each step of the first round gets half of the remaining time.
+    for (step, parts) in [(Goal::Reproducer, 2), (goal.max(Goal::Readable), 1)] {
+        let left = driver.deadlines[0].saturating_duration_since(Instant::now());
+        driver.deadlines[1] = Instant::now() + left * 2 / (2 + parts);
+        driver.pursue(executor, step)?;
+        if driver.rate().is_none() || driver.end.signal().is_some() {
             break;
         }
-        let own = &numbered(&conclusion.driver.search.smallest);
-        let [first, smallest] =
-            conclusion.driver.seen.failed.as_ref().map_or([own; 2], <[_; 2]>::each_ref);
-        let made = selection.as_mut().map_err(|why| format!("{why:#}")).and_then(|it| {
-            let end = it
-                .improve(executor, Plans { smallest, first }, parts)
-                .map_err(|why| format!("{why:#}"))?;
-            conclusion.end = end.signal().map_or(conclusion.end.clone(), End::Signal);
-            Ok(it.why_missing(&end))
-        });
-        // The smaller plan is worth having even without a reproducer.
-        let (Ok(why) | Err(why)) = made;
-        conclusion.reproducer = stored(&selection).or(Some(Err(format!("no reproducer: {why}"))));
-        let is_enough = !is_final && selection.as_ref().is_ok_and(Selection::is_measured);
-        if is_enough || matches!(conclusion.end, End::Signal(_) | End::Errors(_)) {
+        let own = &numbered(&driver.search.smallest);
+        let [first, smallest] = driver.seen.failed.as_ref().map_or([own; 2], <[_; 2]>::each_ref);
+        let end = selection.improve(executor, Plans { smallest, first }, parts);
+        let end = end.unwrap_or_else(|why| End::Errors(format!("{why:#}")));
+        driver.seen.reproducer =
+            Some(selection.stored.clone().ok_or_else(|| selection.why_missing(&end)));
+        if end.signal().is_some() {
+            driver.end = end;
+        }
+        let is_enough = goal == Goal::Reproducer && selection.is_measured();
+        if is_enough || matches!(driver.end, End::Signal(_) | End::Errors(_)) {
             break;
         }
     }
