@@ -132,7 +132,7 @@ client.shim.command = "python3 misbehaving_shim.py none"
         "git show HEAD~1:node.c | sed 's/no lock/bad lock/' >node.c",
     );
     let known = format!(
-        "{renamed}; echo 'known = [{{ signature = \"processes/panic/bad-lock\" }}]' >>t.toml"
+        "{renamed}; echo 'known = [{{ signature = \"processes/panic/bad-lock\", reason = \"another bug\" }}]' >>t.toml"
     );
     for (edit, flags, why) in [
         ("echo 'times.liveness = \"9s\"' >>t.toml", "", "the target file has changed"),

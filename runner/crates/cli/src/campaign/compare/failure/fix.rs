@@ -25,6 +25,8 @@ use crate::console::flags::ExplicitFlags;
 use crate::console::run_options::has_build;
 
 const PASS_A: &str = "Pass a build that has the bug as --a: a file, or a git revision";
+/// If no number of passes could show a fix, B gets only this many chances to show that there is none.
+const PASSES_IF_UNDECIDED: u64 = 5;
 
 struct Side {
     name: String,
@@ -65,10 +67,11 @@ fn compare(
 ) -> anyhow::Result<Conclusion> {
     // One failure of B is an answer, whatever A does. So B has the runs that it needs in any case first.
     let mut seeds = Seeds::new("B", &b.build, reproducer, inquiry.context("b", 1));
-    let mut answer = seeds.confirm(&mut inquiry.executor, PASSES_MIN, &Measured::default())?;
+    let mut enough = is_same_test(inquiry, reproducer, a.map(|it| &it.build), &b.build);
+    let first = if enough.is_ok() { PASSES_MIN } else { PASSES_IF_UNDECIDED };
+    let mut answer = seeds.confirm(&mut inquiry.executor, first, &Measured::default())?;
     let mut measured = reproducer.measured.clone();
-    if seeds.tally.passed >= PASSES_MIN {
-        let mut enough = is_same_test(inquiry, reproducer, a.map(|it| &it.build), &b.build);
+    if seeds.tally.passed >= first {
         if let Some(a) = a.filter(|_| enough.is_ok()) {
             (measured, enough) = inquiry.measure("A", &a.build, reproducer)?;
         }
