@@ -77,6 +77,11 @@ impl Selection {
         self.stored.as_ref().is_some_and(|it| it.failed >= HITS)
     }
 
+    /// Whether an earlier command has chosen a variant, but not finished measuring it.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.candidates.is_empty() && self.stored.is_some() && !self.is_measured()
+    }
+
     /// Why there is no reproducer after a series with this end.
     pub(crate) fn why_missing(&self, end: &End) -> String {
         let runs = self.ranking.runs(None);
@@ -97,9 +102,10 @@ impl Selection {
         plans: Plans<'_>,
         parts: u32,
     ) -> anyhow::Result<End> {
+        let settling_parts = if self.is_unfinished() { u32::MAX } else { 3 };
         self.add(plans)?;
         let (now, deadline) = (Instant::now(), self.context.deadline);
-        self.deadlines = [parts, 3]
+        self.deadlines = [parts, settling_parts]
             .map(|parts| deadline.map(|it| now + it.saturating_duration_since(now) / parts));
         self.ranking.begin(executor.widths()[usize::from(self.build.is_deterministic())] as usize);
         let end = executor.execute(self)?;
@@ -108,10 +114,7 @@ impl Selection {
         // If a slow measurement were dropped and a fast one kept, the rate would be too high on average.
         let left =
             deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()));
-        if self.is_measured()
-            && self.measured.is_some()
-            && left < self.ranking.time_per_failure(best) * 4 * HITS as u32
-        {
+        if self.is_measured() && left < self.ranking.time_per_failure(best) * 4 * HITS as u32 {
             return Ok(end);
         }
         self.measured = Some(best);

@@ -84,6 +84,8 @@ pub(super) struct Driver<'a> {
 pub(super) struct Seen {
     /// Without those from the journal.
     pub(super) runs: u32,
+    /// Whether the smallest plan is not one that an earlier command had.
+    pub(super) has_new_plan: bool,
     /// Other violations, by signature.
     pub(super) others: BTreeMap<String, OtherViolation>,
     /// The folder of a failed run of the smallest plan.
@@ -134,6 +136,7 @@ impl Strategy for Driver<'_> {
         let is_accepted = matches!(decided, Decided::Fails(_));
         if !ended.is_earlier {
             self.seen.runs += 1;
+            self.seen.has_new_plan |= is_accepted || before.is_none();
             self.show_progress(&attempt.plan, decided, before == Some(attempt.plan.size()));
         }
         let has_lost_faults = before.is_none_or(|it| attempt.plan.size().faults < it.faults);

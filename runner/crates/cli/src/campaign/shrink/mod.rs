@@ -235,13 +235,20 @@ fn search_and_reproduce(
         }
     };
     driver.seen.reproducer = selection.stored.clone().map(Ok);
+    let (was_measured, mut is_resumed) = (selection.is_measured(), selection.is_unfinished());
     // Each step of the first round gets half of the remaining time.
     for (step, parts) in [(Goal::Reproducer, 2), (goal.max(Goal::Readable), 1)] {
-        let left = driver.deadlines[0].saturating_duration_since(Instant::now());
+        let mut left = driver.deadlines[0].saturating_duration_since(Instant::now());
+        // Another plan would waste the runs that have begun to measure the reproducer, so only the journal's runs count.
+        if std::mem::take(&mut is_resumed) {
+            left = Duration::ZERO;
+        }
         driver.deadlines[1] = Instant::now() + left * 2 / (2 + parts);
         driver.pursue(executor, step)?;
         if driver.rate().is_none() || driver.end.signal().is_some() {
             break;
+        } else if was_measured && !driver.seen.has_new_plan {
+            continue;
         }
         let own = &numbered(&driver.search.smallest);
         let [first, smallest] = driver.seen.failed.as_ref().map_or([own; 2], <[_; 2]>::each_ref);
