@@ -70,7 +70,9 @@ pub mod internal {
     pub use crate::story::confirm_fix;
     pub use crate::story::families_untested;
     pub use crate::text_output::terminal::{brief, terminal_for_folder};
-    pub use crate::triage::{share_failures, unexamined_failures};
+    pub use crate::triage::{
+        COMMITS_MAX, RETIRED, is_regression_test, share_failures, unexamined_failures,
+    };
 }
 
 /// An error that prevented a report from being written.

@@ -12,17 +12,21 @@ use whitewater_checker::internal::is_covered;
 use whitewater_checker::store::run_folder::night::{
     CampaignRun, CampaignRunResult, Investigation, KnownFailure, ShardRecord,
 };
-use whitewater_checker::store::run_folder::{REPORT, RunRecord, Shrunk, replays};
+use whitewater_checker::store::run_folder::{REPORT, RunLine, RunRecord, Shrunk, replays};
 use whitewater_history::internal::SharedSort;
 
 use crate::format::palette::verdict_style;
 use crate::format::words::{clean, dotted, duration, group_by_key};
+use crate::index;
 use crate::text_output::junit::{Case, Ending, Suite, document, ending};
 use crate::text_output::summary::{code, fenced, limited, plain};
 use crate::triage::{self, Failed, Problem};
 
 /// The maximum number of CI annotations, and of runs listed per problem.
 const SHOWN_MAX: usize = 10;
+
+/// The runs and the campaigns from which a failure gets its state.
+type Past = (Vec<RunLine>, Vec<ShardRecord>);
 
 /// A nightly campaign, or one shard of it.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +59,10 @@ fn beside(ended: &CampaignRunResult) -> Option<String> {
     is_any.then(|| {
         format!("also has violations that are not listed as known: {}", ended.beside.join(", "))
     })
+}
+
+fn known_note(problem: &Problem<'_>) -> Option<String> {
+    Some(format!("{}: {}", problem.known_note()?, problem.known.or(problem.expired)?.link))
 }
 
 /// The result word for a control run, given its expected outcome.
@@ -114,7 +122,8 @@ impl<'a> Night<'a> {
     /// The small plan of a failure that has just been examined, indented to follow the lines of the runs.
     #[doc(hidden)]
     pub fn examined_failure(&self, signature: &str) -> String {
-        let problems = self.problems();
+        let none = Past::default();
+        let problems = self.problems(&none);
         let own = problems.iter().filter(|it| it.failure.signature == signature);
         own.map(|it| format!("{:11}{signature}: {}\n", "", clean(&it.plan()))).collect()
     }
@@ -133,7 +142,7 @@ impl<'a> Night<'a> {
     }
 
     /// What a problem's runs add to its failure, one sentence each.
-    fn facts(&self, problem: &Problem<'_>) -> Vec<String> {
+    fn facts(&self, problem: &Problem<'_>, listed: &[Problem<'_>]) -> Vec<String> {
         let Problem { failure, runs, .. } = problem;
         // Replays and the campaign's record are about the violation that a run leads with.
         let leading = || {
@@ -147,18 +156,16 @@ impl<'a> Night<'a> {
         examined
             .missing
             .retain(|it| failure.search.as_ref().is_none_or(|ending| !it.ends_with(ending)));
-        let listed = self.problems();
         examined.others.retain(|other| {
             let signature = other.split(": ").next().unwrap_or(other);
             !listed.iter().any(|it| is_covered(signature, &it.failure.signature))
         });
-        let commits = runs.iter().map(|it| &it.ended.commits).find(|it| !it.is_empty());
-        let commits = commits.map(|it| format!("commits since the last pass: {}", it.join("; ")));
+        let commits = problem.commits().map(|(title, all)| format!("{title} {}", all.join("; ")));
         let exact = leading()
             .find_map(|it| self.exact_replay(it.ended))
             .filter(|_| failure.small.is_none());
         let beside = runs.iter().find_map(|it| beside(it.ended));
-        let plan = examined.shrunk.is_none().then(|| problem.plan());
+        let plan = examined.shrunk.is_none().then(|| problem.plan()).filter(|it| !it.is_empty());
         let exact = exact.map(|command| format!("exact replay: {command}"));
         problem
             .relations()
@@ -188,8 +195,13 @@ impl<'a> Night<'a> {
         self.record.runs.iter().filter_map(|run| Some((run, run.ended.as_ref()?)))
     }
 
-    fn problems(&self) -> Vec<Problem<'a>> {
-        triage::problems(self.record, self.runs_dir)
+    /// Unreadable runs are left out here. Writing the index reports them.
+    fn past(&self) -> Past {
+        (index::run_lines(self.runs_dir).unwrap_or_default(), triage::campaigns(self.runs_dir))
+    }
+
+    fn problems<'b>(&'b self, past: &'b Past) -> Vec<Problem<'b>> {
+        triage::problems(self.record, self.runs_dir, past)
     }
 
     /// The number of non-control runs with each outcome, such as `2 undecided`.
@@ -253,17 +265,20 @@ impl<'a> Night<'a> {
         for missing in self.missing {
             let _ = writeln!(text, "  missing   {missing}");
         }
-        for (number, problem) in (1..).zip(self.problems()) {
+        let past = self.past();
+        let problems = self.problems(&past);
+        for (number, problem) in (1..).zip(&problems) {
             let failure = &problem.failure;
             let _ = writeln!(text, "\n  {number}. {}", clean(&failure.title));
-            let mut lines =
-                vec![format!("{} · {} · {}", failure.signature, problem.seen(), problem.novelty())];
+            let about =
+                [Some(failure.signature.clone()), Some(problem.seen()), known_note(problem)];
+            let mut lines = vec![problem.status(), dotted(about)];
             lines.push(failure.explanation.clone());
             lines.extend(
                 (!failure.trigger.is_empty())
                     .then(|| format!("{}: {}", problem.trigger_label(), failure.trigger)),
             );
-            lines.extend(self.facts(&problem));
+            lines.extend(self.facts(problem, &problems));
             lines.extend(
                 failure.small.iter().flat_map(|it| it.program.lines()).map(|it| format!("  {it}")),
             );
@@ -283,18 +298,19 @@ impl<'a> Night<'a> {
         text
     }
 
-    fn entry(&self, number: usize, problem: &Problem<'_>) -> String {
+    fn entry(&self, number: usize, problem: &Problem<'_>, listed: &[Problem<'_>]) -> String {
         let Problem { failure, runs, .. } = problem;
         let mut text = format!("\n### {number}. {}\n\n", plain(&failure.title));
         let about =
-            dotted([Some(failure.server.clone()), Some(problem.seen()), Some(problem.novelty())]);
+            dotted([Some(failure.server.clone()), Some(problem.seen()), known_note(problem)]);
+        let _ = writeln!(text, "**{}.** {}\n", problem.state.word(), plain(&problem.reason()));
         let _ = writeln!(text, "`{}` · {}\n", code(&failure.signature), plain(&about));
         let _ = writeln!(text, "{}\n", plain(&failure.explanation));
         if !failure.trigger.is_empty() {
             let _ =
                 writeln!(text, "**{}:** {}\n", problem.trigger_label(), plain(&failure.trigger));
         }
-        text.extend(self.facts(problem).iter().map(|fact| format!("- {}\n", plain(fact))));
+        text.extend(self.facts(problem, listed).iter().map(|fact| format!("- {}\n", plain(fact))));
         for Failed { run, ended, .. } in runs.iter().take(SHOWN_MAX) {
             let report_path = ended.run.as_deref().map(|id| self.report(id)).unwrap_or_default();
             let _ = writeln!(
@@ -327,7 +343,9 @@ impl<'a> Night<'a> {
         for missing in self.missing {
             let _ = writeln!(text, "\n**{}**", plain(missing));
         }
-        text.extend((1..).zip(self.problems()).map(|(number, it)| self.entry(number, &it)));
+        let past = self.past();
+        let problems = self.problems(&past);
+        text.extend((1..).zip(&problems).map(|(number, it)| self.entry(number, it, &problems)));
         text.extend(
             triage::progress(self.record, self.runs_dir).map(|it| format!("\n{}\n", plain(&it))),
         );
@@ -354,7 +372,8 @@ impl<'a> Night<'a> {
             );
             Some((true, "control".to_owned(), text))
         });
-        let problems = self.problems().into_iter().map(problem);
+        let none = Past::default();
+        let problems = self.problems(&none).into_iter().map(problem);
         let mut marks = Vec::from_iter(controls.chain(problems).chain(missing));
         // The worst run decides the exit code, so an annotation must be at least as severe.
         let endings = self.ended().filter_map(|(run, _)| Some((run, self.ending(run)?)));

@@ -2,10 +2,8 @@
 //! the marks that summarize them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use whitewater_checker::Verdict;
-use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::night::{
     Campaign, CampaignRun, CampaignRunResult, KnownFailure,
 };
@@ -13,6 +11,7 @@ use whitewater_history::internal::SharedSort;
 
 use super::entries::{Entry, readable};
 use crate::format::palette::{VerdictStyle, verdict_style};
+use crate::triage::is_regression_test;
 
 /// The maximum number of campaigns shown: six weeks.
 const CAMPAIGNS_MAX: usize = 42;
@@ -70,71 +69,33 @@ impl<'a> CalendarRun<'a> {
     /// The run's headline, or the reason why it could not be executed.
     pub(super) fn headline(&self) -> &str {
         let failed = self.end.and_then(|end| end.failed.as_deref());
+        let recorded = self.end.and_then(|end| end.headline.as_deref());
         let headline = self.entry.map(|entry| entry.line.figures.headline.as_str());
-        failed.or(headline).unwrap_or_default()
-    }
-
-    pub(super) fn signature(&self) -> Option<&str> {
-        let of_end = self.end.and_then(|end| end.signature.as_deref());
-        self.entry.and_then(Entry::signature).or(of_end)
+        // The last run of a reproducer may have passed, although the reproducer is undecided.
+        let is_violation = self.end.is_some_and(|end| end.verdict == Verdict::Violation);
+        let doubt = recorded.filter(|_| !is_violation && self.mark != Mark::Objective);
+        failed.or(doubt).or(headline).or(recorded).unwrap_or_default()
     }
 }
 
-/// The newest campaign's known failures by signature, each with whether it has expired.
-pub(super) type KnownFailures<'a> = BTreeMap<&'a str, (&'a KnownFailure, bool)>;
-
-/// The known failure that is about a signature, preferably one that has not expired.
-pub(super) fn known_failure<'a, 'b>(
-    known: &'b KnownFailures<'a>,
-    signature: &str,
-) -> Option<&'b (&'a KnownFailure, bool)> {
-    let about = known.values().filter(|(failure, _)| failure.is_about(signature));
-    about.min_by_key(|(_, is_expired)| *is_expired)
-}
-
-/// The state to show for a signature, if it is a known failure.
-pub(super) fn state_of_known(known: &KnownFailures<'_>, signature: Option<&str>) -> Option<State> {
-    let (known, is_expired) = *known_failure(known, signature?)?;
-    let state = match is_expired {
-        true => State::new("bad", "✕ known, expired"),
-        false => State::new("warn", "✕ known"),
-    };
-    let detail = format!("{}, until {}", known.owner, known.expires);
-    Some(State { detail, link: address(known), ..state })
-}
-
-/// Reads the records of the campaigns recent enough to be shown. `entries` must be sorted oldest
-/// first.
-pub(super) fn read(runs_dir: &Path, entries: &[Entry]) -> Vec<Campaign> {
-    let (mut seen, mut begun) = (BTreeSet::new(), Vec::new());
-    begun.extend(
-        entries.iter().filter_map(|it| Some(it.campaign()?.0)).filter(|it| seen.insert(*it)),
-    );
-    let older = &begun[..begun.len().saturating_sub(CAMPAIGNS_MAX)];
-    let names =
-        Campaign::names(runs_dir).into_iter().filter(|name| !older.contains(&name.as_str()));
-    names.filter_map(|name| Campaign::read(runs_dir, &name)).collect()
-}
-
-/// The columns of the most recent campaigns, oldest first, and the known failures of the newest
-/// one.
+/// The columns of the most recent campaigns, oldest first.
 pub(super) fn columns_of_campaigns<'a>(
     entries: &'a [Entry],
     campaigns: &'a [Campaign],
-) -> (Vec<Column<'a>>, KnownFailures<'a>) {
+) -> Vec<Column<'a>> {
     let mut columns: BTreeMap<&str, Column<'a>> = BTreeMap::new();
     let by_id: BTreeMap<&str, &Entry> =
         entries.iter().map(|entry| (entry.line.id.as_str(), entry)).collect();
     let newest = campaigns.iter().max_by_key(|campaign| campaign.started_at());
     let day = newest.and_then(Campaign::started_at).and_then(|at| at.get(..10)).unwrap_or_default();
-    let mut known = KnownFailures::new();
-    for failure in newest.into_iter().flat_map(Campaign::known) {
-        known.entry(&failure.signature).or_insert((failure, *failure.expires < *day));
-    }
-    let mut listed = BTreeSet::new();
+    let known = newest.into_iter().flat_map(Campaign::known);
+    let known = Vec::from_iter(known.filter(|it| *day <= *it.expires));
+    let mut violations = BTreeSet::new();
     for campaign in campaigns {
         let runs: Vec<CalendarRun<'a>> = planned(campaign, &by_id, &known);
-        listed.extend(runs.iter().filter_map(|run| Some(run.entry?.line.id.as_str())));
+        let is_told =
+            |run: &&CalendarRun<'_>| run.end.is_some_and(|it| it.verdict == Verdict::Violation);
+        violations.extend(runs.iter().filter(is_told).filter_map(|run| Some(&*run.entry?.line.id)));
         let column = Column {
             name: campaign.name.clone(),
             profile: campaign.records().next().map(|record| record.profile.as_str()),
@@ -145,37 +106,35 @@ pub(super) fn columns_of_campaigns<'a>(
         };
         columns.insert(&campaign.name, column);
     }
-    for entry in entries.iter().filter(|entry| !listed.contains(entry.line.id.as_str())) {
+    for entry in entries.iter().filter(|entry| !violations.contains(entry.line.id.as_str())) {
         let Some((campaign, is_control)) = entry.campaign() else { continue };
-        // A resumed campaign repeats the run that was interrupted. Ignore the interrupted attempt
-        // unless it found a violation.
-        let mut runs = campaigns.iter().filter(|it| it.name == campaign).flat_map(Campaign::runs);
-        let is_same = |run: &CampaignRun| {
-            run.scenario == entry.line.scenario && Some(run.seed) == entry.line.seed
-        };
-        if entry.line.verdict() != Verdict::Violation
-            && runs.any(|run| run.ended.is_some() && is_same(run))
-        {
+        // The record has the results. The other runs are seeds of a reproducer or interrupted attempts, and their
+        // passes mean nothing. A violation always counts, also one that a later check has found.
+        let has_record = columns.get(campaign).is_some_and(|it| it.shards > 0);
+        if has_record && (is_control || entry.line.verdict() != Verdict::Violation) {
             continue;
         }
         let column = columns.entry(campaign).or_insert_with(|| {
             let (name, began) = (campaign.to_owned(), entry.began.clone());
             Column { name, began, ..Column::default() }
         });
-        let mark = allowed(Mark::of_run(entry, is_control), entry.signature(), &known);
+        let mark = match Mark::of_run(entry, is_control) {
+            Mark::Held if is_regression_test(&entry.line.scenario) => Mark::Undecided,
+            mark => allowed(mark, entry.signature(), &known),
+        };
         let run = CalendarRun::by_hand(entry);
         column.runs.push(CalendarRun { is_control, has_expectation: is_control, mark, ..run });
     }
     let mut columns: Vec<Column<'a>> = columns.into_values().collect();
     columns.order_by(|one, other| (&one.began, &one.name).cmp(&(&other.began, &other.name)));
     columns.drain(..columns.len().saturating_sub(CAMPAIGNS_MAX));
-    (columns, known)
+    columns
 }
 
 fn planned<'a>(
     campaign: &'a Campaign,
     by_id: &BTreeMap<&str, &'a Entry>,
-    known: &KnownFailures<'_>,
+    known: &[&KnownFailure],
 ) -> Vec<CalendarRun<'a>> {
     let mut runs = Vec::new();
     for record in campaign.records() {
@@ -183,7 +142,7 @@ fn planned<'a>(
         runs.extend(record.runs.iter().map(|run| {
             let end = run.ended.as_ref();
             let entry = end.and_then(|end| by_id.get(end.run.as_deref()?).copied());
-            let mark = end.map_or(waiting, |end| mark(run, end, entry, known));
+            let mark = end.map_or(waiting, |end| mark(run, end, known));
             let is_control = run.is_to_fail();
             CalendarRun {
                 scenario: &run.scenario,
@@ -198,37 +157,26 @@ fn planned<'a>(
     runs
 }
 
-/// The mark of a campaign run. The run's own entry takes precedence over the campaign's record,
-/// because the run may have been checked again since.
-fn mark(
-    run: &CampaignRun,
-    end: &CampaignRunResult,
-    entry: Option<&Entry>,
-    known: &KnownFailures<'_>,
-) -> Mark {
+/// The mark of a campaign run, from the campaign's record alone. One entry of it may stand for many runs.
+fn mark(run: &CampaignRun, end: &CampaignRunResult, known: &[&KnownFailure]) -> Mark {
     let is_control = run.is_to_fail();
-    if end.failed.is_some() {
-        return Mark::Failed;
-    }
-    let mark = match entry {
-        Some(entry) => Mark::of_run(entry, is_control),
-        None => Mark::from_verdict(end.verdict, is_control),
-    };
-    match (mark, end.exit) {
+    match (Mark::from_verdict(end.verdict, is_control), end.exit) {
+        _ if end.failed.is_some() => Mark::Failed,
         // The control found a violation, but not the expected one.
         (Mark::Held, 1..) if is_control => Mark::Undecided,
-        (Mark::Held, 5) => Mark::Objective,
+        // An objective was not measured, or was missed.
+        (Mark::Held, 3 | 5) => Mark::Objective,
+        (Mark::Held, 1..) => Mark::Failed,
         // A known failure does not excuse other violations in the same run.
-        (Mark::Broken, _) if !end.beside.is_empty() => mark,
-        _ => allowed(mark, entry.and_then(Entry::signature).or(end.signature.as_deref()), known),
+        (Mark::Broken, _) if !end.beside.is_empty() => Mark::Broken,
+        (mark, _) => allowed(mark, end.signature.as_deref(), known),
     }
 }
 
-fn allowed(mark: Mark, signature: Option<&str>, known: &KnownFailures<'_>) -> Mark {
-    match signature.and_then(|signature| known_failure(known, signature)) {
-        Some((_, false)) if mark == Mark::Broken => Mark::Known,
-        _ => mark,
-    }
+/// `known` has the entries of the newest campaign that have not expired.
+fn allowed(mark: Mark, signature: Option<&str>, known: &[&KnownFailure]) -> Mark {
+    let is_known = signature.is_some_and(|signature| known.iter().any(|it| it.is_about(signature)));
+    if is_known && mark == Mark::Broken { Mark::Known } else { mark }
 }
 
 pub(super) fn names<'a>(columns: &[Column<'a>], is_control: bool) -> Vec<&'a str> {
@@ -241,8 +189,6 @@ pub(super) fn names<'a>(columns: &[Column<'a>], is_control: bool) -> Vec<&'a str
 pub(super) struct Row<'a> {
     pub(super) name: &'a str,
     pub(super) is_control: bool,
-    /// The unit of a point: `night`, or `run` for manual runs.
-    pub(super) unit: &'static str,
     /// The name and the runs of each point.
     pub(super) points: Vec<(&'a str, Vec<&'a CalendarRun<'a>>)>,
 }
@@ -259,7 +205,7 @@ pub(super) fn rows<'a>(
         let points = columns.iter().map(|it| (&*it.name, it.runs.iter().filter(own).collect()));
         let points =
             points.filter(|(_, runs): &(_, Vec<_>)| unit == "campaign" || !runs.is_empty());
-        Row { name, is_control, unit, points: points.collect() }
+        Row { name, is_control, points: points.collect() }
     })
 }
 
@@ -357,60 +303,6 @@ impl Mark {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct State {
-    pub(super) class: &'static str,
-    pub(super) text: String,
-    /// Small print below the text.
-    pub(super) detail: String,
-    /// The URL for the detail. Empty if there is none.
-    pub(super) link: String,
-}
-
-impl State {
-    pub(super) fn new(class: &'static str, text: impl Into<String>) -> State {
-        State { class, text: text.into(), ..State::default() }
-    }
-}
-
-pub(super) fn interval(rate: Rate) -> String {
-    let (low, high) = rate.interval();
-    format!("95 % CI {:.0}–{:.0} %", low * 100.0, high * 100.0)
-}
-
-/// Classifies a row as new, flaky or persistently failing, by comparing its newest mark with the
-/// earlier ones. `unit` is `night` or `run`.
-pub(super) fn state(marks: &[Mark], unit: &str, is_control: bool) -> State {
-    let decided: Vec<Mark> = marks.iter().copied().filter(|mark| mark.is_decided()).collect();
-    let rate = Rate {
-        hits: decided.iter().filter(|mark| mark.is_violation()).count() as u64,
-        runs: decided.len() as u64,
-    };
-    let interval = interval(rate);
-    // For a control, a failure means that its bug was missed.
-    let prefix = if is_control { "missed " } else { "" };
-    let Rate { hits, runs } = rate;
-    let often = |class, text: String| State { detail: interval, ..State::new(class, text) };
-    let is_bad = decided.last().is_some_and(|mark| mark.is_violation());
-    match (hits, is_bad) {
-        (0, _) => match marks.last() {
-            Some(Mark::Undecided) => State::new("warn", "? undecided"),
-            Some(Mark::Failed) => State::new("error", "! could not be run"),
-            Some(Mark::Objective) => State::new("warn", "↓ objective missed"),
-            _ => State::default(),
-        },
-        (1, true) if runs == 1 => State::new("bad", format!("✕ {prefix}in its only {unit}")),
-        (1, true) if is_control => State::new("bad", "✕ missed"),
-        (1, true) => State::new("bad", "✕ new"),
-        (_, true) if hits == runs => State::new("bad", format!("✕ {prefix}in all {runs} {unit}s")),
-        (_, true) => often("bad", format!("✕ {prefix}{hits} of {runs} {unit}s")),
-        (_, false) => {
-            let flaky = if is_control { "missed" } else { "flaky" };
-            often("warn", format!("! {flaky} {hits} of {runs} {unit}s"))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -425,25 +317,5 @@ mod tests {
         assert_eq!(of(Verdict::Pass, true), (Mark::Broken, "MISSED"));
         assert_eq!(of(Verdict::Violation, false), (Mark::Broken, "VIOLATION"));
         assert_eq!(of(Verdict::Undecided, false), (Mark::Undecided, "UNDECIDED"));
-    }
-
-    #[test]
-    fn a_row_shows_its_failure_rate() {
-        let label = |marks: &[Mark], is_control| {
-            let State { text, detail, .. } = state(marks, "campaign", is_control);
-            [text, detail].join("|")
-        };
-        use Mark::{Broken, Held, Known, NotMade, Objective, Open, Undecided};
-        assert_eq!(label(&[Held, Held], false), "|");
-        assert_eq!(label(&[Held, Broken], false), "✕ new|");
-        assert_eq!(label(&[Broken], false), "✕ in its only campaign|");
-        assert_eq!(label(&[Broken, Known], false), "✕ in all 2 campaigns|");
-        let marks = [&[Broken, Broken][..], &[Held; 40]].concat();
-        assert_eq!(label(&marks, false), "! flaky 2 of 42 campaigns|95 % CI 1–16 %");
-        assert_eq!(label(&[Broken, Held], true), "! missed 1 of 2 campaigns|95 % CI 9–91 %");
-        // Runs that are missing or unfinished neither count as passes nor hide a failure.
-        assert_eq!(label(&[NotMade, NotMade, Broken, Open], false), "✕ in its only campaign|");
-        assert_eq!(label(&[Held, Undecided], false), "? undecided|");
-        assert_eq!(label(&[Held, Objective], false), "↓ objective missed|");
     }
 }

@@ -78,7 +78,10 @@ fn night(records: impl IntoIterator<Item = ShardRecord>) -> Campaign {
 }
 
 struct RenderedIndex {
-    news: News,
+    /// The class of the card at the top.
+    class: String,
+    headline: String,
+    news: Vec<String>,
     size: String,
     html: String,
 }
@@ -95,23 +98,29 @@ impl RenderedIndex {
 }
 
 fn shown(entries: &[Entry], campaigns: &[Campaign]) -> RenderedIndex {
-    let (news, size, html) = page(entries, campaigns, (None, None), &[]);
-    RenderedIndex { news, size, html }
-}
-
-fn headline(entries: &[Entry]) -> String {
-    shown(entries, &[]).news.first.headline
+    let (Headlines { size, news, .. }, html) =
+        page(Path::new("none"), entries, campaigns, None, &[]);
+    let between = |from: &str, to: &[char]| {
+        html.split(from).nth(1).unwrap().split(to).next().unwrap().to_owned()
+    };
+    let (class, headline) =
+        (between("class=\"verdict single ", &[' ', '"']), between("<h1>", &['<']));
+    RenderedIndex { class, headline, news, size, html }
 }
 
 #[test]
-fn the_headline_says_what_changed() {
+fn a_failure_of_manual_runs_has_a_state_too() {
     let mut runs = vec![run("1", Verdict::Pass, None), run("2", Verdict::Pass, None)];
-    assert_eq!(headline(&runs), "register · kill passes in all 2 runs");
+    assert_eq!(shown(&runs, &[]).headline, "register · kill passes in all 2 runs");
     runs.push(run("3", Verdict::Violation, None));
-    assert_eq!(headline(&runs), "register · kill fails for the first time in 3 runs");
+    assert_eq!(shown(&runs, &[]).news, ["✕ new: A violation was found"]);
     runs.push(run("4", Verdict::Violation, None));
-    assert_eq!(headline(&runs), "register · kill fails again: 2 of 4 runs");
-    assert_eq!(headline(&[]), "No run yet");
+    assert_eq!(shown(&runs, &[]).news, ["✕ still failing: A violation was found"]);
+    runs.push(run("5", Verdict::Pass, None));
+    let page = shown(&runs, &[]);
+    assert!(page.section("failures").contains("? undecided"), "one pass proves no fix");
+    assert!(!page.html.contains("flaky"));
+    assert_eq!(shown(&[], &[]).headline, "No run yet");
 }
 
 #[test]
@@ -120,11 +129,10 @@ fn a_killed_run_stands_at_its_own_time_and_hides_no_later_failure() {
     killed.is_incomplete = true;
     let runs = [run("1", Verdict::Pass, None), run("2", Verdict::Violation, None), killed];
     let shown = shown(&runs, &[]);
-    assert_eq!(shown.news.first.headline, "register · kill fails for the first time in 2 runs");
+    assert_eq!(shown.news, ["✕ new: A violation was found"]);
     let runs = shown.section("runs");
     let verdicts = ["… INCOMPLETE", "✕ VIOLATION", "✓ PASS"].map(|it| runs.find(it).unwrap());
     assert!(verdicts.is_sorted(), "{runs}");
-    assert!(runs.contains("✕ new"), "{runs}");
 }
 
 #[test]
@@ -132,9 +140,9 @@ fn a_missed_objective_is_shown_and_keeps_the_verdict() {
     let mut run = run("1", Verdict::Pass, None);
     run.line.objectives = vec!["objective missed: served>=99%, measured 97.1%".to_owned()];
     let shown = shown(std::slice::from_ref(&run), &[]);
-    assert_eq!(shown.news.class, "pass");
+    assert_eq!(shown.class, "pass");
     assert!(shown.section("runs").contains("✓ PASS"));
-    assert!(shown.news.first.explanation.contains("served>=99%"));
+    assert!(shown.html.contains("<div class=\"lead\">objective missed: served&gt;=99%"));
     let expected = "objective missed: served&gt;=99%, measured 97.1%";
     assert!(shown.section("runs").contains(expected), "as a row");
     assert!(shown.html.contains(&format!("{expected}\">")), "as a cell's title");
@@ -163,27 +171,30 @@ fn a_campaign_leads_with_its_new_failures() {
     let mut record = shard(1, 1, &latest_campaign);
     record.runs[0].ended.as_mut().unwrap().commits = vec!["8c1e0d2 faster reads".into()];
     let page = shown(&runs, &[night([record])]);
-    assert_eq!(page.news.first.headline, "kills fails for the first time in 13 campaigns");
-    assert_eq!((&*page.news.badge, page.news.class), ("✕ 1 new failure", "violation"));
-    assert_eq!(page.news.first.commits, ["8c1e0d2 faster reads"]);
-    assert!(page.news.first.command.starts_with("whitewater replay 2026-12-17T"));
+    assert_eq!(
+        (&*page.class, &page.news[..]),
+        ("violation", &["✕ new: A violation was found".to_owned()][..])
+    );
+    for part in
+        ["✕ 1 new", "8c1e0d2 faster reads", "whitewater replay 2026-12-17T", "1 run of kills"]
+    {
+        assert!(page.html.contains(part), "{part}");
+    }
     assert!(page.size.starts_with("campaign 2026-12-17 · 2 scenarios · 2 runs"), "{}", page.size);
-    assert!(page.news.also.is_empty(), "{:?}", page.news.also);
-    let signatures = page.section("signatures");
-    assert!(signatures.contains(STALE) && signatures.contains("✕ new"), "{signatures}");
-    assert!(signatures.contains("1 of 13 runs"), "a control's violations are not counted");
+    assert_eq!(page.html.matches(STALE).count(), 1, "a control's violations have no entry");
     // The index lines give the same result without the campaign's record.
-    assert_eq!(shown(&runs, &[]).news.first.headline, page.news.first.headline);
+    assert_eq!(shown(&runs, &[]).news, page.news);
     // The same failure in a second campaign is not new.
     runs.push(nightly_entry(18, "kills", Verdict::Violation));
-    let page = shown(&runs, &[]);
-    assert_eq!(page.news.first.headline, "kills fails again: 2 of 14 campaigns");
-    let also: Vec<&str> = page.news.also.iter().map(|item| &*item.headline).collect();
-    assert_eq!(also, ["The control mutant is missing", "pauses did not run"]);
+    let news = [
+        "✕ still failing: A violation was found",
+        "· The control mutant did not run to its end",
+        "· pauses did not run",
+    ];
+    assert_eq!(shown(&runs, &[]).news, news);
     // A different signature in the same scenario is new.
     runs.last_mut().unwrap().line.figures.signature = Some("final-state/lost-write".into());
-    let headline = shown(&runs, &[]).news.first.headline;
-    assert_eq!(headline, "kills fails in a way not seen before: final-state/lost-write");
+    assert_eq!(shown(&runs, &[]).news[0], "✕ new: A violation was found");
 }
 
 #[test]
@@ -191,9 +202,9 @@ fn a_control_that_passes_leads_before_everything_but_a_violation() {
     let mut runs = earlier_campaigns();
     runs.extend(["kills", "mutant"].map(|name| nightly_entry(17, name, Verdict::Pass)));
     let page = shown(&runs, &[]);
-    assert_eq!(page.news.first.headline, "The control mutant missed its bug");
-    assert_eq!(page.news.class, "violation");
-    assert!(page.section("nights").contains("✕ missed"));
+    assert_eq!(page.headline, "The control mutant missed its bug");
+    assert_eq!(page.class, "violation");
+    assert!(page.section("nights").contains("✕ MISSED"));
     // The control finds a violation, but not with the expected check.
     let latest_campaign = [
         nightly_entry(17, "kills", Verdict::Pass),
@@ -202,8 +213,8 @@ fn a_control_that_passes_leads_before_everything_but_a_violation() {
     let mut record = shard(1, 1, &latest_campaign);
     record.runs[1].ended.as_mut().unwrap().exit = 3;
     let page = shown(&[earlier_campaigns(), latest_campaign.to_vec()].concat(), &[night([record])]);
-    assert_eq!(page.news.first.headline, "The control mutant did not find the expected violation");
-    assert_eq!(page.news.class, "undecided");
+    assert_eq!(page.headline, "The control mutant did not find the expected violation");
+    assert_eq!(page.class, "undecided");
 }
 
 #[test]
@@ -213,15 +224,15 @@ fn an_incomplete_campaign_is_not_a_pass() {
         nightly_entry(17, "mutant", Verdict::Violation),
     ];
     let whole = shown(&latest_campaign, &[night([shard(1, 1, &latest_campaign)])]);
-    assert_eq!((whole.news.class, &*whole.news.first.headline), ("pass", "The scenario passed"));
+    assert_eq!((&*whole.class, &*whole.headline), ("pass", "The scenario passed"));
     let page = shown(&latest_campaign, &[night([shard(1, 2, &latest_campaign)])]);
-    assert_eq!(page.news.class, "undecided");
-    assert!(page.news.first.headline.starts_with("Shard 2/2 is missing"));
+    assert_eq!(page.class, "undecided");
+    assert!(page.headline.starts_with("Shard 2/2 is missing"));
     let mut killed = shard(1, 1, &latest_campaign);
     killed.ended_at = None;
     killed.runs[0].ended = None;
     let page = shown(&latest_campaign[1..], &[night([killed])]);
-    assert!(page.news.first.headline.starts_with("Shard 1/1 has not ended: 1 of 2 runs"));
+    assert!(page.headline.starts_with("Shard 1/1 has not ended: 1 of 2 runs"));
     assert!(page.html.contains(">…</span>"));
     assert!(page.size.contains("0 of 1 run"), "{}", page.size);
 }
@@ -244,19 +255,19 @@ fn a_known_failure_is_named_as_one_until_it_expires() {
         shown(&[earlier_campaigns(), latest_campaign.to_vec()].concat(), &[night([record])])
     };
     let page = with("2026-12-17", "https://tracker/7");
-    assert_eq!(page.news.first.headline, "kills has a known failure");
-    assert_eq!(page.news.class, "undecided", "never a pass");
-    assert!(page.section("nights").contains("✕ known"));
-    let known = "<small><a href=\"https://tracker/7\">ada, until 2026-12-17</a></small>";
-    assert_eq!(page.html.matches(known).count(), 2, "in the grid and among the signatures");
+    assert_eq!(page.headline, "kills has a known failure");
+    assert_eq!(page.class, "undecided", "never a pass");
+    assert!(page.section("nights").contains("✕ KNOWN"));
+    let known = "<a href=\"https://tracker/7\">known failure, owner ada, expires 2026-12-17";
+    assert_eq!(page.html.matches(known).count(), 1);
     let page = with("2026-12-16", "javascript:alert(1)");
-    assert_eq!(page.news.class, "violation");
-    assert!(page.section("signatures").contains("✕ known, expired"));
+    assert_eq!(page.class, "violation");
+    assert!(page.html.contains("known failure, owner ada, expired 2026-12-16"));
     assert!(!page.html.contains("javascript:"));
 }
 
 #[test]
-fn replays_are_counted_among_signatures_and_nowhere_else() {
+fn replays_add_a_rate_and_only_a_failure_of_their_own() {
     let mut runs = earlier_campaigns();
     runs.push(nightly_entry(17, "kills", Verdict::Violation));
     runs.last_mut().unwrap().line.replays = Some(Rate { hits: 8, runs: 10 });
@@ -267,12 +278,14 @@ fn replays_are_counted_among_signatures_and_nowhere_else() {
         runs.push(replay);
     }
     let page = shown(&runs, &[]);
-    let signatures = page.section("signatures");
-    for expected in ["1 of 13 runs", "and 8 replays", "8 of 10 replays95 % CI 49–94 %"] {
-        assert!(signatures.contains(expected), "{expected} in {signatures}");
+    for expected in ["✕ 1 new", "1 run of kills", "failed again in 8 of 10 (95 % CI 49–94 %)"] {
+        assert!(page.html.contains(expected), "{expected}");
     }
+    assert_eq!(page.section("failures"), "");
     assert_eq!(page.section("runs"), "");
     assert!(page.html.contains("Not in grids and trends: 8 replays."));
+    runs.last_mut().unwrap().line.figures.signature = Some("final-state/lost-write".into());
+    assert!(shown(&runs, &[]).section("failures").contains("Only replays"));
 }
 
 #[test]
@@ -281,25 +294,32 @@ fn runs_beyond_the_limit_are_counted() {
         (0..1000).map(|number| run(&format!("{number:04}"), Verdict::Pass, None)).collect();
     let page = shown(&runs, &[]);
     assert!(page.section("runs").contains("600 more not shown"));
-    assert_eq!(page.html.matches("mark good\">✓ PASS").count(), 400);
+    assert_eq!(page.html.matches("<span class=\"mark good\">✓ PASS").count(), 400);
     assert_eq!(page.html.matches("class=\"cell pass\"").count(), 42);
 }
 
 #[test]
 fn an_interrupted_attempt_that_was_repeated_is_not_listed() {
-    let whole = nightly_entry(19, "mutant", Verdict::Violation);
+    let whole = nightly_entry(19, "kills", Verdict::Violation);
     let record = shard(1, 1, std::slice::from_ref(&whole));
     let campaigns =
         [Campaign::from_shards("2026-12-19", [(record.shard, Ok(record))].into()).unwrap()];
     let left = |verdict, seed| {
-        let mut remnant = nightly_entry(19, "mutant", verdict);
+        let mut remnant = nightly_entry(19, "kills", verdict);
         remnant.line.id += "-begun";
         remnant.line.seed = Some(seed);
         let entries = [remnant, whole.clone()];
-        calendar::columns_of_campaigns(&entries, &campaigns).0[0].runs.len()
+        calendar::columns_of_campaigns(&entries, &campaigns)[0].runs.len()
     };
-    // The runs in the record have seed 0.
     assert_eq!(left(Verdict::Undecided, 0), 1);
-    assert_eq!(left(Verdict::Undecided, 1), 2, "another seed is another run");
+    assert_eq!(left(Verdict::Pass, 1), 1, "only the record has results");
     assert_eq!(left(Verdict::Violation, 0), 2, "a violation always counts");
+}
+
+#[test]
+fn a_violation_that_a_later_check_finds_is_not_hidden_by_the_record() {
+    let mut runs = [nightly_entry(17, "kills", Verdict::Pass)];
+    let campaigns = [night([shard(1, 1, &runs)])];
+    runs[0] = nightly_entry(17, "kills", Verdict::Violation);
+    assert_eq!(shown(&runs, &campaigns).class, "violation");
 }

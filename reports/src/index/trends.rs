@@ -3,16 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use whitewater_checker::Verdict;
 use whitewater_checker::store::run_folder::Figures;
 use whitewater_checker::store::statistics::NAMED_SITUATIONS;
 use whitewater_history::internal::SharedSort;
 
-use super::calendar::Column;
+use super::calendar::{Column, Mark};
 use super::entries::Entry;
 use crate::format::html::{Html, each, section, tag};
 use crate::format::svg::Svg;
 use crate::format::words::{counted, duration, thousands};
+use crate::triage::is_regression_test;
 
 const WIDTH: f64 = 270.0;
 const HEIGHT: f64 = 78.0;
@@ -46,19 +46,17 @@ fn in_thousands(count: f64) -> String {
     thousands(count as u64)
 }
 
-/// A row of charts for each scenario, with one point per column. Only runs of the same length as
-/// the newest are comparable. Controls are excluded, because they do not measure the server under
-/// test.
+/// A row of charts for each scenario, with one point per column. Only passing runs of the same length
+/// as the newest are comparable. Controls and regression tests have plans for another purpose.
 pub(super) fn trend_charts(columns: &[Column<'_>], unit: &str) -> Html {
     let runs = columns.iter().enumerate().flat_map(|(at, column)| {
-        let own = column.runs.iter().filter(|run| !run.is_control);
+        let passed =
+            column.runs.iter().filter(|it| matches!(it.mark, Mark::Held | Mark::Objective));
+        let own = passed.filter(|it| !it.has_expectation && !is_regression_test(it.scenario));
         own.filter_map(move |run| Some((at, run.entry?)))
     });
     let mut scenarios: BTreeMap<&str, Vec<(usize, &Entry)>> = BTreeMap::new();
-    let comparable = |entry: &Entry| {
-        !entry.is_canary() && !entry.is_incomplete && entry.line.verdict() != Verdict::Error
-    };
-    for (at, entry) in runs.filter(|(_, entry)| comparable(entry)) {
+    for (at, entry) in runs.filter(|(_, entry)| !entry.is_canary()) {
         scenarios.entry(&entry.line.scenario).or_default().push((at, entry));
     }
     let mut scenarios: Vec<_> = scenarios.into_iter().collect();
@@ -118,8 +116,7 @@ fn draw(
     if y(low) - y(high) > 12.0 {
         svg.text("axis", LEFT - 6.0, y(low) + 4.0, "end", &words(low));
     }
-    let ago = format!("{} ago", counted(values.len() as u64 - 1, unit));
-    svg.text("axis", LEFT, HEIGHT - 8.0, "start", &ago);
+    svg.text("axis", LEFT, HEIGHT - 8.0, "start", &counted(values.len() as u64, unit));
     svg.text("axis", RIGHT, HEIGHT - 8.0, "end", &format!("newest {newest}"));
     let description = format!("From {} to {}; the newest is {newest}.", words(low), words(high));
     let drawing = svg.finish(id, (WIDTH, HEIGHT), title, &description);
@@ -185,13 +182,14 @@ fn untested(entries: &[Entry], newest: &BTreeSet<&str>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use whitewater_checker::Verdict;
     use whitewater_checker::store::run_folder::RunLine;
 
     use super::super::calendar::CalendarRun;
     use super::*;
 
     fn run(scenario: &str, time_ms: u64, ok: u64) -> Entry {
-        let figures = Figures { ok, ..Figures::default() };
+        let figures = Figures { ok, verdict: Some(Verdict::Pass), ..Figures::default() };
         let scenario = scenario.to_owned();
         Entry {
             line: RunLine { scenario, time_ms, figures, ..RunLine::default() },
@@ -214,7 +212,9 @@ mod tests {
         canary.line.mutant = Some("vote-volatile".to_owned());
         let mut killed = run("register", 20_000, 11);
         killed.is_incomplete = true;
-        others.extend([canary, killed]);
+        let mut crashed = run("register", 20_000, 13);
+        crashed.line.figures.verdict = Some(Verdict::Violation);
+        others.extend([canary, killed, crashed]);
         let trends = drawn(&[&others[..], &own[..]].concat());
         assert_eq!(trends.matches("<h3>").count(), 1, "one run of a scenario is no trend");
         assert!(trends.contains("<h3>register"), "{trends}");

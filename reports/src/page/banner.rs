@@ -11,7 +11,7 @@ use crate::format::palette::{state_style, verdict_style};
 use crate::format::words::{Clock, counted, dotted};
 use crate::index;
 use crate::load::Run;
-use crate::story::{Story, failure_title, lasted, scenario, short_title, sorted};
+use crate::story::{Story, failure_title, lasted, short_title, sorted};
 
 /// The first screen: the verdict, its explanation and the key facts.
 pub(super) fn banner(run: &Run, story: &Story<'_>) -> Html {
@@ -127,13 +127,8 @@ fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 15] {
         let words = format!("{} · {} · {}", fault.id, fault.name, fault.nodes.join(" "));
         Html::from([swatch(fault), text(words)])
     });
-    let subject = (&*scenario(record), settings.part.as_ref());
-    let seen = story.signature.as_ref().and_then(|it| index::earlier(&run.folder, subject, it));
-    // Whether this signature has occurred before in the same scenario.
-    let novelty = seen.map(|(runs, same)| match (same, counted(runs as u64, "earlier run")) {
-        (0, runs) => format!("first time: not in {runs}"),
-        (same, runs) => format!("seen in {same} of {runs}"),
-    });
+    let status =
+        story.signature.as_ref().and_then(|_| index::status(&run.folder, settings.part.as_ref()));
     let shrunk = run.shrunk.as_ref();
     let shrunk = shrunk.map(|it| format!("{} → {}", counted(it.faults_before, "fault"), it.faults));
     let target = dotted([Some(settings.target.clone()), settings.server.clone()]);
@@ -147,7 +142,7 @@ fn key_facts(run: &Run, story: &Story<'_>) -> [(&'static str, Html); 15] {
         ("Fault", fault.into()),
         ("Signature", story.signature.as_deref().map(code).into()),
         ("This crash", story.crash_signature.as_deref().map(code).into()),
-        ("New?", novelty.into()),
+        ("State", status.as_deref().map(prose).into()),
         ("Replays", run.replays.map(|rate| rate.to_string()).into()),
         ("Shrunk", shrunk.into()),
         ("Target", settings.is_foreign().then(|| code(&target)).into()),

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use whitewater_checker::internal::{Names, SHRUNK_PROGRAM, ShrinkResult, shrink_folder};
 use whitewater_checker::run::ranking::Found;
+use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{PLAN, SHRUNK_PLAN, Shrunk, write_json};
 
 use super::settings;
@@ -55,6 +56,8 @@ pub(crate) struct SmallPlan {
     /// Its size and its settings.
     pub(crate) size: String,
     pub(crate) program: String,
+    /// How often it failed when it was run again.
+    pub(crate) rate: Rate,
 }
 
 /// As many whole sentences as fit, or the beginning of the first.
@@ -104,12 +107,24 @@ impl Failure {
         }
     }
 
+    /// What is known of a run that has no [`FILE`]. The signature of a crash then lacks its place and message.
+    pub(super) fn brief(signature: &Option<String>, headline: Option<&String>) -> Failure {
+        let title = headline.filter(|it| !it.is_empty()).map_or("A violation was found", |it| it);
+        let signature = signature.clone().unwrap_or_default();
+        Failure { signature, title: title.to_owned(), ..Failure::default() }
+    }
+
+    /// Whether its signature has only the check and the anomaly.
+    pub(super) fn is_brief(&self) -> bool {
+        self.signature.matches('/').count() < 2
+    }
+
     /// Whether a signature that a user or an earlier campaign has stored refers to this failure.
     pub(super) fn is_covered_by(&self, entry: &str) -> bool {
         Names::new(&self.signature, &self.aliases).is_covered_by(entry)
     }
 
-    /// The failures of a campaign's run, from its folder or from the copy. Older runs have neither.
+    /// The failures of a run, from its folder or from its campaign's copy. Older runs have neither.
     pub(super) fn read(runs_dir: &Path, campaign: &Path, run: &str) -> Option<Vec<Failure>> {
         let files = [runs_dir.join(run).join(FILE), copy(campaign, run)];
         files.iter().find_map(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok())
@@ -125,6 +140,7 @@ impl SmallPlan {
             .map(|(name, value)| format!(", {name}={value}"));
         SmallPlan {
             faults: shrunk.faults,
+            rate: shrunk.rate,
             size: shrunk.size.clone() + &choices.collect::<String>(),
             // Its comments repeat the settings.
             program: program.split_inclusive('\n').filter(|it| !it.starts_with('#')).collect(),

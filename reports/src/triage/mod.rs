@@ -1,7 +1,8 @@
-//! The morning after a campaign: one entry for each distinct failure, the most harmful first. The index page, the
-//! terminal and the Markdown summary all show these entries.
+//! One entry for each distinct failure, with its state. The index page, a run's report, the terminal and the Markdown
+//! summary all show these entries.
 
 mod failure;
+mod history;
 mod settings;
 
 use std::cmp::Reverse;
@@ -11,29 +12,47 @@ use std::path::{Path, PathBuf};
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::{FaultCoverage, RunCoverage};
 use whitewater_checker::store::run_folder::night::{
-    Campaign, CampaignRun, CampaignRunResult, KnownFailure, ShardRecord,
+    CampaignRun, CampaignRunResult, KnownFailure, ShardRecord,
 };
-use whitewater_checker::store::run_folder::{NIGHTS, PLAN};
+use whitewater_checker::store::run_folder::{NIGHTS, PLAN, Part, RunLine};
 use whitewater_history::internal::SharedSort;
 
 use crate::explanation::distinct::Harm;
-use crate::format::words::{counted, duration, group_by_key};
+use crate::format::words::{counted, duration, listed};
+use crate::story::quoted;
 pub use failure::share_failures;
 pub(crate) use failure::{Failure, write_failures};
+pub use history::is_regression_test;
+use history::{Case, History, Kind, Sighting};
+pub(crate) use history::{State, campaigns};
+
+/// The extension of the file with which a campaign records that the reproducer of a failed run has passed.
+pub const RETIRED: &str = "fixed";
+/// The most commits that a campaign records for a failure.
+pub const COMMITS_MAX: usize = 20;
 
 /// One failure, and the runs that had it.
 #[derive(Debug)]
 pub(crate) struct Problem<'a> {
-    /// As the first of `runs` has it, which is the one with the smallest plan.
+    /// As the latest runs had it.
     pub(crate) failure: Failure,
+    pub(crate) state: State,
+    /// The sentences that explain the state.
+    reason: String,
+    /// Whether the campaign or the run that the page is about had it.
+    pub(crate) is_current: bool,
+    /// The latest runs that had it. The first is the one to look at.
+    latest: Vec<Sighting<'a>>,
+    /// The run whose folder the failure's command needs.
+    pub(crate) command_run: Option<&'a str>,
+    /// Those in the record of the current campaign.
     pub(crate) runs: Vec<Failed<'a>>,
     pub(crate) known: Option<&'a KnownFailure>,
-    /// The earlier campaigns that had it, and the number of all earlier ones.
-    earlier: (Vec<String>, usize),
+    pub(crate) expired: Option<&'a KnownFailure>,
     /// A sentence on the settings that its runs share.
-    pub(crate) common: Option<String>,
+    common: Option<String>,
     /// The number of an earlier entry whose runs include all of its own. They may be one bug.
-    pub(crate) together: Option<usize>,
+    together: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,31 +63,102 @@ pub(crate) struct Failed<'a> {
     pub(crate) ended: &'a CampaignRunResult,
 }
 
-impl Problem<'_> {
-    pub(crate) fn is_new(&self) -> bool {
-        self.earlier.0.is_empty() && self.known.is_none()
-    }
-
-    pub(crate) fn novelty(&self) -> String {
-        let (seen, all) = (&self.earlier.0, counted(self.earlier.1 as u64, "earlier campaign"));
-        match (self.known, seen.first()) {
-            (Some(KnownFailure { owner, link, expires, .. }), _) => {
-                format!("known failure, owner {owner}, expires {expires}: {link}")
-            }
-            (None, Some(first)) => format!("seen in {} of {all}, first in {first}", seen.len()),
-            (None, None) if self.earlier.1 == 0 => "new: there is no earlier campaign".to_owned(),
-            (None, None) => format!("new: not in {all}"),
+impl<'a> Problem<'a> {
+    /// `current` is the round that the page is about.
+    fn new(
+        history: &History<'a>,
+        current: Option<usize>,
+        (mut case, (state, reason)): (Case<'a>, (State, String)),
+        runs_dir: &Path,
+    ) -> Self {
+        let from = case[case.len() - 1].round.min(current.unwrap_or(usize::MAX));
+        let mut latest = case.split_off(case.partition_point(|it| it.round < from));
+        latest.order_by_key(|Sighting { failure, scenario, run, .. }| {
+            let faults = failure.small.as_ref().map_or(u64::MAX, |it| it.faults);
+            let is_deleted = run.is_none_or(|it| !runs_dir.join(it).is_dir());
+            (!is_regression_test(scenario), is_deleted, faults, failure.search.is_none())
+        });
+        let (mut failure, mut command_run) = (latest[0].failure.clone(), latest[0].run);
+        // A failure is shrunk only once, so the small plan may be that of an earlier run.
+        let is_shrunk = |it: &&Sighting<'_>| {
+            it.failure.small.is_some() && it.run.is_some_and(|run| runs_dir.join(run).is_dir())
+        };
+        let shrunk = latest.iter().chain(case.iter().rev()).find(is_shrunk);
+        if let Some(shrunk) = shrunk.filter(|_| failure.small.is_none()) {
+            let Failure { small, trigger, command, .. } = shrunk.failure.clone();
+            (failure, command_run) = (Failure { small, trigger, command, ..failure }, shrunk.run);
+        }
+        if is_regression_test(latest[0].scenario) {
+            failure.command = format!("whitewater run --reproducer {}", quoted(latest[0].scenario));
+            command_run = None;
+        }
+        let record = current.and_then(|it| history.rounds[it].record);
+        let own = latest.iter().filter(|it| Some(it.round) == current);
+        let runs = Vec::from_iter(own.clone().filter_map(|it| {
+            let run = &record?.runs[it.at?];
+            Some(Failed { at: it.at?, run, ended: run.ended.as_ref()? })
+        }));
+        let is_about = |known: &&KnownFailure| {
+            known.is_about(&failure.signature)
+                || latest.iter().all(|it| it.failure.is_covered_by(&known.signature))
+        };
+        let day = record.and_then(|it| it.started_at.get(..10)).unwrap_or_default();
+        let mut entries = record.into_iter().flat_map(|it| &it.known).filter(is_about);
+        let known = entries.clone().find(|it| *day <= *it.expires);
+        Problem {
+            expired: entries.next().filter(|_| known.is_none()),
+            known: known.filter(|_| runs.iter().all(|it| it.ended.beside.is_empty())),
+            is_current: own.count() > 0,
+            failure,
+            state,
+            reason,
+            latest,
+            command_run,
+            runs,
+            common: None,
+            together: None,
         }
     }
 
-    /// The number of runs and their scenarios, such as `2 runs of cuts, kills`.
+    /// Says which regression tests have failed with it, if any have and nothing has superseded that.
+    pub(crate) fn failed_tests(&self) -> Option<String> {
+        let names = self.latest.iter().map(|it| it.scenario).filter(|it| is_regression_test(it));
+        let names = Vec::from_iter(BTreeSet::from_iter(names.map(|it| format!("`{it}`"))));
+        let noun = if names.len() == 1 { "test" } else { "tests" };
+        (!names.is_empty() && self.state < State::Undecided)
+            .then(|| format!("The regression {noun} {} failed", listed(&names)))
+    }
+
+    /// Why it has its state.
+    pub(crate) fn reason(&self) -> String {
+        let tests = self.failed_tests().map(|it| it + ". ").unwrap_or_default();
+        (tests + &self.reason).trim_end().to_owned()
+    }
+
+    /// Its state with the reason, such as `still failing. First seen in campaign 2026-12-17.`
+    pub(crate) fn status(&self) -> String {
+        format!("{}. {}", self.state.word(), self.reason())
+    }
+
+    /// Its entry among the campaign's known failures, without the link.
+    pub(crate) fn known_note(&self) -> Option<String> {
+        let KnownFailure { owner, expires, .. } = self.known.or(self.expired)?;
+        let verb = if self.known.is_some() { "expires" } else { "expired" };
+        Some(format!("known failure, owner {owner}, {verb} {expires}"))
+    }
+
+    /// The number of its latest runs and their scenarios, such as `2 runs of cuts, kills`.
     pub(crate) fn seen(&self) -> String {
-        let names: BTreeSet<&str> = self.runs.iter().map(|it| &*it.run.scenario).collect();
-        format!(
-            "{} of {}",
-            counted(self.runs.len() as u64, "run"),
-            Vec::from_iter(names).join(", ")
-        )
+        let names = Vec::from_iter(BTreeSet::from_iter(self.latest.iter().map(|it| it.scenario)));
+        format!("{} of {}", counted(self.latest.len() as u64, "run"), names.join(", "))
+    }
+
+    /// The server's commits since the last pass, newest first, with their heading. A regression test's come first,
+    /// because a scenario's pass may have missed the bug.
+    pub(crate) fn commits(&self) -> Option<(String, &'a [String])> {
+        let commits = self.runs.iter().map(|it| &it.ended.commits).find(|it| !it.is_empty())?;
+        let cut = (commits.len() >= COMMITS_MAX).then(|| format!(" (the newest {COMMITS_MAX})"));
+        Some((format!("Commits since the last pass{}:", cut.unwrap_or_default()), commits))
     }
 
     /// The label of the failure's trigger, which says how much is known.
@@ -76,15 +166,22 @@ impl Problem<'_> {
         if self.failure.small.is_some() { "Trigger" } else { "Near it (not proof)" }
     }
 
-    /// The small plan, or why there is none.
+    /// The small plan, or why there is none. Empty if there is nothing to say.
     pub(crate) fn plan(&self) -> String {
         let is_examined = self.runs.iter().any(|it| it.ended.examined.is_some());
         match (&self.failure.small, &self.failure.search) {
-            (Some(small), _) => format!("Smallest failing plan: {}.", small.size),
+            (Some(small), _) => {
+                let (hits, runs) = (small.rate.hits, counted(small.rate.runs, "run"));
+                // An exact replay has no rate.
+                let rate =
+                    (small.rate.runs > 1).then(|| format!(" It failed in {hits} of {runs}."));
+                format!("Smallest failing plan: {}.{}", small.size, rate.unwrap_or_default())
+            }
             // The advice after the semicolon is the entry's command.
             (None, Some(ending)) => {
                 format!("Not shrunk: {}.", ending.split("; continue").next().unwrap_or(ending))
             }
+            _ if self.runs.is_empty() || self.failed_tests().is_some() => String::new(),
             (None, None) if self.known.is_some() => "Not shrunk, because it is known.".to_owned(),
             (None, None) if is_examined || self.runs.iter().any(|it| it.run.again.is_some()) => {
                 "Not shrunk in this campaign.".to_owned()
@@ -101,8 +198,8 @@ impl Problem<'_> {
         self.common.clone().into_iter().chain(together)
     }
 
-    pub(crate) fn run_id(&self) -> Option<&str> {
-        self.runs.iter().find_map(|it| it.ended.run.as_deref())
+    pub(crate) fn run_id(&self) -> Option<&'a str> {
+        self.latest.iter().find_map(|it| it.run)
     }
 }
 
@@ -110,89 +207,84 @@ fn folder(runs_dir: &Path, record: &ShardRecord) -> PathBuf {
     runs_dir.join(NIGHTS).join(&record.night)
 }
 
-/// Every failure of every run, except those that a control was meant to have.
-fn failures<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<(Failure, Failed<'a>)> {
-    let mut all = Vec::new();
-    for (at, run) in record.runs.iter().enumerate().filter(|it| !it.1.is_to_fail()) {
-        let Some(ended) = run.ended.as_ref().filter(|it| it.verdict == Verdict::Violation) else {
-            continue;
-        };
-        let stored = ended
-            .run
-            .as_ref()
-            .and_then(|id| Failure::read(runs_dir, &folder(runs_dir, record), id));
-        let recorded = || Failure {
-            signature: ended.signature.clone().unwrap_or_default(),
-            title: ended.headline.clone().unwrap_or("A violation was found".into()),
-            ..Failure::default()
-        };
-        let own = stored.filter(|it| !it.is_empty()).unwrap_or_else(|| vec![recorded()]);
-        all.extend(own.into_iter().map(|it| (it, Failed { at, run, ended })));
-    }
-    all
-}
-
-/// The failures of a campaign by signature. Known ones come last.
-fn grouped<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Problem<'a>> {
-    let day = record.started_at.get(..10).unwrap_or_default();
-    let groups =
-        group_by_key(failures(record, runs_dir).into_iter().map(|it| (it.0.signature.clone(), it)));
-    let problem = |(signature, mut all): (String, Vec<(Failure, Failed<'a>)>)| {
-        all.order_by_key(|(it, _)| {
-            (it.small.as_ref().map_or(u64::MAX, |it| it.faults), it.search.is_none())
-        });
-        let is_about = |it: &KnownFailure| {
-            it.is_about(&signature) || all.iter().all(|own| own.0.is_covered_by(&it.signature))
-        };
-        let known = record.known.iter().find(|it| is_about(it) && *day <= *it.expires);
-        let runs: Vec<_> = all.iter().map(|it| it.1).collect();
-        let known = known.filter(|_| runs.iter().all(|it| it.ended.beside.is_empty()));
-        Problem {
-            failure: all.swap_remove(0).0,
-            runs,
-            known,
-            earlier: Default::default(),
-            common: None,
-            together: None,
-        }
-    };
-    let mut problems: Vec<_> = groups.into_iter().map(problem).collect();
+/// Every failure of a history. Those of the `current` round come first, the most harmful first and known ones last.
+fn ordered<'a>(history: &History<'a>, current: Option<&str>, runs_dir: &Path) -> Vec<Problem<'a>> {
+    let current = history.rounds.iter().position(|it| Some(it.name) == current);
+    let cases = history.cases();
+    let states = history.states(&cases);
+    let problem = |it| Problem::new(history, current, it, runs_dir);
+    let mut problems = Vec::from_iter(cases.into_iter().zip(states).map(problem));
     problems.order_by_key(|it| {
-        (it.known.is_some(), Harm::of(&it.failure.signature), Reverse(it.runs.len()))
+        let earlier = (!it.is_current).then(|| (it.state, Reverse(it.latest[0].round)));
+        (earlier, it.known.is_some(), Harm::of(&it.failure.signature), Reverse(it.latest.len()))
     });
     problems
 }
 
-pub(crate) fn problems<'a>(record: &'a ShardRecord, runs_dir: &Path) -> Vec<Problem<'a>> {
-    let mut problems = grouped(record, runs_dir);
-    if problems.is_empty() {
-        return problems;
-    }
-    let names = Campaign::names(runs_dir).into_iter().filter(|it| *it != record.night);
-    let mut earlier: Vec<_> =
-        names.filter_map(|name| Campaign::read(runs_dir, &name)?.joined()).collect();
-    earlier.retain(|it| it.started_at <= record.started_at);
-    earlier.order_by(|one, other| one.started_at.cmp(&other.started_at));
-    let earlier: Vec<_> = earlier.iter().map(|it| (&it.night, failures(it, runs_dir))).collect();
+/// Adds what the runs of each current failure have in common.
+fn related<'a>(
+    mut problems: Vec<Problem<'a>>,
+    record: Option<&ShardRecord>,
+    runs_dir: &Path,
+) -> Vec<Problem<'a>> {
+    let Some(record) = record else { return problems };
     let runs = record.runs.iter().filter(|it| it.expect.is_none() && it.ended.is_some()).count();
     for at in 0..problems.len() {
         let own = &problems[at];
-        // Older campaigns recorded only the short signature of a crash.
-        let had_it = earlier
-            .iter()
-            .filter(|it| it.1.iter().any(|it| own.failure.is_covered_by(&it.0.signature)));
         let includes = |other: &Problem<'_>| {
             // A failure that every run has says nothing about a rarer one.
             (other.runs.len() < runs || own.runs.len() == runs)
                 && own.runs.iter().all(|one| other.runs.iter().any(|it| it.at == one.at))
         };
-        (problems[at].earlier, problems[at].common, problems[at].together) = (
-            (had_it.map(|it| it.0.clone()).collect(), earlier.len()),
-            common_setting(record, runs_dir, own),
-            problems[..at].iter().position(includes).map(|it| it + 1),
-        );
+        if !own.runs.is_empty() {
+            (problems[at].common, problems[at].together) = (
+                common_setting(record, runs_dir, own),
+                problems[..at].iter().position(includes).map(|it| it + 1),
+            );
+        }
     }
     problems
+}
+
+/// Every failure in a runs directory. `current` names the campaign or the run that the page is about.
+pub(crate) fn all_problems<'a>(
+    runs_dir: &'a Path,
+    lines: impl IntoIterator<Item = &'a RunLine>,
+    campaigns: &'a [ShardRecord],
+    current: Option<&str>,
+) -> Vec<Problem<'a>> {
+    let problems = ordered(&History::new(runs_dir, lines, campaigns), current, runs_dir);
+    related(problems, campaigns.iter().find(|it| Some(&*it.night) == current), runs_dir)
+}
+
+/// The failures in the record of a campaign or a shard, each with its state at that time. The record takes the place
+/// of its namesake among `campaigns`.
+pub(crate) fn problems<'a>(
+    record: &'a ShardRecord,
+    runs_dir: &'a Path,
+    (lines, campaigns): &'a (Vec<RunLine>, Vec<ShardRecord>),
+) -> Vec<Problem<'a>> {
+    let is_own = |it: &RunLine| matches!(&it.part, Some(Part::Night { night, .. }) if *night == record.night);
+    let lines = lines.iter().filter(|it| !is_own(it));
+    let history = History::new(runs_dir, lines, campaigns.iter().chain([record]));
+    let problems =
+        history.until(&record.night).map(|it| ordered(&it, Some(&record.night), runs_dir));
+    let own = problems.into_iter().flatten().filter(|it| it.is_current);
+    related(own.collect(), Some(record), runs_dir)
+}
+
+/// The [status](Problem::status) that the leading failure of a run had at the time of that run, or of its campaign.
+pub(crate) fn status_of_run(runs_dir: &Path, lines: &[RunLine], run: &str) -> Option<String> {
+    let name = match &lines.iter().find(|it| it.id == run)?.part {
+        Some(Part::Night { night, .. }) => night,
+        _ => run,
+    };
+    let campaigns = campaigns(runs_dir);
+    let history = History::new(runs_dir, lines, &campaigns).until(name)?;
+    history.rounds.last().filter(|it| it.kind != Kind::Derived)?;
+    let is_own = |it: &Sighting<'_>| it.is_leading && it.run == Some(run);
+    let problems = ordered(&history, Some(name), runs_dir);
+    problems.iter().find(|it| it.latest.iter().any(is_own)).map(Problem::status)
 }
 
 /// Compares new seeds of the failure's own scenarios, as far as they have run to a verdict.
@@ -223,7 +315,8 @@ pub fn unexamined_failures(record: &ShardRecord, runs_dir: &Path) -> Vec<(usize,
         (failure.search.is_none() && failure.small.is_none() && !is_known(&failure))
             .then_some((run.at, failure.signature))
     };
-    grouped(record, runs_dir).into_iter().filter_map(open).collect()
+    let history = History::new(runs_dir, [], [record]);
+    ordered(&history, Some(&record.night), runs_dir).into_iter().filter_map(open).collect()
 }
 
 /// What each new seed of a campaign has covered, and how long it took, in the order of time.

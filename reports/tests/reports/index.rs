@@ -28,7 +28,7 @@ fn the_first_failure_after_passes_is_the_headline() {
     let root = folder_of(&[Shape::Pass, Shape::Pass, Shape::StaleRead]);
     let html = read(&root.path().join("index.html"));
     assert_balanced(&html);
-    assert!(html.contains("fails for the first time in 3 runs"));
+    assert!(html.contains("✕ 1 new"));
     assert!(html.contains("href=\"2026-11-22T03-40-00Z-002a/report.html\""));
     assert!(html.contains("<code>linearizability/stale-read</code>"));
     assert!(html.contains("✕ new"));
@@ -78,8 +78,11 @@ fn the_combined_coverage_and_its_gaps_are_shown() {
 fn a_report_says_whether_its_failure_is_new() {
     let root = folder_of(&[Shape::Pass, Shape::StaleRead, Shape::StaleRead]);
     let report = |name: &str| read(&root.path().join(name).join("report.html"));
-    assert!(report("2026-11-21T03-40-00Z-001a").contains("first time: not in 1 earlier run"));
-    assert!(report("2026-11-22T03-40-00Z-002a").contains("seen in 1 of 2 earlier runs"));
+    assert!(report("2026-11-21T03-40-00Z-001a").contains("new. First seen in run 2026-11-21T"));
+    assert!(
+        report("2026-11-22T03-40-00Z-002a")
+            .contains("still failing. First seen in run 2026-11-21T")
+    );
 }
 
 #[test]

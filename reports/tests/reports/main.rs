@@ -16,6 +16,7 @@ mod page;
 mod pattern;
 mod sample;
 mod seen;
+mod states;
 mod texts;
 mod transactions;
 

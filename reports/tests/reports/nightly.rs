@@ -79,7 +79,7 @@ fn ten_red_runs_are_one_problem_and_controls_stand_apart() {
         "missing   a run of `pauses` was not made",
         "linearizability/stale-read · 2 runs of cuts, kills",
         "fails again in 8 of 10 (95 % CI 49–94 %)",
-        "commits since the last pass: 8c1e0d2 a lease",
+        "Commits since the last pass: 8c1e0d2 a lease",
     ] {
         assert!(text.contains(expected_text), "`{expected_text}` is not in\n{text}");
     }
