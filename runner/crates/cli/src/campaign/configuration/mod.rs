@@ -146,6 +146,10 @@ impl Configuration {
     }
 }
 
+fn is_target_file(target: &Path) -> bool {
+    target.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"))
+}
+
 fn known_failure(entry: KnownFinding) -> KnownFailure {
     let KnownFinding { signature, reason, owner, link, expires, .. } = entry;
     let owner = owner.unwrap_or_else(|| "not named".to_owned());
@@ -206,7 +210,7 @@ impl Reader<'_> {
     /// Resolves paths relative to the configuration file's folder.
     fn resolved(&self, key: &str, text: String) -> String {
         let is_path = matches!(key, "server" | "other_server")
-            || key == "target" && text.to_ascii_lowercase().ends_with(".toml");
+            || key == "target" && is_target_file(Path::new(&text));
         if is_path { self.beside(&text).display().to_string() } else { text }
     }
 
@@ -430,8 +434,12 @@ impl Configuration {
             let target = server.settings.get("target").cloned();
             settings.extend(target.map(|target| ("target".to_owned(), target)));
         }
-        let repository = server.and_then(|server| server.repository.clone());
-        Scenario { name: name.to_owned(), settings, repository }
+        let scenario = Scenario { name: name.to_owned(), settings, repository: None };
+        // Git finds the repository from any of its folders.
+        let file = scenario.text("target").map(Path::new).filter(|it| is_target_file(it));
+        let usual = || Path::new(".").join(file.unwrap_or(&self.file)).parent().map(Into::into);
+        let repository = server.and_then(|server| server.repository.clone()).or_else(usual);
+        Scenario { repository, ..scenario }
     }
 }
 
@@ -467,8 +475,7 @@ pub(crate) fn schema() -> Json {
     let tables = |message: &str, table: Json| json!({"type": "object", "description": message, "additionalProperties": table});
     let shared = flags(&|key| key != "expect");
     let mut server = shared.clone();
-    let repository =
-        "The server's git repository. A failure then lists the commits since the last pass";
+    let repository = "The server's git repository, for the commits since the last pass. By default the one with the target file";
     server.insert("repository".into(), json!({"type": "string", "description": repository}));
     let mut of_profile = shared.clone();
     let own =

@@ -194,3 +194,10 @@ fn the_schema_describes_every_flag() {
     assert!(of("targets", "repository").is_object() && of("targets", "expect").is_null());
     assert!(of("profiles", "time_budget").is_object() && of("scenarios", "seed").is_null());
 }
+
+#[test]
+fn the_default_repository_is_that_of_the_target_file_or_else_of_the_configuration() {
+    let text = "[scenarios.own]\ntarget = 'store/t.toml'\n[scenarios.built-in]\ntarget = 'etcd'\n";
+    let repositories = scenarios(text, "nightly", &[]).into_iter().map(|it| it.repository.unwrap());
+    assert_eq!(Vec::from_iter(repositories), ["./ci/store", "./ci"].map(Path::new));
+}
