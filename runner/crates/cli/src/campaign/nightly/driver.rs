@@ -29,7 +29,7 @@ use crate::campaign::executor::{End, Executor, Job, Jobs, Strategy};
 use crate::campaign::nightly::coverage::CoverageByTarget;
 use crate::campaign::nightly::earlier::Checkout;
 use crate::campaign::nightly::plan::{
-    CampaignPlan, CampaignStep, Examination, KnownFailurePolicy, is_further, run_exit,
+    CampaignPlan, CampaignStep, Examination, KnownFailurePolicy, calm_plan, is_further, run_exit,
 };
 use crate::campaign::nightly::regressions::{REPRODUCER, RETIRED, shared, stored_reproducer};
 use crate::campaign::reproducer::build::Build;
@@ -77,7 +77,14 @@ pub(super) fn drive(
         lean: lean::LeanShare::new(&agenda.scenarios),
         are_lean: BTreeSet::new(),
         due: None,
+        controls_end: None,
     };
+    driver.controls_end =
+        Some(driver.began + agenda.time_for_controls(&driver.record.runs, widths));
+    if let Some(exit) = executor.execute(&mut driver)?.signal() {
+        return Ok(Some(exit));
+    }
+    driver.controls_end = None;
     loop {
         let mut interrupted = executor.execute(&mut driver)?.signal();
         match driver.due.take().filter(|_| interrupted.is_none()) {
@@ -113,6 +120,8 @@ struct Driver<'a> {
     /// The places of the runs that this process has made lean.
     are_lean: BTreeSet<usize>,
     due: Option<Due>,
+    /// The deadline of the built-in controls, as long as it is their turn.
+    controls_end: Option<Instant>,
 }
 
 /// Work that needs all cores, for which the runs have paused.
@@ -130,6 +139,11 @@ impl Strategy for Driver<'_> {
     fn next(&mut self, pending: &[&usize]) -> anyhow::Result<Option<(usize, Job)>> {
         let (busy, spent) =
             (pending.iter().map(|it| **it).collect(), self.spent + self.began.elapsed());
+        if let Some(end) = self.controls_end {
+            let left = end.saturating_duration_since(Instant::now());
+            let next = CampaignPlan::next_control(&self.record.runs, &busy, left);
+            return next.map(|at| Ok((at, self.wanted(at)?.into()))).transpose();
+        }
         loop {
             let step = self.agenda.next(&self.record.runs, &busy, spent, self.widths);
             let is_due = match &step {
@@ -145,7 +159,7 @@ impl Strategy for Driver<'_> {
             }
             match step {
                 _ if self.due.is_some() => return Ok(None),
-                CampaignStep::Execute(at) => return Ok(Some((at, self.wanted(at).into()))),
+                CampaignStep::Execute(at) => return Ok(Some((at, self.wanted(at)?.into()))),
                 CampaignStep::Add(run) => self.record.runs.push(*run),
                 _ => return Ok(None),
             }
@@ -159,6 +173,10 @@ impl Strategy for Driver<'_> {
     /// It is repeated on resume, unless it has already found a violation.
     fn record_interrupted(&mut self, at: usize, ended: RunResult) -> anyhow::Result<()> {
         if self.has_found(at, &ended) { self.note(at, &ended, None) } else { Ok(()) }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.controls_end
     }
 
     fn is_ordered(&self) -> bool {
@@ -327,11 +345,12 @@ impl Driver<'_> {
         Some(relative_to_cwd(Path::new(target)).display().to_string())
     }
 
-    fn wanted(&mut self, at: usize) -> RunRequest {
+    fn wanted(&mut self, at: usize) -> anyhow::Result<RunRequest> {
         let run = &self.record.runs[at];
         let plan =
             run.again.as_ref().and_then(|id| read_plan(&stored_plan(self.runs_dir, id)?).ok());
         let scenario = self.agenda.scenario(&run.scenario).cloned().unwrap_or_default();
+        let plan = plan.or(calm_plan(&scenario, run.seed)?);
         let mut words = scenario.run_args(plan.is_some());
         // The seed that has failed is tried once. After that, it would only repeat a pass.
         let tries = run.again.as_ref().map_or(0, |it| earlier::retries(self.earlier, it).count());
@@ -356,14 +375,14 @@ impl Driver<'_> {
             scenario: run.scenario.clone(),
             control: run.expect.as_ref().is_some_and(|expect| expect != "pass"),
         };
-        RunRequest {
+        Ok(RunRequest {
             arguments: words.into_iter().map(Into::into).collect(),
             time: plan.as_ref().map_or(scenario.time(), |it| Duration::from_millis(it.time_ms)),
             plan,
             part: Some(part),
             runs_dir: self.runs_dir.to_owned(),
             ..RunRequest::default()
-        }
+        })
     }
 
     /// With a `doubt`, the run stands for a reproducer that is undecided.

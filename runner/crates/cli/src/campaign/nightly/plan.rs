@@ -14,13 +14,15 @@ use std::time::Duration;
 use anyhow::Context;
 use whitewater_checker::Verdict;
 use whitewater_checker::store::run_folder::night::{CampaignRun, KnownFailure, Shard, ShardRecord};
+use whitewater_processes::OWN_PROGRAM;
 use whitewater_schedule::nemesis::PARTITION;
+use whitewater_schedule::plan::Plan;
 
 use super::regressions::Committed;
 use crate::campaign::configuration::{CONTROLS, Scenario};
 use crate::campaign::executor::FAILED_MAX;
 use crate::console::exit::{Exit, SetupError};
-use crate::console::flags::CANARY;
+use crate::console::flags::{self, CANARY};
 use crate::console::run_options;
 
 /// The time that a run needs outside its fault phase: startup, recovery, final reads, checking and
@@ -31,8 +33,10 @@ const REPLAYS_MAX: u32 = 10;
 /// The time for shrinking one failure. Less would not be enough for a run or two, and more finds little.
 const SHRINK_MIN: Duration = Duration::from_secs(10);
 const SHRINK_MAX: Duration = Duration::from_secs(300);
-/// Enough operations for a control to pass.
-const CONTROL_OPERATIONS: u64 = 500;
+/// The built-in controls together get this fraction of the time budget.
+const CONTROL_SHARE: u32 = 10;
+/// The length of the fault-free controls, between their start and their final reads.
+const CALM_TIME: Duration = Duration::from_secs(1);
 /// Seeds stay below this, so that they are easy to type.
 const SEED_END: u64 = 100_000_000;
 
@@ -82,10 +86,6 @@ pub(super) fn stable_hash(words: &[&str]) -> u64 {
 /// The built-in controls: the canary must report a violation, a fault-free run must pass, and a
 /// mutant must be detected. The first two use the server under test, configured like `like`.
 pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
-    // At a low rate, five seconds have too few operations for a pass.
-    let rate = like.text("rate").and_then(|it| it.parse::<u64>().ok());
-    let needed_s = rate.and_then(|it| CONTROL_OPERATIONS.checked_div(it)).unwrap_or(0);
-    let time_ms = Duration::from_secs(needed_s).min(like.time()).as_millis().max(5_000);
     let calm = |name: &str, expect: &str| {
         let mut scenario = like.clone();
         // Settings meant for runs with faults do not apply to a short fault-free run.
@@ -93,11 +93,9 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
             scenario.settings.remove(key);
         }
         scenario.name = name.to_owned();
-        let scenario = scenario.with("faults", "none").with("expect", expect);
-        let lasting = |factor| scenario.clone().with("time", &format!("{}ms", factor * time_ms));
-        // How many cas operations succeed also depends on the clients and the keys.
-        let is_valid = |it: &Scenario| run_options::validate(&it.run_args(false)).is_ok();
-        [1, 2, 4].into_iter().map(lasting).find(is_valid).unwrap_or_else(|| lasting(1))
+        // Flags for a run of one second would be refused as too weak, so `calm_plan` shortens this one.
+        let time = run_options::format_duration(like.time().max(Duration::from_secs(60)));
+        scenario.with("faults", "none").with("expect", expect).with("time", &time)
     };
     let [canary, clean, mutant] = CONTROLS;
     let with_mutant = Scenario { name: mutant.to_owned(), ..Scenario::default() };
@@ -115,7 +113,41 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
     ]
 }
 
+/// Whether a run is one of the built-in [`controls`].
+pub(super) fn is_built_in(run: &CampaignRun) -> bool {
+    CONTROLS.contains(&run.scenario.as_str())
+}
+
+/// The short plan of a built-in control without faults. `None` for any other run.
+pub(super) fn calm_plan(scenario: &Scenario, seed: u64) -> anyhow::Result<Option<Plan>> {
+    if !CONTROLS.contains(&scenario.name.as_str()) || scenario.text("faults") != Some("none") {
+        return Ok(None);
+    }
+    let mut arguments = flags::arguments(&scenario.run_args(false))?;
+    arguments.seed = Some(seed);
+    // Any executable will do here, and naming one prevents another build.
+    arguments.server.get_or_insert_with(|| OWN_PROGRAM.into());
+    let plan = run_options::target_and_plan(&arguments)?.1.without_faults();
+    Ok(Some(Plan { time_ms: CALM_TIME.as_millis() as u64, ..plan }.with_short_edges()))
+}
+
 impl CampaignPlan {
+    /// The time that the built-in controls have left. One that is still running then is stopped.
+    pub(super) fn time_for_controls(&self, runs: &[CampaignRun], widths: [u32; 2]) -> Duration {
+        let spent = self.times(runs.iter().filter(|it| is_built_in(it)), widths);
+        (self.time_budget / CONTROL_SHARE).saturating_sub(spent.iter().sum())
+    }
+
+    /// The next built-in control, if it has a chance to end in the time that is `left`.
+    pub(super) fn next_control(
+        runs: &[CampaignRun],
+        busy: &BTreeSet<usize>,
+        left: Duration,
+    ) -> Option<usize> {
+        let is_open = |at: &usize| runs[*at].ended.is_none() && !busy.contains(at);
+        (0..runs.len()).filter(is_open).find(|at| is_built_in(&runs[*at]) && left > CALM_TIME)
+    }
+
     pub(crate) fn scenario(&self, name: &str) -> Option<&Scenario> {
         self.scenarios
             .iter()
@@ -274,7 +306,7 @@ impl CampaignPlan {
         times
     }
 
-    /// Decides the next step, given the time spent so far. `busy` lists the runs in progress.
+    /// Decides the next step after the built-in controls, given the time spent so far. `busy` lists the runs in progress.
     ///
     /// If the two kinds of run took turns, a deterministic one would never have another beside it. So the kind whose
     /// scenarios have had less time goes on.
@@ -310,7 +342,8 @@ impl CampaignPlan {
                 <= self.time_budget
         };
         let is_open = |(at, run): &(usize, &CampaignRun)| run.ended.is_none() && !busy.contains(at);
-        let mut open = runs.iter().enumerate().filter(is_open).peekable();
+        let open = runs.iter().enumerate().filter(is_open);
+        let mut open = open.filter(|(_, run)| !is_built_in(run)).peekable();
         let is_left = open.peek().is_some();
         // A run that no longer fits does not block a shorter one.
         if let Some((at, _)) =
@@ -405,8 +438,15 @@ pub(crate) fn campaign_exit(runs: &[CampaignRun]) -> (Exit, Vec<String>) {
         missing.push("no runs were executed".to_owned());
     } else {
         for run in runs.iter().filter(|run| covered.insert(&run.scenario)) {
-            let label = if run.expect.is_some() { "the control" } else { "the scenario" };
-            missing.push(format!("{label} `{}` did not run", run.scenario));
+            let name = &run.scenario;
+            missing.push(match run.expect {
+                _ if is_built_in(run) => format!(
+                    "the control `{name}` did not finish within a tenth of the time budget, which the controls share; \
+                     raise --time-budget"
+                ),
+                Some(_) => format!("the control `{name}` did not run"),
+                None => format!("the scenario `{name}` did not run"),
+            });
         }
     }
     let exits = ended.map(|(_, ended)| Exit::from_code(ended.exit).unwrap_or(Exit::Internal));
@@ -495,6 +535,11 @@ mod tests {
     ) -> (Vec<CampaignRun>, CampaignStep) {
         let mut runs = agenda.initial_runs(&[]);
         let mut spent = Duration::ZERO;
+        // How long the controls take is another test's subject.
+        for run in runs.iter_mut().filter(|it| is_built_in(it)) {
+            run.ended = Some(CampaignRunResult::default());
+            spent += each;
+        }
         loop {
             match agenda.next(&runs, &BTreeSet::new(), spent, [1, 4]) {
                 CampaignStep::Execute(at) => {
@@ -640,13 +685,13 @@ mod tests {
         let next = |runs: &[CampaignRun], busy: &[usize], spent| {
             agenda.next(runs, &busy.iter().copied().collect(), Duration::from_secs(spent), [1, 4])
         };
-        assert_eq!(next(&runs, &[0], 0), CampaignStep::Execute(1));
-        assert_eq!(next(&runs, &[0], 595), CampaignStep::Wait);
-        runs.iter_mut().skip(1).for_each(|run| run.ended = Some(CampaignRunResult::default()));
-        assert_eq!(next(&runs, &[0], 0), CampaignStep::Wait);
+        assert_eq!(next(&runs, &[3], 0), CampaignStep::Execute(4));
+        assert_eq!(next(&runs, &[3], 595), CampaignStep::Wait);
+        runs[4].ended = Some(CampaignRunResult::default());
+        assert_eq!(next(&runs, &[3], 0), CampaignStep::Wait);
         assert_eq!(
             next(&runs, &[], 0),
-            CampaignStep::Execute(0),
+            CampaignStep::Execute(3),
             "as when resuming a killed campaign"
         );
     }
@@ -719,7 +764,8 @@ mod tests {
             (0, "".into())
         );
         let cut = [canary, kills, run("cuts", None, None), run("mutant", Some("violation"), None)];
-        let missing = "the scenario `cuts` did not run; the control `mutant` did not run";
+        let missing = "the scenario `cuts` did not run; the control `mutant` did not finish within a tenth of the \
+                       time budget, which the controls share; raise --time-budget";
         assert_eq!(conclude(&cut), (3, missing.into()));
         let failed = [run("kills", None, Some(1)), run("kills", None, Some(70))];
         assert_eq!(conclude(&failed).0, 1);
@@ -754,11 +800,33 @@ mod tests {
     }
 
     #[test]
-    fn the_controls_have_enough_operations_at_any_rate() {
+    fn the_controls_without_faults_are_short_and_valid_at_any_rate() {
         for rate in ["60", "100", "200"] {
-            for control in controls(&Scenario::default().with("rate", rate)) {
+            let lengths = controls(&Scenario::default().with("rate", rate)).map(|control| {
                 assert!(run_options::validate(&control.run_args(false)).is_ok(), "{control:?}");
-            }
+                calm_plan(&control, 7).unwrap().map(|it| (it.time_ms, it.seed))
+            });
+            assert_eq!(lengths, [Some((1000, 7)), Some((1000, 7)), None]);
         }
+    }
+
+    #[test]
+    fn the_controls_get_a_tenth_of_the_budget_and_none_of_the_rest() {
+        let (agenda, none) = (agenda((1, 1), Some(1)), BTreeSet::new());
+        let mut runs = agenda.initial_runs(&[]);
+        let next = |runs: &[CampaignRun]| {
+            let left = agenda.time_for_controls(runs, [1, 4]);
+            (CampaignPlan::next_control(runs, &none, left), left.as_secs())
+        };
+        assert_eq!(next(&runs), (Some(0), 60));
+        let took = |took_ms| Some(CampaignRunResult { took_ms, ..CampaignRunResult::default() });
+        runs[0].ended = took(45_000);
+        assert_eq!(next(&runs), (Some(1), 15), "also after a resume");
+        runs[1].ended = took(14_500);
+        assert_eq!(next(&runs), (None, 0));
+        assert_eq!(
+            agenda.next(&runs, &none, Duration::from_secs(60), [1, 4]),
+            CampaignStep::Execute(3)
+        );
     }
 }
