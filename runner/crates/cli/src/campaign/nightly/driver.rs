@@ -20,7 +20,7 @@ use whitewater_engine::reproducer::symptoms::is_same_failure;
 use whitewater_engine::run::relative_to_cwd;
 use whitewater_engine::store::Store;
 use whitewater_reports::Night;
-use whitewater_reports::internal::{share_failures, unexamined_failures};
+use whitewater_reports::internal::{RETIRED, share_failures, unexamined_failures};
 use whitewater_schedule::plan::Plan;
 
 use super::{earlier, examination, lean, real_time, regressions};
@@ -31,7 +31,7 @@ use crate::campaign::nightly::earlier::Checkout;
 use crate::campaign::nightly::plan::{
     CampaignPlan, CampaignStep, Examination, KnownFailurePolicy, calm_plan, is_further, run_exit,
 };
-use crate::campaign::nightly::regressions::{REPRODUCER, RETIRED, shared, stored_reproducer};
+use crate::campaign::nightly::regressions::{REPRODUCER, shared, stored_reproducer};
 use crate::campaign::reproducer::build::Build;
 use crate::campaign::reproducer::file;
 use crate::campaign::reproducer::seeds::{self, Seeds};
@@ -205,7 +205,7 @@ impl Driver<'_> {
             let build = Build::as_it_is(regressions::flags(&scenario, &own)?)?;
             build.request(&own, 0, self.runs_dir, None).map(|_| (own, build))
         };
-        let again = run.again.as_ref().filter(|it| !earlier::is_inconclusive(self.earlier, it));
+        let again = run.again.as_ref().filter(|it| !earlier::stays_undecided(self.earlier, it));
         let Some(path) = again.and_then(|it| stored_reproducer(self.runs_dir, it)) else {
             return self.committed(run).cloned().map(with_build).transpose();
         };
@@ -250,13 +250,8 @@ impl Driver<'_> {
             write_json(&retired, &seeds.tally)
                 .with_context(|| format!("write {}", retired.display()))?;
         }
-        let doubt = match &answer {
-            Answer::CannotTell(why) if !matches!(seeds.end, End::Errors(_)) => {
-                Some(format!("The reproducer is undecided: {why}."))
-            }
-            _ => None,
-        };
-        self.note(at, &RunResult { took: seeds.took, ..seeds.evidence }, doubt)?;
+        let remark = remark(&answer, &seeds.end, seeds.evidence.verdict());
+        self.note(at, &RunResult { took: seeds.took, ..seeds.evidence }, remark)?;
         if answer == Answer::Fixed {
             print(&format!(
                 "{:11}{} is fixed: {} seeds of its reproducer passed\n",
@@ -385,11 +380,11 @@ impl Driver<'_> {
         })
     }
 
-    /// With a `doubt`, the run stands for a reproducer that is undecided.
-    fn note(&mut self, at: usize, ended: &RunResult, doubt: Option<String>) -> anyhow::Result<()> {
-        let (verdict, code) = match doubt {
-            Some(_) => (Verdict::Undecided, Some(Exit::Undecided.code())),
-            None => (ended.verdict().unwrap_or(Verdict::Error), ended.code),
+    /// With a [`remark`], the run stands for a reproducer.
+    fn note(&mut self, at: usize, ended: &RunResult, remark: Option<Remark>) -> anyhow::Result<()> {
+        let (verdict, code) = match remark {
+            Some((Verdict::Undecided, _)) => (Verdict::Undecided, Some(Exit::Undecided.code())),
+            _ => (ended.verdict().unwrap_or(Verdict::Error), ended.code),
         };
         let valid = self.record.known.iter().filter(|it| self.allowed.today <= it.expires);
         let entries = Vec::from_iter(valid.map(|it| &*it.signature));
@@ -417,7 +412,11 @@ impl Driver<'_> {
             beside: beside(&self.record.known, &self.allowed.today, signatures),
             // A run that found a violation counts as executed, even if it failed afterwards.
             failed: ended.failed.clone().filter(|_| !self.has_found(at, ended)),
-            headline: doubt.or(ended.record.as_ref().filter(|_| needs_headline).map(headline)),
+            headline: remark.map(|it| it.1).or(ended
+                .record
+                .as_ref()
+                .filter(|_| needs_headline)
+                .map(headline)),
             took_ms: ended.took.as_millis() as u64,
             commits: match (verdict, &run.expect, &repository) {
                 (Verdict::Violation, None, Some(checkout)) => {
@@ -449,6 +448,23 @@ impl Driver<'_> {
     fn write(&self) -> anyhow::Result<()> {
         let written = self.record.write(self.runs_dir);
         written.with_context(|| format!("write the campaign record in {}", self.runs_dir.display()))
+    }
+}
+
+/// The verdict and the headline of a reproducer.
+type Remark = (Verdict, String);
+
+/// What the last run of a reproducer does not say. The index takes a pass without a headline for a fix.
+fn remark(answer: &Answer, end: &End, last: Option<Verdict>) -> Option<Remark> {
+    match (answer, last) {
+        (Answer::CannotTell(why), _) if !matches!(end, End::Errors(_)) => {
+            Some((Verdict::Undecided, format!("The reproducer is undecided: {why}.")))
+        }
+        (Answer::SameFailure, Some(Verdict::Pass)) => Some((
+            Verdict::Pass,
+            "The reproducer still fails, but its failure is listed as known.".into(),
+        )),
+        _ => None,
     }
 }
 
@@ -517,6 +533,15 @@ mod tests {
         assert_eq!(stored_plan(root.path(), "r"), Some(shared));
         let shrunk = put(root.path().join("r").join(SHRUNK_PLAN));
         assert_eq!(stored_plan(root.path(), "r"), Some(shrunk));
+    }
+
+    #[test]
+    fn a_reproducer_whose_failure_is_known_is_not_recorded_like_a_fixed_one() {
+        let of = |answer, last| remark(&answer, &End::Done, Some(last)).map(|it| it.0);
+        assert_eq!(of(Answer::Fixed, Verdict::Pass), None);
+        assert_eq!(of(Answer::SameFailure, Verdict::Violation), None);
+        assert_eq!(of(Answer::SameFailure, Verdict::Pass), Some(Verdict::Pass));
+        assert_eq!(of(Answer::CannotTell("why".into()), Verdict::Pass), Some(Verdict::Undecided));
     }
 
     #[test]

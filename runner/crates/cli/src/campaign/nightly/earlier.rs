@@ -13,6 +13,7 @@ use whitewater_engine::store::Store;
 use whitewater_history::internal::CRASHES;
 use whitewater_history::internal::SharedSort;
 use whitewater_reports::group_by_key;
+use whitewater_reports::internal::{COMMITS_MAX, is_regression_test};
 
 use crate::campaign::git;
 use crate::campaign::nightly::plan::Failure;
@@ -56,7 +57,7 @@ pub(crate) fn retries<'a>(
 }
 
 /// Whether a failure's reproducer is given up for its plan. It would otherwise keep every campaign undecided.
-pub(crate) fn is_inconclusive(campaigns: &[ShardRecord], run: &str) -> bool {
+pub(crate) fn stays_undecided(campaigns: &[ShardRecord], run: &str) -> bool {
     retries(campaigns, run).filter(|it| it.verdict == Verdict::Undecided).count() >= 3
 }
 
@@ -87,7 +88,7 @@ pub(crate) fn failures(
         let passes = retries(campaigns, &line.id).filter(|it| it.verdict == Verdict::Pass).count();
         // Without a measured rate, only the rule's minimum applies.
         let is_over = match fate.has_reproducer {
-            true if !is_inconclusive(campaigns, &line.id) => fate.is_retired,
+            true if !stays_undecided(campaigns, &line.id) => fate.is_retired,
             has_own => is_represented && !has_own || passes as u64 >= PASSES_MIN,
         };
         // The run in which it failed again has taken its place.
@@ -118,8 +119,6 @@ pub(crate) fn failures(
     chosen.filter(is_mine).collect()
 }
 
-const COMMITS_MAX: usize = 20;
-
 #[derive(Clone, Debug)]
 pub(crate) struct Checkout {
     repository: PathBuf,
@@ -140,20 +139,30 @@ pub(crate) fn since_last_pass(
     scenario: &str,
     now: &Checkout,
 ) -> Vec<String> {
-    let Some(passed) = last_pass(earlier, scenario) else { return Vec::new() };
+    // A regression test may fail before it has ever passed in a campaign.
+    let of_any = || is_regression_test(scenario).then(|| last_pass(earlier, None))?;
+    let Some(passed) = last_pass(earlier, Some(scenario)).or_else(of_any) else {
+        return Vec::new();
+    };
     let range = format!("{passed}..{}", now.revision);
     let most = format!("--max-count={COMMITS_MAX}");
     let log = git::query(&now.repository, &["log", "--oneline", "--no-decorate", &most, &range]);
+    if let Err(error) = &log {
+        let why = git::shallow_hint(&now.repository).map_or(error.to_string(), str::to_owned);
+        anstream::eprintln!("warning: cannot list the commits since the last pass: {why}");
+    }
     log.unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 /// The commit of the newest campaign in which the scenario passed and never failed. If it did both,
-/// that commit may already have the bug.
-fn last_pass<'a>(earlier: &'a [ShardRecord], scenario: &str) -> Option<&'a str> {
+/// that commit may already have the bug. `None` stands for all scenarios together.
+fn last_pass<'a>(earlier: &'a [ShardRecord], scenario: Option<&str>) -> Option<&'a str> {
     let campaigns = group_by_key(earlier.iter().map(|record| (&record.night, record))).into_iter();
     let passed = campaigns.filter_map(|(_, parts)| {
         let began = parts.iter().map(|part| &part.started_at).max()?;
-        let runs = parts.iter().flat_map(|part| &part.runs).filter(|run| run.scenario == scenario);
+        let runs = parts.iter().flat_map(|part| &part.runs);
+        let runs =
+            runs.filter(|run| scenario.map_or(run.expect.is_none(), |it| run.scenario == it));
         let ended = runs.filter_map(|run| run.ended.as_ref());
         let has_failed = ended.clone().any(|ended| ended.verdict == Verdict::Violation);
         let passed = ended.filter(|ended| ended.verdict == Verdict::Pass && !has_failed);
@@ -279,9 +288,10 @@ mod tests {
             shard_record(1, &[("kills", Verdict::Pass, "a"), ("cuts", Verdict::Pass, "a")]),
             shard_record(4, &[("kills", Verdict::Undecided, "d")]),
         ];
-        assert_eq!(last_pass(&campaigns, "kills"), Some("b"));
-        assert_eq!(last_pass(&campaigns, "cuts"), Some("a"));
-        assert_eq!(last_pass(&campaigns, "pauses"), None);
+        assert_eq!(last_pass(&campaigns, Some("kills")), Some("b"));
+        assert_eq!(last_pass(&campaigns, Some("cuts")), Some("a"));
+        assert_eq!(last_pass(&campaigns, Some("pauses")), None);
+        assert_eq!(last_pass(&campaigns, None), Some("a"));
     }
 
     #[test]
@@ -304,6 +314,8 @@ mod tests {
         let commits = since_last_pass(&earlier, "kills", &now);
         let subjects: Vec<_> = commits.iter().filter_map(|it| it.split(' ').nth(1)).collect();
         assert_eq!(subjects, ["three", "two"]);
+        assert_eq!(since_last_pass(&earlier, "reproducers/a.toml", &now), commits);
+        assert!(since_last_pass(&earlier, "cuts", &now).is_empty());
         assert!(Checkout::current(Path::new("/proc")).is_none());
     }
 }

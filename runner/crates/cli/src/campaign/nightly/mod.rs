@@ -1,7 +1,7 @@
 //! `whitewater nightly`: runs the campaign that whitewater.toml describes and reports the result.
 //!
-//! Each result is saved immediately, so a killed campaign loses only the runs in progress and can
-//! be resumed.
+//! Each result is saved immediately in the campaign's record, so a killed campaign loses only the runs
+//! in progress. It resumes from that record, and needs no journal.
 
 pub(crate) mod config;
 mod coverage;
@@ -28,7 +28,7 @@ use whitewater_engine::run::relative_to_cwd;
 use whitewater_engine::store::Store;
 use whitewater_history::internal::SharedSort;
 use whitewater_reports::Night;
-use whitewater_reports::internal::line_coverage_summary;
+use whitewater_reports::internal::{RETIRED, line_coverage_summary};
 
 use crate::campaign::configuration::{Configuration, Profile, Scenario};
 use crate::campaign::executor::Jobs;
@@ -37,7 +37,7 @@ use crate::campaign::nightly::coverage::CoverageByTarget;
 use crate::campaign::nightly::plan::{
     CampaignPlan, Failure, KnownFailurePolicy, campaign_exit, controls, lock,
 };
-use crate::campaign::nightly::regressions::{RETIRED, find_shared, stored_reproducer};
+use crate::campaign::nightly::regressions::{find_shared, stored_reproducer};
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, SetupError, usage};
 use crate::console::flags::{StoreArguments, duration};

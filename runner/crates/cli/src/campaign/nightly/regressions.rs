@@ -18,9 +18,8 @@ use crate::console::exit::usage;
 use crate::console::flags::ExplicitFlags;
 use crate::console::progress::print_error;
 
-/// The extensions of a failed run's files in a campaign's folder: its reproducer, and the runs that retired it.
+/// The extension of a failed run's reproducer in a campaign's folder.
 pub(super) const REPRODUCER: &str = "reproducer";
-pub(super) const RETIRED: &str = "fixed";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Committed {
