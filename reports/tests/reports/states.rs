@@ -176,7 +176,7 @@ fn a_bug_is_new_then_still_failing_then_fixed_then_undecided_then_back_again() {
     let row = index.split(&format!(">{TEST}</th>")).nth(1).unwrap().split("</td>").next().unwrap();
     let cells = row.split("class=\"cell ").skip(1).map(|it| it.split('"').next().unwrap());
     assert_eq!(Vec::from_iter(cells), ["idle", "idle", "idle", "pass", "undecided", "violation"]);
-    for false_or_empty in ["flaky", "not measured", "shrink", "Faults inside recoveries"] {
+    for false_or_empty in ["flaky", "not measured", "shrink"] {
         assert!(!index.contains(false_or_empty), "{false_or_empty}");
     }
 
@@ -255,4 +255,22 @@ fn a_failed_regression_test_is_never_new_in_the_index_or_in_its_report() {
     let report = read(&folder.join("report.html"));
     assert_has(&report, &[&format!("back again. The regression test <code>{TEST}</code> failed.")]);
     assert_eq!(states(&server.end().0), ["✕ back again"]);
+}
+
+#[test]
+fn the_recovery_grid_is_shown_only_if_a_cell_was_reached() {
+    let mut server = Server::new();
+    for (situations, is_shown) in
+        [(json!({}), false), (json!({ "boot, none, kill, node": 2 }), true)]
+    {
+        let run = server.add("kills", Pass, None).ended.clone().unwrap().run.unwrap();
+        let plan = ShardRecord::plan_path(server.root.path(), &format!("c{}", server.day), &run);
+        fs::create_dir_all(plan.parent().unwrap()).unwrap();
+        let grid = json!({ "boot": { "none": 3 } });
+        let coverage =
+            json!({ "sequences": {}, "steps": [], "situations": situations, "grid": grid });
+        let file = json!({ "target": "store", "coverage": coverage });
+        write_json(&plan.with_extension("coverage"), &file).unwrap();
+        assert_eq!(server.end().0.contains("on its partner"), is_shown);
+    }
 }

@@ -57,7 +57,11 @@ fn a_killed_campaign_resumes_and_reports_its_controls() {
         .unwrap()
     };
     assert_eq!([3, 4].map(|at| plan(&runs[at]).contains("is_lean")), [false, true]);
-    assert!(fs::read_to_string(bench.path("runs/index.html")).unwrap().contains("on its partner"));
+    // Two short runs need not reach a cell of the recovery grid, and the index shows no table of zeros.
+    let (before, _) = outcome.stdout.split_once(" cells of the recovery grid").unwrap();
+    let has_cells = before.rsplit(' ').nth(2) != Some("0");
+    let index = fs::read_to_string(bench.path("runs/index.html")).unwrap();
+    assert_eq!(index.contains("on its partner"), has_cells, "{}", outcome.stdout);
     assert!(runs.iter().all(|run| !run["ended"]["run"].is_null()), "{runs:?}");
     assert!(outcome.stdout.contains("in all campaigns: "), "{}", outcome.stdout);
     let junit = fs::read_to_string(folder.join("shard-1-of-1.xml")).unwrap();
