@@ -77,14 +77,7 @@ pub(super) fn drive(
         lean: lean::LeanShare::new(&agenda.scenarios),
         are_lean: BTreeSet::new(),
         due: None,
-        controls_end: None,
     };
-    driver.controls_end =
-        Some(driver.began + agenda.time_for_controls(&driver.record.runs, widths));
-    if let Some(exit) = executor.execute(&mut driver)?.signal() {
-        return Ok(Some(exit));
-    }
-    driver.controls_end = None;
     loop {
         let mut interrupted = executor.execute(&mut driver)?.signal();
         match driver.due.take().filter(|_| interrupted.is_none()) {
@@ -120,8 +113,6 @@ struct Driver<'a> {
     /// The places of the runs that this process has made lean.
     are_lean: BTreeSet<usize>,
     due: Option<Due>,
-    /// The deadline of the built-in controls, as long as it is their turn.
-    controls_end: Option<Instant>,
 }
 
 /// Work that needs all cores, for which the runs have paused.
@@ -139,11 +130,6 @@ impl Strategy for Driver<'_> {
     fn next(&mut self, pending: &[&usize]) -> anyhow::Result<Option<(usize, Job)>> {
         let (busy, spent) =
             (pending.iter().map(|it| **it).collect(), self.spent + self.began.elapsed());
-        if let Some(end) = self.controls_end {
-            let left = end.saturating_duration_since(Instant::now());
-            let next = CampaignPlan::next_control(&self.record.runs, &busy, left);
-            return next.map(|at| Ok((at, self.wanted(at)?.into()))).transpose();
-        }
         loop {
             let step = self.agenda.next(&self.record.runs, &busy, spent, self.widths);
             let is_due = match &step {
@@ -173,10 +159,6 @@ impl Strategy for Driver<'_> {
     /// It is repeated on resume, unless it has already found a violation.
     fn record_interrupted(&mut self, at: usize, ended: RunResult) -> anyhow::Result<()> {
         if self.has_found(at, &ended) { self.note(at, &ended, None) } else { Ok(()) }
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        self.controls_end
     }
 
     fn is_ordered(&self) -> bool {

@@ -33,8 +33,6 @@ const REPLAYS_MAX: u32 = 10;
 /// The time for shrinking one failure. Less would not be enough for a run or two, and more finds little.
 const SHRINK_MIN: Duration = Duration::from_secs(10);
 const SHRINK_MAX: Duration = Duration::from_secs(300);
-/// The built-in controls together get this fraction of the time budget.
-const CONTROL_SHARE: u32 = 10;
 /// The length of the fault-free controls, between their start and their final reads.
 const CALM_TIME: Duration = Duration::from_secs(1);
 /// Seeds stay below this, so that they are easy to type.
@@ -113,11 +111,6 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
     ]
 }
 
-/// Whether a run is one of the built-in [`controls`].
-pub(super) fn is_built_in(run: &CampaignRun) -> bool {
-    CONTROLS.contains(&run.scenario.as_str())
-}
-
 /// The short plan of a built-in control without faults. `None` for any other run.
 pub(super) fn calm_plan(scenario: &Scenario, seed: u64) -> anyhow::Result<Option<Plan>> {
     if !CONTROLS.contains(&scenario.name.as_str()) || scenario.text("faults") != Some("none") {
@@ -132,22 +125,6 @@ pub(super) fn calm_plan(scenario: &Scenario, seed: u64) -> anyhow::Result<Option
 }
 
 impl CampaignPlan {
-    /// The time that the built-in controls have left. One that is still running then is stopped.
-    pub(super) fn time_for_controls(&self, runs: &[CampaignRun], widths: [u32; 2]) -> Duration {
-        let spent = self.times(runs.iter().filter(|it| is_built_in(it)), widths);
-        (self.time_budget / CONTROL_SHARE).saturating_sub(spent.iter().sum())
-    }
-
-    /// The next built-in control, if it has a chance to end in the time that is `left`.
-    pub(super) fn next_control(
-        runs: &[CampaignRun],
-        busy: &BTreeSet<usize>,
-        left: Duration,
-    ) -> Option<usize> {
-        let is_open = |at: &usize| runs[*at].ended.is_none() && !busy.contains(at);
-        (0..runs.len()).filter(is_open).find(|at| is_built_in(&runs[*at]) && left > CALM_TIME)
-    }
-
     pub(crate) fn scenario(&self, name: &str) -> Option<&Scenario> {
         self.scenarios
             .iter()
@@ -306,7 +283,7 @@ impl CampaignPlan {
         times
     }
 
-    /// Decides the next step after the built-in controls, given the time spent so far. `busy` lists the runs in progress.
+    /// Decides the next step, given the time spent so far. `busy` lists the runs in progress.
     ///
     /// If the two kinds of run took turns, a deterministic one would never have another beside it. So the kind whose
     /// scenarios have had less time goes on.
@@ -342,8 +319,7 @@ impl CampaignPlan {
                 <= self.time_budget
         };
         let is_open = |(at, run): &(usize, &CampaignRun)| run.ended.is_none() && !busy.contains(at);
-        let open = runs.iter().enumerate().filter(is_open);
-        let mut open = open.filter(|(_, run)| !is_built_in(run)).peekable();
+        let mut open = runs.iter().enumerate().filter(is_open).peekable();
         let is_left = open.peek().is_some();
         // A run that no longer fits does not block a shorter one.
         if let Some((at, _)) =
@@ -438,15 +414,8 @@ pub(crate) fn campaign_exit(runs: &[CampaignRun]) -> (Exit, Vec<String>) {
         missing.push("no runs were executed".to_owned());
     } else {
         for run in runs.iter().filter(|run| covered.insert(&run.scenario)) {
-            let name = &run.scenario;
-            missing.push(match run.expect {
-                _ if is_built_in(run) => format!(
-                    "the control `{name}` did not finish within a tenth of the time budget, which the controls share; \
-                     raise --time-budget"
-                ),
-                Some(_) => format!("the control `{name}` did not run"),
-                None => format!("the scenario `{name}` did not run"),
-            });
+            let label = if run.expect.is_some() { "the control" } else { "the scenario" };
+            missing.push(format!("{label} `{}` did not run", run.scenario));
         }
     }
     let exits = ended.map(|(_, ended)| Exit::from_code(ended.exit).unwrap_or(Exit::Internal));
@@ -535,11 +504,6 @@ mod tests {
     ) -> (Vec<CampaignRun>, CampaignStep) {
         let mut runs = agenda.initial_runs(&[]);
         let mut spent = Duration::ZERO;
-        // How long the controls take is another test's subject.
-        for run in runs.iter_mut().filter(|it| is_built_in(it)) {
-            run.ended = Some(CampaignRunResult::default());
-            spent += each;
-        }
         loop {
             match agenda.next(&runs, &BTreeSet::new(), spent, [1, 4]) {
                 CampaignStep::Execute(at) => {
@@ -685,13 +649,13 @@ mod tests {
         let next = |runs: &[CampaignRun], busy: &[usize], spent| {
             agenda.next(runs, &busy.iter().copied().collect(), Duration::from_secs(spent), [1, 4])
         };
-        assert_eq!(next(&runs, &[3], 0), CampaignStep::Execute(4));
-        assert_eq!(next(&runs, &[3], 595), CampaignStep::Wait);
-        runs[4].ended = Some(CampaignRunResult::default());
-        assert_eq!(next(&runs, &[3], 0), CampaignStep::Wait);
+        assert_eq!(next(&runs, &[0], 0), CampaignStep::Execute(1));
+        assert_eq!(next(&runs, &[0], 595), CampaignStep::Wait);
+        runs.iter_mut().skip(1).for_each(|run| run.ended = Some(CampaignRunResult::default()));
+        assert_eq!(next(&runs, &[0], 0), CampaignStep::Wait);
         assert_eq!(
             next(&runs, &[], 0),
-            CampaignStep::Execute(3),
+            CampaignStep::Execute(0),
             "as when resuming a killed campaign"
         );
     }
@@ -764,8 +728,7 @@ mod tests {
             (0, "".into())
         );
         let cut = [canary, kills, run("cuts", None, None), run("mutant", Some("violation"), None)];
-        let missing = "the scenario `cuts` did not run; the control `mutant` did not finish within a tenth of the \
-                       time budget, which the controls share; raise --time-budget";
+        let missing = "the scenario `cuts` did not run; the control `mutant` did not run";
         assert_eq!(conclude(&cut), (3, missing.into()));
         let failed = [run("kills", None, Some(1)), run("kills", None, Some(70))];
         assert_eq!(conclude(&failed).0, 1);
@@ -808,25 +771,5 @@ mod tests {
             });
             assert_eq!(lengths, [Some((1000, 7)), Some((1000, 7)), None]);
         }
-    }
-
-    #[test]
-    fn the_controls_get_a_tenth_of_the_budget_and_none_of_the_rest() {
-        let (agenda, none) = (agenda((1, 1), Some(1)), BTreeSet::new());
-        let mut runs = agenda.initial_runs(&[]);
-        let next = |runs: &[CampaignRun]| {
-            let left = agenda.time_for_controls(runs, [1, 4]);
-            (CampaignPlan::next_control(runs, &none, left), left.as_secs())
-        };
-        assert_eq!(next(&runs), (Some(0), 60));
-        let took = |took_ms| Some(CampaignRunResult { took_ms, ..CampaignRunResult::default() });
-        runs[0].ended = took(45_000);
-        assert_eq!(next(&runs), (Some(1), 15), "also after a resume");
-        runs[1].ended = took(14_500);
-        assert_eq!(next(&runs), (None, 0));
-        assert_eq!(
-            agenda.next(&runs, &none, Duration::from_secs(60), [1, 4]),
-            CampaignStep::Execute(3)
-        );
     }
 }
