@@ -78,7 +78,8 @@ impl Observation {
         let own = Self::from_record(record);
         let entries = KnownFinding::read_all(folder).unwrap_or_default().into_iter();
         let mut known_by = Vec::from_iter(entries.map(|it| it.signature));
-        known_by.retain(|entry| own.known.iter().any(|it| is_covered(entry, it)));
+        known_by
+            .retain(|entry| own.known.iter().chain(&own.aliases).any(|it| is_covered(entry, it)));
         let functions = statistics.functions.iter();
         Self {
             known_by,
