@@ -171,7 +171,7 @@ fn choose(
     };
     options.nodes = chosen.remove(NODES).and_then(|it| it.parse().ok()).unwrap_or(options.nodes);
     if !options.fixed.contains_key(NODES) {
-        options.nodes = fitting_hosts(options.nodes, target);
+        options.nodes = supported_size(options.nodes, target);
     }
     for name in
         capabilities.per_node.iter().filter(|it| !is_plain && !options.fixed.contains_key(*it))
@@ -184,6 +184,13 @@ fn choose(
         chosen.remove(SNAPSHOT_ENTRIES);
     }
     Ok((options, chosen))
+}
+
+/// The size of a cluster for which no user has asked. A server may work only with those that its target lists.
+fn supported_size(nodes: u32, target: &dyn Target) -> u32 {
+    let listed = target.capabilities().choices.remove(NODES).unwrap_or_default();
+    let other = listed.first().filter(|_| !listed.contains(&nodes.to_string()));
+    fitting_hosts(other.and_then(|it| it.parse().ok()).unwrap_or(nodes), target)
 }
 
 /// Limits a number of nodes to the number of the target's hosts.
@@ -200,7 +207,7 @@ fn program_plan(
 ) -> Result<Plan, SetupError> {
     let mut usual = PlanOptions { program: None, time: Duration::from_mins(1), ..options.clone() };
     // A program is written for one size of cluster.
-    usual.fixed.entry(NODES.into()).or_insert(fitting_hosts(options.nodes, target).to_string());
+    usual.fixed.entry(NODES.into()).or_insert(supported_size(options.nodes, target).to_string());
     // The usual faults may need more nodes or time than the program does.
     let calm = PlanOptions { faults: vec![NO_FAULTS.into()], ..usual.clone() };
     let mut plan =
@@ -560,6 +567,16 @@ mod tests {
                 of(1) != of(2) || of(1) != of(3)
             };
             assert!(expected.contains(&(1..=8).filter(differs).count()), "{line}");
+        }
+    }
+
+    #[test]
+    fn every_kind_of_plan_has_a_size_that_the_target_lists() {
+        let program = ProgramFile { name: "p".into(), text: "kill n1 for 1s".into() };
+        for (faults, program) in [("kill", None), (NO_FAULTS, None), ("kill", Some(program))] {
+            let options = PlanOptions { nodes: 5, fixed: [].into(), program, ..options(&[faults]) };
+            let nodes = |it| generate_plan(&options, &*target(it), 1).unwrap().nodes;
+            assert_eq!([nodes("choices.nodes = [3]"), nodes("")], [3, 5], "{faults}");
         }
     }
 
