@@ -183,7 +183,13 @@ impl<'a> Problem<'a> {
             }
             _ if self.runs.is_empty() || self.failed_tests().is_some() => String::new(),
             (None, None) if self.known.is_some() => "Not shrunk, because it is known.".to_owned(),
-            (None, None) if is_examined || self.runs.iter().any(|it| it.run.again.is_some()) => {
+            (None, None)
+                if is_examined
+                    || self
+                        .runs
+                        .iter()
+                        .any(|it| it.run.again.is_some() || it.run.expect.is_some()) =>
+            {
                 "Not shrunk in this campaign.".to_owned()
             }
             (None, None) => "Not shrunk: the campaign has had no time for it.".to_owned(),

@@ -111,9 +111,13 @@ pub(crate) fn controls(like: &Scenario) -> [Scenario; 3] {
     ]
 }
 
+fn is_calm_control(scenario: &Scenario) -> bool {
+    CONTROLS.contains(&scenario.name.as_str()) && scenario.text("faults") == Some("none")
+}
+
 /// The short plan of a built-in control without faults. `None` for any other run.
 pub(super) fn calm_plan(scenario: &Scenario, seed: u64) -> anyhow::Result<Option<Plan>> {
-    if !CONTROLS.contains(&scenario.name.as_str()) || scenario.text("faults") != Some("none") {
+    if !is_calm_control(scenario) {
         return Ok(None);
     }
     let mut arguments = flags::arguments(&scenario.run_args(false))?;
@@ -261,7 +265,8 @@ impl CampaignPlan {
     }
 
     fn estimated_time(&self, run: &CampaignRun) -> Duration {
-        self.scenario(&run.scenario).map(Scenario::time).unwrap_or_default() + RUN_OVERHEAD
+        let time = |it: &Scenario| if is_calm_control(it) { CALM_TIME } else { it.time() };
+        self.scenario(&run.scenario).map(time).unwrap_or_default() + RUN_OVERHEAD
     }
 
     fn is_deterministic(&self, scenario: &str) -> bool {
@@ -476,6 +481,13 @@ mod tests {
             vec![Committed { scenario, reproducer: Reproducer::parse("r", FILE).unwrap() }];
         let (runs, _) = done(&agenda, Duration::from_secs(1));
         assert!(runs.iter().any(|it| it.scenario == "r.toml" && it.ended.is_some()));
+    }
+
+    #[test]
+    fn the_controls_fit_into_a_campaign_of_one_minute() {
+        let agenda =
+            CampaignPlan { time_budget: Duration::from_secs(60), ..agenda((1, 1), Some(1)) };
+        assert_eq!(done(&agenda, Duration::from_secs(1)).1, CampaignStep::Done);
     }
 
     fn failure() -> Failure {
