@@ -311,10 +311,12 @@ impl<'a> History<'a> {
         }
         let (before, now) = case.split_at(case.partition_point(|it| it.round < last.round));
         let previous = before.last().map(|it| it.round);
-        let retests = previous.into_iter().flat_map(|it| since(retests, it));
-        let fix = retests.filter(|it| it.round < last.round).find(|it| it.is_fix());
+        let between = previous.into_iter().flat_map(|it| since(retests, it));
+        let between = Vec::from_iter(between.filter(|it| it.round < last.round));
+        let is_doubted = |round| between.iter().any(|it| it.round == round && it.is_doubt());
+        let fix = between.iter().find(|it| it.is_fix() && !is_doubted(it.round));
         // A regression test is committed with its fix, which no campaign need have seen.
-        let has_test = |all: &[Sighting<'_>]| all.iter().any(|it| is_regression_test(it.scenario));
+        let has_test = |all: &[Sighting<'_>]| all.iter().any(|it| self.has_failed_own_test(it));
         let campaign = self.rounds[..last.round].iter().rposition(|it| it.kind == Kind::Campaign);
         let is_unbroken = previous.is_some() && previous == campaign || has_test(before);
         match (fix, previous) {
@@ -324,11 +326,24 @@ impl<'a> History<'a> {
             _ => (State::StillFailing, format!("First seen in {}.", label(case[0].round))),
         }
     }
+
+    /// A regression test can also find a failure that it was not written for.
+    fn has_failed_own_test(&self, sighting: &Sighting<'_>) -> bool {
+        let test = self.rounds[sighting.round].runs().find(|it| it.scenario == sighting.scenario);
+        // The statement of a crash may have been edited.
+        let wanted = test.and_then(|it| it.again_signature.as_ref()?.split("/@").next());
+        is_regression_test(sighting.scenario)
+            && wanted.is_none_or(|it| sighting.failure.is_covered_by(it))
+    }
 }
 
 impl Retest<'_> {
     fn is_fix(&self) -> bool {
         matches!(self.result, Some((State::Fixed, _)))
+    }
+
+    fn is_doubt(&self) -> bool {
+        matches!(self.result, Some((State::Undecided, _)))
     }
 }
 

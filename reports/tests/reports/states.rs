@@ -190,6 +190,16 @@ fn another_crash_is_another_entry() {
     assert_eq!(server.campaign(&[("kills", Violation, Some(OTHER))]), ["✕ new", "? undecided"]);
     // The test fails before it reaches its own bug.
     assert_eq!(server.campaign(&[(TEST, Violation, Some(OTHER))])[1], "? undecided");
+    assert_eq!(Server::new().campaign(&[(TEST, Violation, Some(OTHER))]), ["✕ new"]);
+}
+
+#[test]
+fn a_failure_is_back_again_only_if_the_index_has_called_it_fixed() {
+    let mut server = Server::new();
+    server.campaign(&[("kills", Violation, Some(CRASH))]);
+    server.add(TEST, Undecided, None).again = Some("reproducers/second.toml".into());
+    assert_eq!(server.campaign(&[(TEST, Pass, None)]), ["? undecided"]);
+    assert_eq!(server.campaign(&[("kills", Violation, Some(CRASH))]), ["✕ still failing"]);
 }
 
 #[test]
