@@ -45,8 +45,8 @@ pub(crate) enum LoadError {
     )]
     AbsoluteProgram { file: String, program: PathBuf },
     #[error(
-        "{file} has no [build] section; add one with `command` and `program` so that each \
-         revision can be built"
+        "{file} has no [build] section, and its server is not a file of this revision; add one with \
+         `command` and `program` so that each revision can be built"
     )]
     NoBuildSection { file: String },
 }

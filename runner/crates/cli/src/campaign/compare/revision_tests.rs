@@ -69,6 +69,15 @@ fn a_revision_gets_untracked_files_but_no_tracked_one_and_no_earlier_output() {
 }
 
 #[test]
+fn without_a_build_the_server_must_be_a_file_of_the_revision() {
+    let all = Repositories::new("");
+    all.shell("cd repo; sed -i '/build/,$d' t.toml; echo today >x");
+    assert!(all.build("repo", "v1").unwrap_err().contains("has no [build] section"));
+    all.shell("cd repo; git add x; git commit -qm x; echo tomorrow >x");
+    assert_eq!(all.build("repo", "HEAD").unwrap(), "today\n");
+}
+
+#[test]
 fn an_untracked_file_that_names_the_checkout_leads_to_the_revision() {
     let all = Repositories::new("sh env/install; cat env/link/old; touch env/link/made");
     all.shell(r#"cd -P repo; mkdir env; echo "cat $PWD/old; touch $PWD/env/new" >env/install; ln -s $PWD env/link"#);

@@ -26,7 +26,7 @@ const PROGRAM: &str = "whitewater";
 /// The clone inside a build's folder.
 const SOURCE: &str = "source";
 /// The version of the cache layout. Builds with another version are rebuilt.
-const LAYOUT: &[u8] = b"3";
+const LAYOUT: &[u8] = b"4";
 /// The file in a build's folder that holds the executable's path. It is written last.
 const BUILT: &str = "built";
 /// The file in a build's folder that holds the path of the user's target file.
@@ -294,6 +294,11 @@ impl BuildCache {
                 folder.join(ORIGINAL),
                 absolute_path(Path::new(&self.target)).as_os_str().as_encoded_bytes(),
             )?;
+            // Without a build, the revision itself must have the server. An untracked one would be today's.
+            if build_output(&self.target).is_none() {
+                build_in_folder(&self.spawner, &self.target, work_dir)
+                    .map_err(anyhow::Error::msg)?;
+            }
             untracked.copy_to(&source, &mut provided)?;
             build_in_folder(&self.spawner, &self.target, work_dir)
                 .map_err(|why| anyhow::anyhow!("{why}{}", untracked_note(&untracked.names)))
