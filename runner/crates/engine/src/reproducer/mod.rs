@@ -207,6 +207,12 @@ impl Reproducer {
     pub fn to_toml(&self) -> String {
         let Self { signature, target, deterministic, flags, program, measured, .. } = self;
         let head = json!({ "signature": signature, "target": target, "deterministic": deterministic, "flags": flags, "promises": self.promises });
+        let unfinished = match measured.failed < rule::HITS {
+            true => {
+                "# Its rate is not fully measured. Shrink again on the build with the bug, and it needs fewer.\n"
+            }
+            false => "",
+        };
         let conditions = match self.measured_with.are_unknown() {
             true => String::new(),
             false => format!(
@@ -215,7 +221,7 @@ impl Reproducer {
             ),
         };
         format!(
-            "# A regression test: `whitewater run --reproducer FILE` runs it with {} new seeds.\n\
+            "# A regression test: `whitewater run --reproducer FILE` runs it with {} new seeds.\n{unfinished}\
              format = {FORMAT}\n{}\nprogram = \"\"\"\n{}\"\"\"\n\n[settings]\n{}\n\
              # On the build with the bug. This decides the number of seeds.\n[measured]\n{}{conditions}",
             measured.passes_needed(),
