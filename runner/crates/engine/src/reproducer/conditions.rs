@@ -10,7 +10,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use whitewater_target::internal::{build_output, expand_variables, inputs_of};
+use whitewater_target::internal::{build_output, expand_variables, inputs_of, replaced_word};
 
 use super::Reproducer;
 use crate::machine::environment::{digest, fingerprint};
@@ -30,9 +30,25 @@ const SCRIPTS: [&str; 13] =
 pub struct Conditions(BTreeMap<String, String>);
 
 impl Conditions {
-    /// Those under which `reproducer` would now run with the target of this name.
-    pub fn now(reproducer: &Reproducer, target: &str) -> Self {
-        Self::of_target(target).with_test(reproducer)
+    /// Those under which `reproducer` would now run with the target of this name, and with this build if there is one.
+    pub fn now(reproducer: &Reproducer, target: &str, server: Option<&Path>) -> Self {
+        let mut own = Self::of_target(target).with_test(reproducer);
+        server.into_iter().for_each(|it| own.replace_script(target, it));
+        own
+    }
+
+    /// A build takes the place of a word of the command. If that is a start script, this build runs without it.
+    fn replace_script(&mut self, target: &str, server: &Path) {
+        let command = inputs_of(target).0.map(|it| it["command"].clone()).unwrap_or_default();
+        let words = match &command {
+            Value::Array(all) => Vec::from_iter(all.iter().filter_map(Value::as_str)),
+            text => Vec::from_iter(text.as_str().unwrap_or_default().split_whitespace()),
+        };
+        let replaced = words.get(replaced_word(words.iter().map(Path::new), server));
+        let script = replaced.and_then(|it| self.0.get_mut(&format!("script.{}", as_path(it))));
+        if let Some(script) = script.filter(|it| digest(server).as_ref() != Some(it)) {
+            *script = "replaced".into();
+        }
     }
 
     /// Those of any run with the target of this name.
@@ -104,13 +120,17 @@ fn test_scripts(settings: &Value, target: &str) -> Vec<(String, String)> {
     server.union(&test).filter_map(script).collect()
 }
 
+fn as_path(word: &str) -> &str {
+    word.trim_matches(['"', '\'']).trim_start_matches("{here}/").trim_start_matches("./")
+}
+
 /// Adds each word that could be the path of a file.
 fn add_words<'a>(value: &'a Value, words: &mut BTreeSet<&'a str>) {
     match value {
         Value::String(text) => words.extend(
             text.split(|it: char| it.is_whitespace() || "=;'\"".contains(it))
                 .chain([text.as_str()])
-                .map(|it| it.trim_start_matches("{here}/").trim_start_matches("./")),
+                .map(as_path),
         ),
         Value::Array(all) => all.iter().for_each(|it| add_words(it, words)),
         Value::Object(all) => all.values().for_each(|it| add_words(it, words)),
@@ -199,6 +219,25 @@ mod tests {
             let then = now();
             write(name, &format!("{text}edited"));
             assert_eq!(then.first_change(&now()), is_test.then(|| format!("the script {name}")));
+        }
+    }
+
+    #[test]
+    fn a_build_in_the_place_of_a_start_script_differs_from_one_below_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name| folder.path().join(name);
+        let reproducer = Reproducer::parse("f", include_str!("example.toml")).unwrap();
+        for (name, text) in [("start.sh", "a"), ("copy.sh", "a"), ("old", "b"), ("new", "c")] {
+            std::fs::write(path(name), text).unwrap();
+        }
+        for command in ["'./start.sh {dir}'", "['{here}/start.sh', '{dir}']"] {
+            std::fs::write(path("t.toml"), format!("command = {command}")).unwrap();
+            let target = path("t.toml").display().to_string();
+            let with =
+                |it: Option<_>| Conditions::now(&reproducer, &target, it.map(path).as_deref());
+            assert_eq!(with(Some("old")).first_change(&with(None)).unwrap(), "the script start.sh");
+            assert_eq!(with(Some("old")), with(Some("new")));
+            assert_eq!(with(Some("copy.sh")), with(None));
         }
     }
 }

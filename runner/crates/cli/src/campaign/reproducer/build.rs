@@ -76,7 +76,16 @@ impl Build {
 
     /// The conditions under which this build would run a reproducer.
     pub(crate) fn conditions(&self, reproducer: &Reproducer) -> Conditions {
-        Conditions::now(reproducer, self.flags.get("target").unwrap_or(BUNDLED))
+        let server = self.flags.get("server").map(Path::new);
+        Conditions::now(reproducer, self.flags.get("target").unwrap_or(BUNDLED), server)
+    }
+
+    /// Why the reproducer's own rate cannot show that this build has a fix, if it cannot.
+    pub(crate) fn changed_test(&self, reproducer: &Reproducer) -> Option<String> {
+        let changed = reproducer.measured_with.first_change(&self.conditions(reproducer))?;
+        Some(format!(
+            "{changed} has changed since the reproducer's rate was measured, so it may pass without a fix"
+        ))
     }
 
     pub(crate) fn request(

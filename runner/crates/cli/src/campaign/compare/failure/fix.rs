@@ -22,6 +22,7 @@ use crate::campaign::reproducer::build::{Build, parse_flags};
 use crate::campaign::reproducer::file::keep_command;
 use crate::campaign::reproducer::seeds::Seeds;
 use crate::console::flags::ExplicitFlags;
+use crate::console::progress::print_error;
 use crate::console::run_options::has_build;
 
 const PASS_A: &str = "Pass a build that has the bug as --a: a file, or a git revision";
@@ -164,14 +165,11 @@ fn is_same_test(
         // A revision has its own version of each script that git tracks.
         let changed = a.conditions(reproducer).first_change(&b.conditions(reproducer));
         return changed.map_or(Ok(()), |it| Err(format!(
-            "{it} differs between A and B, so B may pass without a fix. Give both the same one: pass A's program as --a, or name a script by its absolute path"
+            "{it} differs between A and B, so B may pass without a fix. Give both the same one: pass their programs as --a and --b, or name a script by its absolute path"
         )));
     }
-    if let Some(changed) = reproducer.measured_with.first_change(&b.conditions(reproducer)) {
-        return Err(format!(
-            "{changed} has changed since the reproducer's rate was measured, so B may pass without a fix. Undo that change, \
-             or pass a build that has the bug as --a"
-        ));
+    if let Some(why) = b.changed_test(reproducer) {
+        return Err(format!("{why}. Undo that change, or pass a build that has the bug as --a"));
     }
     let given = &inquiry.arguments.given;
     let mut changed = ["server_arg", "a_server_arg", "etcd_reads", "tier"]
@@ -248,6 +246,11 @@ fn working_tree(
     copies: &Path,
 ) -> anyhow::Result<(String, ExplicitFlags)> {
     let (mut flags, target) = (inquiry.flags.clone(), &inquiry.cache.target);
+    if std::env::var_os("WHITEWATER_SERVER").is_some() {
+        print_error(
+            "warning: compare does not read WHITEWATER_SERVER; to test that build, pass it as --b",
+        );
+    }
     let own = flags
         .get("server")
         .map(Path::new)
