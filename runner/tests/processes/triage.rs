@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::harness::call_inside;
+use crate::harness::{call_inside, shell};
 use crate::line_coverage::{NODE, bench};
 
 const CAMPAIGN: &str = r#"
@@ -49,15 +49,18 @@ fn a_crash_arrives_with_its_error_its_trigger_and_a_command_that_repeats_it() {
         "\n",
         "only the run builds, and only once"
     );
-    // The fix retires the failure. A committed reproducer whose check never runs must not pass.
     fs::write(bench.path("node.c"), NODE).unwrap();
+    shell(&bench, "sed -i '1i times.liveness = \"9s\"' t.toml");
+    let changed = call_inside(&bench, "nightly --night changed --profile once").expect(3);
+    assert!(changed.stdout.contains("the target file has changed"), "{changed:?}");
+    shell(&bench, "sed -i 1d t.toml");
+    // The fix retires the failure. A committed reproducer whose check never runs must not pass.
     fs::create_dir(bench.path("reproducers")).unwrap();
     let blind = crate::fixes::REPRODUCER.replace("processes/panic/no-lock", "vote-once/two-votes");
     fs::write(bench.path("reproducers/votes.toml"), blind).unwrap();
     let outcome =
         call_inside(&bench, "nightly --night n2 --profile once --time-budget 1h").expect(3);
-    for part in ["UNDECIDED  reproducers/votes.toml", "is fixed: 20 seeds of its reproducer passed"]
-    {
+    for part in ["UNDECIDED  reproducers/votes.toml", ": 20 seeds of its reproducer passed"] {
         assert!(outcome.stdout.contains(part), "{outcome:?}");
     }
 }

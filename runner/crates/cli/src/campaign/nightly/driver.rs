@@ -224,19 +224,28 @@ impl Driver<'_> {
         };
         let mut seeds = Seeds::new("", build, reproducer, context);
         let answer = seeds.test(executor, &reproducer.measured)?;
-        let answer = real_time::qualify(answer, real_time::obstacle(reproducer));
+        let mut answer = real_time::qualify(answer, real_time::obstacle(reproducer));
         if let Some(exit) = seeds.end.signal() {
             return Ok(Some(exit));
+        }
+        let mut remark = remark(&answer, &seeds.end, seeds.evidence.verdict());
+        // A committed test outlives many edits of the target file. They must neither fail a campaign, nor undo a fix
+        // that was confirmed before them.
+        let may_confirm = answer == Answer::Fixed && !earlier::has_confirmed(self.earlier, &again);
+        if let Some(why) = build.changed_test(reproducer).filter(|_| may_confirm) {
+            let verdict = self.committed(&run).map_or(Verdict::Undecided, |_| Verdict::Pass);
+            remark = Some((verdict, format!("No fix is confirmed, because {why}.")));
+            answer = Answer::CannotTell(why);
         }
         if answer == Answer::Fixed && self.committed(&run).is_none() {
             write_json(&retired, &seeds.tally)
                 .with_context(|| format!("write {}", retired.display()))?;
         }
-        let remark = remark(&answer, &seeds.end, seeds.evidence.verdict());
         self.note(at, &RunResult { took: seeds.took, ..seeds.evidence }, remark)?;
         if answer == Answer::Fixed {
+            // The failure's state also depends on the runs that follow.
             print(&format!(
-                "{:11}{} is fixed: {} seeds of its reproducer passed\n",
+                "{:11}{}: {} seeds of its reproducer passed\n",
                 "", reproducer.signature, seeds.tally.passed
             ));
         }

@@ -56,6 +56,16 @@ pub(crate) fn retries<'a>(
     own.filter_map(|it| it.ended.as_ref())
 }
 
+/// Whether a reproducer has confirmed a fix, and has not failed since.
+pub(crate) fn has_confirmed(campaigns: &[ShardRecord], run: &str) -> bool {
+    let latest = |is_wanted: fn(&CampaignRunResult) -> bool| {
+        let has = |it: &&ShardRecord| retries(std::slice::from_ref(it), run).any(is_wanted);
+        campaigns.iter().filter(has).map(|it| &it.started_at).max()
+    };
+    latest(|it| it.verdict == Verdict::Pass && it.headline.is_none())
+        > latest(|it| it.verdict == Verdict::Violation)
+}
+
 /// Whether a failure's reproducer is given up for its plan. It would otherwise keep every campaign undecided.
 pub(crate) fn stays_undecided(campaigns: &[ShardRecord], run: &str) -> bool {
     retries(campaigns, run).filter(|it| it.verdict == Verdict::Undecided).count() >= 3
@@ -292,6 +302,20 @@ mod tests {
         assert_eq!(last_pass(&campaigns, Some("cuts")), Some("a"));
         assert_eq!(last_pass(&campaigns, Some("pauses")), None);
         assert_eq!(last_pass(&campaigns, None), Some("a"));
+    }
+
+    #[test]
+    fn a_fix_stays_confirmed_until_its_test_fails() {
+        use Verdict::*;
+        let is_confirmed = |verdicts: &[Verdict]| {
+            let days = (1..).zip(verdicts).map(|(day, it)| shard_record(day, &[("r", *it, "")]));
+            let mut all = Vec::from_iter(days);
+            all.iter_mut().for_each(|it| it.runs[0].again = Some("r".into()));
+            has_confirmed(&all, "r")
+        };
+        assert!(is_confirmed(&[Violation, Pass, Undecided]));
+        assert!(!is_confirmed(&[]) && !is_confirmed(&[Undecided]));
+        assert!(!is_confirmed(&[Pass, Violation]));
     }
 
     #[test]

@@ -45,8 +45,9 @@ pub(crate) fn run(path: &Path, arguments: &RunArguments) -> anyhow::Result<Exit>
         Answer::Fixed => (
             Verdict::Pass,
             format!(
-                "passed with {} seeds; with the bug, {failed} of {runs} failed",
-                seeds.tally.passed
+                "passed with {} seeds; with the bug, {failed} of {runs} failed{}",
+                seeds.tally.passed,
+                build.changed_test(&reproducer).map(|it| format!(". But {it}")).unwrap_or_default()
             ),
         ),
         Answer::SameFailure => (Verdict::Violation, format!("fails with {signature}")),
