@@ -117,13 +117,14 @@ impl Observation {
     /// The signature that a failure has in this run. Marking the bug as known does not fix it.
     pub fn name_of(&self, signature: &str) -> Option<&String> {
         let mut all = self.violations.iter().chain(&self.known).chain(&self.aliases);
-        let is_same_file = |found: &str| match (file_of(signature), file_of(found)) {
-            (Some(wanted), Some(found)) => {
-                wanted == found || self.scripts.iter().any(|it| it == found)
-            }
-            _ => true,
-        };
-        all.find(|it| is_same_failure(signature, it) && is_same_file(it))
+        all.find(|it| is_same_failure(signature, it) && self.may_share_file(signature, it))
+    }
+
+    fn may_share_file(&self, wanted: &str, found: &str) -> bool {
+        let files = file_of(wanted).zip(file_of(found));
+        files.is_none_or(|(wanted, found)| {
+            wanted == found || self.scripts.iter().any(|it| it == found)
+        })
     }
 
     /// What this run says about a failure of any build.
@@ -205,7 +206,7 @@ pub struct Tally {
     /// The known findings of the runs that passed.
     #[serde(skip)]
     pub known: BTreeSet<String>,
-    /// If the failure is a crash, all others, whether known or not.
+    /// If the failure is a crash, all others that it could be mistaken for, whether known or not.
     #[serde(skip)]
     pub(super) other_crashes: BTreeSet<String>,
     #[serde(skip)]
@@ -224,6 +225,8 @@ impl Tally {
         self.runs += 1;
         let are_crashes = |it: &&String| is_covered(CRASHES, signature) && is_covered(CRASHES, it);
         let crashes = run.violations.iter().chain(&run.known).filter(are_crashes);
+        // A new message does not move a crash to another file.
+        let crashes = crashes.filter(|it| run.may_share_file(signature, it));
         self.other_crashes.extend(crashes.filter(|it| !is_same_failure(signature, it)).cloned());
         self.known.extend(run.known.iter().filter(|_| *shown == Shown::Passed).cloned());
         self.is_suspect |= matches!(shown, Shown::Suspect(_));

@@ -129,19 +129,20 @@ fn a_known_finding_is_unrelated_only_if_its_entry_does_not_cover_the_failure() {
 }
 
 #[test]
-fn a_known_crash_is_unrelated_to_a_crash_only_if_the_failing_build_had_both() {
+fn a_known_crash_is_unrelated_to_a_crash_only_in_another_file_or_if_the_failing_build_had_both() {
     let [failure, then, now] = ["log.go:7/torn", "log.go:9/short-read", "log.go:12/short-read"]
         .map(|it| format!("processes/panic/{it}"));
-    let answer = |violations: &[&String]| {
+    let answer = |violations: &[&String], now: &str| {
         let [mut a, mut b] = <[Tally; 2]>::default();
         let violations = violations.iter().copied().cloned().collect();
         a.add(&failure, &Shown::Same, &Observation { violations, ..Observation::default() });
-        let run = Observation { known: vec![now.clone()], ..Observation::default() };
+        let run = Observation { known: vec![now.into()], ..Observation::default() };
         b.add(&failure, &run.shows(&failure), &run);
         b.answer(1, &Measured::new(&a, &failure)).unwrap()
     };
-    assert!(matches!(answer(&[&failure]), Answer::CannotTell(it) if it.contains(&now)));
-    assert_eq!(answer(&[&failure, &then]), Answer::Fixed);
+    assert!(matches!(answer(&[&failure], &now), Answer::CannotTell(it) if it.contains(&now)));
+    assert_eq!(answer(&[&failure, &then], &now), Answer::Fixed);
+    assert_eq!(answer(&[&failure], "processes/panic/vote.go:3/short-read"), Answer::Fixed);
 }
 
 #[test]
