@@ -234,7 +234,7 @@ impl Driver<'_> {
         let may_confirm = answer == Answer::Fixed && !earlier::has_confirmed(self.earlier, &again);
         if let Some(why) = build.changed_test(reproducer).filter(|_| may_confirm) {
             let verdict = self.committed(&run).map_or(Verdict::Undecided, |_| Verdict::Pass);
-            remark = Some((verdict, format!("No fix is confirmed, because {why}.")));
+            remark = Some((verdict, format!("Its seeds passed, but {why}.")));
             answer = Answer::CannotTell(why);
         }
         if answer == Answer::Fixed && self.committed(&run).is_none() {
