@@ -1,4 +1,4 @@
-FROM rust:1.95-bookworm
+FROM rust:1.100-bookworm
 
 # Add the packages that your server needs here. The container's user cannot become root.
 RUN apt-get update \

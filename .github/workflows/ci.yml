@@ -13,7 +13,7 @@ jobs:
     # As root in Debian, .ci/run installs the optional test dependencies. FUSE, loop devices and
     # network namespaces need a privileged container; without one, their tests are skipped.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
@@ -32,7 +32,7 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - run: cargo check --workspace --all-targets --locked
         env: { RUSTFLAGS: -D warnings }
       - run: cargo test --locked -p whitewater-redirect -p whitewater-processes

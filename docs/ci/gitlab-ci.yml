@@ -4,7 +4,7 @@
 stages: [chaos, index]
 
 .whitewater:
-  image: rust:1.95
+  image: rust:1.100
   rules: [{ if: '$CI_PIPELINE_SOURCE == "schedule"' }]
   variables:
     WHITEWATER_GIT: https://git.example.com/whitewater.git # the Whitewater repository

@@ -432,7 +432,7 @@ pub(crate) fn headline(record: &RunRecord, statistics: &Statistics) -> String {
                 (None, Some(_)) => "The mutant was not detected",
                 (None, None) => "No violation found",
             };
-            pass_headline(subject, Some(ok).filter(|_| has_clients(record)), faults)
+            pass_headline(subject, has_clients(record).then_some(ok), faults)
         }
         None => match &record.interrupted {
             Some(_) => {

@@ -39,7 +39,7 @@ impl TraceFile {
 fn end_last_line(file: &mut File) -> io::Result<()> {
     use std::os::unix::fs::FileExt;
     let length = file.metadata()?.len();
-    let mut last = [b'\n'];
+    let mut last = *b"\n";
     if length > 0 {
         file.read_exact_at(&mut last, length - 1)?;
     }

@@ -86,7 +86,7 @@ fn entry(heading: Html, problem: &Problem<'_>, runs: &[Entry]) -> Html {
     let about = [text(format!("{} · ", problem.seen())), code(&failure.signature), report.into()];
     let known = problem.known.or(problem.expired).map(|it| {
         // An entry without a link has its reason there.
-        let reason = Some(format!(": {}", it.link)).filter(|_| it.link.contains(' '));
+        let reason = it.link.contains(' ').then(|| format!(": {}", it.link));
         tag("p.about", [link(&address(it), problem.known_note()), reason.into()])
     });
     let left = [

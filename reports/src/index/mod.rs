@@ -194,7 +194,7 @@ fn top(
         let report = report.map(|link| Html::from([text(" "), link, text(".")]));
         Html::from([prose(&item.explanation), report.into()])
     };
-    let first = Some(&news.first).filter(|_| headline.is_none());
+    let first = headline.is_none().then_some(&news.first);
     let also = headline.iter().map(|_| &news.first).chain(&news.also);
     let also = also.filter(|it| !it.is_failure() || problems.is_empty()).map(|item| {
         let shown = item.mark.shown(false);

@@ -215,7 +215,7 @@ fn two_holders<'a>(first: &Hold<'a, '_>, second: &Hold<'a, '_>) -> Violation<'a>
         request.place()
     );
     // Usually the second client asked after the first grant, so its renewals do not matter.
-    let renewal = Some(second.extended_by).filter(|_| acquire.sent_ns() <= first.from_ns);
+    let renewal = (acquire.sent_ns() <= first.from_ns).then_some(second.extended_by);
     let proof = [(first, Some(request)), (second, renewal)].map(|(Hold { lease, .. }, renewal)| {
         let (ttl_ns, granting) = lease.shortest_ttl();
         let end_ns = renewal.unwrap_or(lease.acquire).sent_ns().saturating_add(ttl_ns);

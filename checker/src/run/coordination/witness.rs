@@ -89,7 +89,7 @@ fn add_writes<'a>(
             subjects.insert((change.key, change.revision));
             let Some(known) = changes.find(change.key, change.revision) else { continue };
             // One state would lead to another, and so through the whole run.
-            let source = Some(known.source).filter(|_| !matches!(entry, Entry::State { .. }));
+            let source = (!matches!(entry, Entry::State { .. })).then_some(known.source);
             let more = known.write.map(|it| it.last_line()).into_iter().chain(source);
             let more = more.chain(changes.proof_of_effect(known));
             unread.extend(more.filter(|it| lines.insert(*it)));

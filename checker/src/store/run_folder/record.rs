@@ -194,7 +194,7 @@ impl Settings {
             return self.setup.clone();
         }
         let flags = [
-            ("--target", Some(&self.target).filter(|_| self.is_foreign())),
+            ("--target", self.is_foreign().then_some(&self.target)),
             ("--mutant", self.mutant.as_ref()),
             ("--server", self.server.as_ref()),
         ];

@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn every_fifth_kill_gets_a_fresh_cluster() {
         assert_eq!(batches(12), [1..=5, 6..=10, 11..=12]);
-        assert_eq!(batches(5), [1..=5]);
+        assert_eq!(batches(5), std::slice::from_ref(&(1..=5)));
         assert!(batches(0).is_empty());
     }
 

@@ -321,7 +321,7 @@ impl Script {
     /// Sends operations until the task is aborted.
     async fn run(mut self, lead: watch::Receiver<SocketAddr>, tally: Arc<Mutex<Tally>>) {
         let mut connections: BTreeMap<SocketAddr, DirectClient> = BTreeMap::new();
-        for count in 0_u64.. {
+        for count in 0..=u64::MAX {
             sleep_until(self.next).await;
             let due = self.next;
             self.next += self.period;

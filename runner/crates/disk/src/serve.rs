@@ -16,7 +16,7 @@ use fuser::asynchronous::{
     AsyncFilesystem, AttrResponse, DirEntList, DirEntListBuilder, EntryResponse, OpenResponse,
     ReadResponse, RequestContext, Result, SetAttr, StatfsResponse, WriteData,
 };
-use fuser::{Config, Session, SessionACL};
+use fuser::{Config, SecurityContext, Session, SessionACL};
 use fuser::{
     Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo,
     InitFlags, KernelConfig, LockOwner, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags,
@@ -165,6 +165,8 @@ impl AsyncFilesystem for Served {
     async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
         // Without this the kernel asks for `security.capability` before every write.
         let _ = config.add_capabilities(InitFlags::FUSE_HANDLE_KILLPRIV_V2);
+        // The parts of a large direct write must arrive in order, and a short one must not become an error.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
         Ok(())
     }
 
@@ -232,6 +234,7 @@ impl AsyncFilesystem for Served {
         _: Mode,
         device: u32,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         let kind = match kind {
             FileType::NamedPipe => SFlag::S_IFIFO,
@@ -252,6 +255,7 @@ impl AsyncFilesystem for Served {
         mode: Mode,
         _: Mode,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         self.create_owned((parent, name), (owner, Some(mode)), |path| fs::create_dir(path))
     }
@@ -263,6 +267,7 @@ impl AsyncFilesystem for Served {
         name: &OsStr,
         target: &Path,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         self.create_owned((parent, name), (owner, None), |path| symlink(target, path))
     }
@@ -316,6 +321,7 @@ impl AsyncFilesystem for Served {
         _: OpenFlags,
         _: bool,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<(EntryResponse, OpenResponse)> {
         let mut folder = self.folder();
         let inode = folder.tree.create_unnamed(|path| {
@@ -341,6 +347,7 @@ impl AsyncFilesystem for Served {
         name: &OsStr,
         value: &[u8],
         flags: XattrFlags,
+        _: bool,
     ) -> Result<()> {
         let mut folder = self.folder();
         let flags = rustix::fs::XattrFlags::from_bits_retain(flags.bits() as _);

@@ -25,7 +25,7 @@ pub(super) fn identify(line: &str, frame: Option<&str>) -> (Option<String>, Stri
     (place, slug(&text))
 }
 
-/// Like [`identify`]. But a wrapped error ends with its cause, so a long one keeps its last words too.
+/// Like `identify`. But a wrapped error ends with its cause, so a long one keeps its last words too.
 pub fn place_and_words(line: &str, frame: Option<&str>) -> (Option<String>, String) {
     let (place, text) = place_and_text(line, frame);
     let (words, cause) = (slug(&text), text.rsplit(": ").next().unwrap_or_default());

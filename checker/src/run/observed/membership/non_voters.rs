@@ -60,7 +60,7 @@ pub(super) fn adopted_terms(records: &Records<'_>) -> (String, Vec<Finding>) {
 /// A removed node that is connected is only one term ahead, which the members adopt between two polls. That proves nothing
 /// about who was first. But a healthy cluster does not keep losing its leader to elections that nobody wins.
 pub(super) fn suspected_disruption(records: &Records<'_>) -> Option<Finding> {
-    let removed = Some(records.removals()).filter(|_| records.has_polled_terms())?;
+    let removed = records.has_polled_terms().then(|| records.removals())?;
     let pairs = records.polls.values().flat_map(|it| it.windows(2));
     let deposed = pairs.filter(|it| it[0].1.role == "leader" && it[1].1.term > it[0].1.term);
     let mut cases = Vec::from_iter(deposed.filter_map(|pair| {

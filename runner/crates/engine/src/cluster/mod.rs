@@ -481,7 +481,7 @@ impl Cluster {
         // A pause of the previous process does not apply to the new one.
         node.is_resuming.store(false, Ordering::SeqCst);
         let even = |count: u64| Some(count.next_multiple_of(2));
-        let _ = node.pauses.fetch_update(Ordering::SeqCst, Ordering::SeqCst, even);
+        let _ = node.pauses.try_update(Ordering::SeqCst, Ordering::SeqCst, even);
         self.recorder.process(&node_name(number), started.pid(), ProcessChange::Started);
         let _ = pid_sender.send(started.pid());
         output.pid = started.pid();

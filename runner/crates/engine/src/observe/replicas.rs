@@ -179,7 +179,7 @@ mod tests {
             _: Duration,
         ) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
             let lags =
-                || self.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1));
+                || self.0.try_update(Ordering::SeqCst, Ordering::SeqCst, |it| it.checked_sub(1));
             Box::pin(std::future::ready(match (node, key) {
                 (4, _) | (_, "unreadable") => Err("no response".into()),
                 (2, "k2") if lags().is_ok() => Ok(None),

@@ -162,7 +162,7 @@ impl<'a> Packet<'a> {
 
 /// The Internet checksum (RFC 1071) of an even number of bytes.
 fn sum(before: u16, bytes: &[u8]) -> u16 {
-    let words = bytes.chunks_exact(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
+    let words = bytes.as_chunks::<2>().0.iter().map(|pair| u32::from(u16::from_be_bytes(*pair)));
     let total = words.sum::<u32>() + u32::from(before);
     let folded = (total >> 16) + (total & 0xffff);
     u16::try_from((folded >> 16) + (folded & 0xffff)).expect("the sum is folded to 16 bits")

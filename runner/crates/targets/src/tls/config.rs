@@ -37,6 +37,10 @@ fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 }
 
 pub(super) fn load(ca: &Path, identity: Option<[PathBuf; 2]>) -> io::Result<ClientConfig> {
+    #[expect(
+        deprecated,
+        reason = "test traffic needs no post-quantum keys, and aws-lc is slow to build"
+    )]
     let provider = Arc::new(crypto::ring::default_provider());
     let trusted = certificates(ca)?;
     let mut roots = RootCertStore::empty();

@@ -43,7 +43,7 @@ pub(crate) fn growth(tables: impl Iterator<Item = Table>, more: usize) -> usize 
 pub(crate) fn tree_bytes(text: &[u8], marker: &[u8], separator: u8) -> usize {
     let marker = memmem::Finder::new(marker);
     let (mut most, mut current) = (0, 0);
-    for window in text.chunks_exact(WINDOW_BYTES) {
+    for window in text.as_chunks::<WINDOW_BYTES>().0 {
         if marker.find(window).is_some() {
             current = 0;
             continue;

@@ -88,7 +88,7 @@ impl Flag {
             }
             None => {
                 let known: Vec<&str> = self.values.iter().map(String::as_str).collect();
-                (message, Some(suggest_names(&value, &known)).filter(|_| !known.is_empty()))
+                (message, (!known.is_empty()).then(|| suggest_names(&value, &known)))
             }
         })
     }

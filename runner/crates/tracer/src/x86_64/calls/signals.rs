@@ -182,7 +182,7 @@ impl Tracer<'_> {
                 options & if WIFSTOPPED(*status) { WSTOPPED } else { WCONTINUED } != 0
             };
             if let Some(status) = child.unreported_status.get().filter(is_wanted) {
-                child.unreported_status.set(Some(status).filter(|_| options & WNOWAIT != 0));
+                child.unreported_status.set((options & WNOWAIT != 0).then_some(status));
                 return report_status(thread, child.id, status);
             }
         }
