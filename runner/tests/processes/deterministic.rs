@@ -102,7 +102,8 @@ fn a_failure_is_replayed_from_its_export_and_shrunk_to_a_plan_that_always_fails(
     let Some((bench, elsewhere)) = bench().zip(bench()) else { return };
     let _slots = one_core();
     let failed = bench.call(&format!("run --deterministic {}", failing(&bench))).expect(1);
-    assert!(failed.stdout.contains("  replay  "), "{failed:?}");
+    let again = failed.stdout.lines().find(|it| it.starts_with("  again "));
+    assert!(again.is_some_and(|it| it.contains("--seed 1 --deterministic")), "{failed:?}");
     assert!(bench.read("report.html").contains("--stop-at violation"));
     assert!(fs::read_dir(bench.latest().join("data/n1")).unwrap().count() > 0);
     let mut stopped = bench.command("replay --stop-at violation").spawn().unwrap();

@@ -124,7 +124,7 @@ fn a_crash_is_reported_with_its_signal_and_log() {
         "n3 panicked: thread 'disk' panicked at src/wal.rs:7: entry 4 follows entry 2. It ended with \
              SIGABRT (signal 6)."
     );
-    assert!(described("signal 11", &["a", "b"]).ends_with("log: b."));
+    assert!(described("signal 11", &["a", "b"]).ends_with("Its log says: b."));
     assert!(described("signal 11", &[]).contains("SIGSEGV (signal 11)"));
     assert!(described("signal 64", &[]).contains("ended with signal 64,"));
     assert!(described("exit code 6", &[]).contains("ended with exit code 6,"));
