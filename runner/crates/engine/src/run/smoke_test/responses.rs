@@ -200,12 +200,19 @@ pub(super) fn check_cas(
             "[[errors]]: add a rule with means = \"mismatch\" for this response; otherwise every \
              failed cas has an unknown outcome",
         ),
+        // The response says that the comparison failed, and few servers also say what they found.
+        Err(ClientError { next: Next::Reread, .. }) if holds_new => {
+            facts.good(what, "a mismatch, without the current value")
+        }
+        Err(_) if !holds_new => facts.wrong(
+            what,
+            format!("{}, and a read returns {}", describe(miss), describe(after)),
+            advice,
+        ),
         Err(_) => facts.limited(
             what,
             describe(miss),
-            "cas: set `value` if the response contains the current value (not for SQL), so that it \
-             can be checked; add an [[errors]] rule with means = \"mismatch\" if this response is a \
-             mismatch",
+            "[[errors]]: add a rule with means = \"mismatch\" if this response is a mismatch",
         ),
     }
 }
@@ -317,6 +324,12 @@ mod tests {
         assert_eq!(cas(done(), done(), value("9")).1, TestStatus::Wrong, "it does not compare");
         assert_eq!(cas(done(), no(true, Next::Later), value("8")).1, TestStatus::Wrong);
         assert_eq!(cas(done(), no(false, Next::GiveUp), value("8")).1, TestStatus::Limited);
+        assert_eq!(cas(done(), no(false, Next::Reread), value("8")).1, TestStatus::Good);
+        assert_eq!(
+            cas(done(), no(false, Next::Reread), value("9")).1,
+            TestStatus::Wrong,
+            "it reports a mismatch, but writes"
+        );
     }
 
     #[test]
