@@ -63,18 +63,22 @@ sections! { STATUS_SECTIONS:
     HttpStatus "`[status.http]`" + AdminRequest[PORT] + HttpRequest[GET POST BODY HEADERS] ..PolledFields {
         /// Whether the node is the leader.
         LEADS "leads": Role;
+        /// Whether the node is a candidate that has raised its term. Do not match a pre-vote.
+        CAMPAIGNS "campaigns": Role;
         /// For a node in several Raft groups: an object with one member for each group. The other pointers are then relative
         /// to that member. Each group is checked, and faults hit the leader of the first.
         GROUPS "groups": Pointer;
     }
 
     /// A call, and the fields of its response.
-    GrpcStatus "`[status.grpc]`" + AdminRequest[PORT] + GrpcRequest[CALL BODY] + HttpRequest[HEADERS] + HttpStatus[LEADS GROUPS] ..PolledFields {}
+    GrpcStatus "`[status.grpc]`" + AdminRequest[PORT] + GrpcRequest[CALL BODY] + HttpRequest[HEADERS] + HttpStatus[LEADS CAMPAIGNS GROUPS] ..PolledFields {}
 
     /// A command, and patterns for its output.
     RunStatus "`[status.resp]` and `[status.command]`" + RunTable[RUN] + AdminRequest[PORT] ..PolledFields {
         /// A pattern that matches if the node is the leader.
         LEADS "leads": Field;
+        /// A pattern that matches if the node is a candidate that has raised its term.
+        CAMPAIGNS "campaigns": Field;
     }
 
     /// The last matching line of the log counts, so the server must flush each line. A node has a status only while its first
