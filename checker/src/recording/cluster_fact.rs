@@ -107,6 +107,8 @@ pub enum ClusterFact {
     PartitionsLeak {},
     /// The nodes share a service, which may choose their leader without a vote.
     SharedService {},
+    /// The target allows several leaders in a term.
+    SharedTerms {},
 }
 
 /// What a fault does to the cluster. A node that it does not mention must work as usual.
@@ -169,6 +171,7 @@ impl ClusterFact {
         "patient-write",
         "partitions-leak",
         "shared-service",
+        "shared-terms",
     ];
 
     /// Converts the fact to a history event. The caller sets the time.
@@ -212,6 +215,7 @@ mod tests {
             ClusterFact::PatientWrite { invoked_at_ns: 3 },
             ClusterFact::PartitionsLeak {},
             ClusterFact::SharedService {},
+            ClusterFact::SharedTerms {},
         ] {
             assert_eq!(ClusterFact::from_event(&fact.event()), Some(fact));
         }

@@ -489,6 +489,7 @@ fn check_all(
     let context = EventContext {
         declared,
         membership_in_doubt: timeline.membership_in_doubt(),
+        shares_terms: timeline.shares_terms,
         change_requests_ns: timeline.change_requests_ns,
         is_volatile: observed.target.as_ref().is_some_and(|target| !target.promises.persistent),
     };

@@ -64,6 +64,7 @@ impl Timeline {
                 Some(ClusterFact::Promised { promise: Promise::ToleratesOneWayFaults }) => {
                     state.tolerates_one_way_faults = true
                 }
+                Some(ClusterFact::SharedTerms {}) => timeline.shares_terms = true,
                 Some(ClusterFact::SharedService {}) => timeline.has_shared_service = true,
                 _ => {}
             }

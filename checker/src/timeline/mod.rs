@@ -72,6 +72,8 @@ pub(crate) struct Timeline {
     pub(crate) left: NodeSet,
     /// Whether a service that the nodes share may have chosen their leader.
     pub(crate) has_shared_service: bool,
+    /// Whether a term may have several leaders.
+    pub(crate) shares_terms: bool,
 }
 
 #[derive(Clone, Debug)]

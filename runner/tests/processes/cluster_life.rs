@@ -354,3 +354,14 @@ fn a_new_voter_must_vote_although_it_has_missed_its_addition() {
     assert!(bench.read("faults.jsonl").contains("ms after the request to add n"));
     assert_eq!(run(&bench, "correct", &admin, program), PASS);
 }
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_term_may_have_several_leaders_only_if_the_target_says_so() {
+    let Some(bench) = bench() else { return };
+    // Of three leaders in turn, a later one soon has a higher id than its predecessor, and so the same term.
+    let program = "repeat 4 {\nkill current-leader at-once until write then 1s\n}";
+    assert_finds(run(&bench, "ranked", "", program), 1, "leader-per-term/two-leaders");
+    assert_eq!(run(&bench, "ranked", "[promises]\none_leader_per_term = false", program), PASS);
+    assert!(bench.read("run.json").contains("the target file has `one_leader_per_term = false`"));
+}

@@ -335,5 +335,17 @@ class Shy(Node):
             super().on_ask(peer, last)
 
 
+class Ranked(Node):
+    """As in openraft, a ballot is a term and a node's id, so that a term can have several leaders."""
+
+    def campaign(self):
+        # The next ballot of this node. `self.term` holds the ballot.
+        self.term += (self.id - self.term - 1) % 10
+        super().campaign()
+
+    def status(self):
+        return {**super().status(), "term": self.term // 10 + 1}
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

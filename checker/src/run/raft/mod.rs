@@ -85,6 +85,10 @@ pub(crate) trait Check {
     fn needs_trace(&self) -> bool {
         true
     }
+    /// Whether the invariant holds only if a term identifies its leader.
+    fn needs_unique_terms(&self) -> bool {
+        false
+    }
     /// Whether the check cannot be exercised while pre-vote is disabled.
     fn needs_pre_vote(&self) -> bool {
         false
@@ -151,6 +155,8 @@ pub(crate) struct EventContext {
     /// Whether nodes lose their state when they restart. Raft then guarantees nothing after the
     /// first restart.
     pub(crate) is_volatile: bool,
+    /// Whether a term may have several leaders.
+    pub(crate) shares_terms: bool,
 }
 
 impl EventContext {
@@ -169,6 +175,7 @@ pub fn enabled_checks(declared: &EventSources, seen: &EventSources) -> Vec<Check
     let support = |(check, _): &(Box<dyn Check>, Findings)| CheckSupport {
         name: check.summary().heading.name,
         missing: needs::missing(check.needs(), declared, seen),
+        needs_unique_terms: check.needs_unique_terms(),
     };
     all.checks.iter().map(support).collect()
 }
@@ -468,6 +475,10 @@ impl RaftChecks {
     ) -> Assessment {
         let CheckSummary { heading, summary, not_exercised: idle, remedy, advice } =
             self.groups.summarize(index, check.summary());
+        if self.context.shares_terms && check.needs_unique_terms() {
+            let why = "the target file has `one_leader_per_term = false`";
+            return heading.not_exercised(why, "a server whose terms have only one leader");
+        }
         let lacks_pre_vote = self.is_pre_vote_off && check.needs_pre_vote();
         let idle = idle.map(|own| if lacks_pre_vote { NO_PRE_VOTE } else { own });
         let (declared, is_withdrawn) = (&self.context.declared, self.withdrawn.contains(&index));

@@ -19,6 +19,9 @@ pub struct CheckSupport {
     pub name: &'static str,
     /// What would enable the check, such as `` `vote` events ``. `None` if it is enabled.
     pub missing: Option<String>,
+    /// Whether it applies only if a term has one leader.
+    #[doc(hidden)]
+    pub needs_unique_terms: bool,
 }
 
 /// What a check without any [`Need`] lacks.

@@ -64,6 +64,9 @@ pub struct Capabilities {
     /// How soon it claims that a leader without a majority gives up its role.
     #[doc(hidden)]
     pub step_down: Option<std::time::Duration>,
+    /// A term may have several leaders.
+    #[doc(hidden)]
+    pub shares_terms: bool,
     /// Its client can delete a key.
     #[doc(hidden)]
     pub deletes: bool,

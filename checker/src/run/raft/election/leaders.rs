@@ -92,6 +92,10 @@ impl Elections {
 }
 
 impl Check for Elections {
+    fn needs_unique_terms(&self) -> bool {
+        true
+    }
+
     fn needs(&self) -> &'static [Need] {
         &[Need(&[], &[(EventKind::Leader, &[])]), Need(&[], &[(EventKind::Status, &["term"])])]
     }

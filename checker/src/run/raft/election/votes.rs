@@ -122,6 +122,10 @@ fn forgotten_vote(line: &Line<'_>, term: Term, vote: Logged<NodeId>) -> Draft {
 }
 
 impl Check for VoteOnce {
+    fn needs_unique_terms(&self) -> bool {
+        true
+    }
+
     fn needs(&self) -> &'static [Need] {
         &[
             Need(&[], &[(EventKind::Vote, &[])]),

@@ -170,6 +170,10 @@ impl LogMatching {
 }
 
 impl Check for LogMatching {
+    fn needs_unique_terms(&self) -> bool {
+        true
+    }
+
     fn needs(&self) -> &'static [Need] {
         &[
             Need(&[], &[(EventKind::Append, &["hash"])]),

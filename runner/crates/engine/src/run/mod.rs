@@ -171,6 +171,10 @@ async fn drive(
         .log_to(&context.folder.join(RUNNER_LOG))
         .with_context(|| format!("create {RUNNER_LOG}"))?;
     announce(&config.plan, context);
+    // Even the first term may have two leaders, so this cannot wait for the other promises.
+    if context.target.capabilities().shares_terms {
+        context.recorder.event(ClusterFact::SharedTerms {}.event());
+    }
     let mut phases = phases(config, context);
     let mut may_blame_first_start = false;
     let ending = tokio::select! {

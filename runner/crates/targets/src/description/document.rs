@@ -108,6 +108,8 @@ pub struct TargetFile {
     pub(crate) liveness: Option<Duration>,
     /// How soon a leader without a majority must give up its role.
     pub(crate) step_down: Option<Duration>,
+    /// Whether a term may have several leaders.
+    pub(crate) shares_terms: bool,
     pub(crate) syncs_first_boot: bool,
     /// A sentence for each key that is accepted but not used.
     pub(crate) warnings: Vec<String>,
@@ -360,6 +362,11 @@ impl Reader<'_> {
         Ok(())
     }
 
+    fn shares_terms(&self, table: &DeTable<'_>) -> Result<bool, FileError> {
+        let promises = table.get(Top::PROMISES.name).and_then(|it| it.get_ref().as_table());
+        Ok(!self.value(promises, &Promises::ONE_LEADER_PER_TERM)?)
+    }
+
     fn error_rules(&self, table: &DeTable<'_>) -> Result<Vec<ErrorRule>, FileError> {
         let client = table.get("client").and_then(|it| it.get_ref().as_table());
         let has_requests = ["http", "grpc", "resp", "command"]
@@ -417,6 +424,7 @@ impl Reader<'_> {
             per_node: Vec::new(),
             known: self.known(table)?,
             step_down: self.get(times, &Times::STEP_DOWN)?,
+            shares_terms: self.shares_terms(table)?,
             liveness: self.get(times, &Times::LIVENESS)?,
             syncs_first_boot: self.value(table, &Top::SYNC_FIRST_BOOT)?,
             file: self.file.to_owned(),

@@ -32,7 +32,9 @@ impl SmokeTest<'_> {
         let mut seen = EventSources::default();
         records.iter().for_each(|record| seen.observe(record));
         let checks = enabled_checks(&self.context.target.event_sources(), &seen);
-        let enabled = checks.iter().filter(|check| check.missing.is_none());
+        let shares_terms = self.context.target.capabilities().shares_terms;
+        let applicable = checks.iter().filter(|check| !(shares_terms && check.needs_unique_terms));
+        let enabled = applicable.filter(|check| check.missing.is_none());
         let enabled: Vec<&str> = enabled.map(|check| check.name).collect();
         let listed = if enabled.is_empty() { "none".to_owned() } else { enabled.join(", ") };
         self.facts.good(

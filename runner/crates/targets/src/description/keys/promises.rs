@@ -37,6 +37,9 @@ sections! { PROMISE_SECTIONS:
         READS "reads": ReadGuarantee = "linearizable";
         /// Whether a node keeps its state when it is killed. The default is true, or false for Maelstrom nodes.
         PERSISTENT "persistent": bool;
+        /// Set this to false if a leader can be replaced within its term, as with openraft's default ids. `leader-per-term`,
+        /// `vote-once` and `log-matching` are then not checked.
+        ONE_LEADER_PER_TERM "one_leader_per_term": bool = true;
         /// Adds faults to a default run. `power`, `clock` and `io` are those families. `power-strict` gives a power loss only the
         /// guarantees of POSIX. `replacement` wipes a removed node before it is added again. `first-start` adds late starts, and
         /// faults before the first write. `joining` adds faults while a wiped node joins.
