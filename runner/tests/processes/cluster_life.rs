@@ -365,3 +365,20 @@ fn a_term_may_have_several_leaders_only_if_the_target_says_so() {
     assert_eq!(run(&bench, "ranked", "[promises]\none_leader_per_term = false", program), PASS);
     assert!(bench.read("run.json").contains("the target file has `one_leader_per_term = false`"));
 }
+
+#[test]
+#[ignore = "in .ci/run"]
+fn several_voters_change_in_one_request_only_if_the_target_has_it() {
+    let Some(bench) = bench() else { return };
+    let one_by_one = MEMBERS.replace("[admin]", "learners = '/nodes'\n[admin]")
+        + "promote = { put = '/members/{member.id}' }\ndemote = { delete = '/members/{member.id}' }\n";
+    let at_once = format!("{one_by_one}set_voters = {{ put = '/voters', body = '{{voters.id}}' }}");
+    for (admin, summary) in [(&one_by_one, "\"4 of "), (&at_once, "\"2 of 2 requests succeeded")] {
+        assert_eq!(run_on(5, &bench, "leaping", admin, "demote minority for 1s"), PASS);
+        assert!(bench.read("run.json").contains(summary), "{summary}");
+    }
+    // The leader and one follower are a majority of the new voters, but not of the old ones.
+    let program = "start isolate-with-clients leader+others\ndemote minority for 3s optional";
+    let (exit, found) = run_on(5, &bench, "leaping", &at_once, program);
+    assert!(exit == 1 && found.iter().any(|it| it.starts_with("linearizability/")), "{found:?}");
+}

@@ -347,5 +347,19 @@ class Ranked(Node):
         return {**super().status(), "term": self.term // 10 + 1}
 
 
+class Leaping(Node):
+    """It changes several voters in one entry, without joint consensus."""
+
+    def replicate(self, peers=None):
+        # A follower that has committed other entries rejects every retry, so retries wait for the next heartbeat.
+        if not peers:
+            super().replicate()
+
+    async def handle(self, method, path, body):
+        if path == "/voters" and self.role == "leader":
+            return await self.commit_entry({"voters": [int(it) for it in body.split(",")]})
+        return await super().handle(method, path, body)
+
+
 VARIANTS = {it.__name__.lower(): it for it in Node.__subclasses__()}
 asyncio.run(VARIANTS.get("".join(sys.argv[6:7]), Node)().run())

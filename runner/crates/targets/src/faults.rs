@@ -107,6 +107,8 @@ pub struct AdminFeatures {
     pub has_learners: bool,
     /// One request makes a voter a learner.
     pub demotes: bool,
+    /// One request promotes and demotes several nodes.
+    pub sets_voters: bool,
     /// The leader accepts its own removal.
     pub removes_leader: bool,
     /// A member can get a new address.
@@ -116,6 +118,12 @@ pub struct AdminFeatures {
 /// Those of the bundled server.
 impl Default for AdminFeatures {
     fn default() -> Self {
-        Self { has_learners: true, demotes: false, removes_leader: true, readdresses: false }
+        Self {
+            has_learners: true,
+            demotes: false,
+            sets_voters: false,
+            removes_leader: true,
+            readdresses: false,
+        }
     }
 }

@@ -607,6 +607,17 @@ pub trait AdminClient: Send + Sync {
         Box::pin(std::future::ready(Err("the target has no `demote` request".into())))
     }
 
+    /// Asks a node to make exactly these members the voters.
+    #[doc(hidden)]
+    fn set_voters(
+        &self,
+        _node: u32,
+        _voters: Vec<u32>,
+        _deadline: Duration,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Err("the target has no `set_voters` request".into())))
+    }
+
     /// Asks a node to use the current address of `member` from now on.
     #[doc(hidden)]
     fn readdress(

@@ -128,6 +128,15 @@ impl AdminClient for Operator {
         Box::pin(async move { self.file()?.demote(node, member, within).await })
     }
 
+    fn set_voters(
+        &self,
+        node: u32,
+        voters: Vec<u32>,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move { self.file()?.set_voters(node, voters, within).await })
+    }
+
     fn readdress(
         &self,
         node: u32,

@@ -5,7 +5,7 @@
 mod changes;
 mod non_voters;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use whitewater_history::analysis::{CheckState, Finding};
 use whitewater_history::history::{History, Outcome};
@@ -46,8 +46,11 @@ struct Records<'a> {
 /// `None` if the run has asked for no change.
 pub(super) fn membership(observed: &Observed) -> Option<Assessment> {
     let records = Records::read(observed)?;
-    let succeeded = records.answers.iter().filter(|it| it.2 == ChangeOutcome::Acknowledged).count();
-    let mut summary = format!("{succeeded} of {} requests succeeded", records.requests.len());
+    // A request that sets all voters has a record for each member.
+    let acknowledged = records.answers.iter().filter(|it| it.2 == ChangeOutcome::Acknowledged);
+    let succeeded = BTreeSet::from_iter(acknowledged.map(|it| (it.1.to, it.1.sent_ns))).len();
+    let sent = BTreeSet::from_iter(records.requests.iter().map(|it| (it.to, it.sent_ns))).len();
+    let mut summary = format!("{succeeded} of {sent} requests succeeded");
     let mut found = changes::unanswered(&records);
     let mut add = |promise, rule: fn(&Records<'_>) -> (String, Vec<Finding>)| {
         if records.promises.iter().any(|it| it.includes(promise)) {

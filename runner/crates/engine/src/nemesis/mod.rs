@@ -461,6 +461,11 @@ impl FaultBackend for &RealBackend {
         })
     }
 
+    fn send_voters(&mut self, node: u32, voters: Vec<u32>, within_ns: u64) -> AdminResponse<()> {
+        let deadline = Duration::from_nanos(within_ns);
+        self.send(deadline, move |it, deadline| it.set_voters(node, voters, deadline))
+    }
+
     fn send_address(&mut self, node: u32, member: u32) -> AdminResponse<()> {
         self.send(self.admin_deadline(), move |it, deadline| it.readdress(node, member, deadline))
     }

@@ -211,6 +211,11 @@ pub trait FaultBackend {
             .map_or_else(|| oneshot::channel().1, |it| self.send_admin_request(request.to, it))
     }
 
+    /// Asks a node to make exactly these members the voters.
+    fn send_voters(&mut self, _node: u32, _voters: Vec<u32>, _within_ns: u64) -> AdminResponse<()> {
+        oneshot::channel().1
+    }
+
     /// Asks a node to use the current address of `member`.
     fn send_address(&mut self, _node: u32, _member: u32) -> AdminResponse<()> {
         oneshot::channel().1

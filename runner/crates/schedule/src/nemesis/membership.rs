@@ -43,6 +43,21 @@ impl Place {
     }
 }
 
+/// The voters after all promotions and demotions that are due, or `None` if there are fewer than two.
+///
+/// `wanted` gives the place of a member, or `None` if it must stay where it is.
+pub(super) fn voters_after_several_changes(
+    members: &Members,
+    wanted: impl Fn(u32) -> Option<Place>,
+) -> Option<BTreeSet<u32>> {
+    let promoted = members.learners.iter().filter(|it| wanted(**it) == Some(Place::Voter));
+    let kept = members.voters.iter().filter(|it| wanted(**it) != Some(Place::Learner));
+    let voters: BTreeSet<u32> = promoted.chain(kept).copied().collect();
+    // A cluster that has stayed in joint consensus first has to finish that change.
+    let is_possible = members.outgoing.is_empty() && !voters.is_empty();
+    (is_possible && voters.symmetric_difference(&members.voters).count() > 1).then_some(voters)
+}
+
 /// How far a node has come that can only rejoin without its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rejoining {
@@ -63,6 +78,8 @@ pub(super) struct Membership {
     pub(super) joiner: Option<u32>,
     /// The nodes whose new address no leader has acknowledged yet.
     pub(super) unannounced: BTreeSet<u32>,
+    /// The voters of the latest request that set them all, and when it was sent.
+    pub(super) requested_voters: (BTreeSet<u32>, u64),
 }
 
 impl Membership {

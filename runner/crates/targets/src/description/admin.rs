@@ -97,6 +97,7 @@ impl Reader<'_> {
             Admin::ADD,
             Admin::PROMOTE,
             Admin::DEMOTE,
+            Admin::SET_VOTERS,
             Admin::REMOVE,
             Admin::TRANSFER,
             Admin::TRANSFER_ANY,
@@ -110,6 +111,9 @@ impl Reader<'_> {
         if let Some(demote) = table.get("demote").filter(|_| !table.contains_key("promote")) {
             let error = self.error(demote.span(), "`demote` needs `promote`");
             return Err(error.with_help("add the request that makes a learner a voter again"));
+        }
+        if let Some(request) = requests.get(Admin::SET_VOTERS.name) {
+            self.check_set_voters(request, table.contains_key(Admin::DEMOTE.name))?;
         }
         let (rejoin, joins_by_itself) = self.value(table, &Admin::REJOIN)?;
         let arguments = |arguments| self.arguments(arguments, &self.node_names());
@@ -125,6 +129,19 @@ impl Reader<'_> {
             rejoin_arguments: optional(table, &Admin::REJOIN_ARGUMENTS, arguments)?,
             faults,
         })
+    }
+
+    fn check_set_voters(&self, request: &Exchange, demotes: bool) -> Result<(), FileError> {
+        let (message, help) = if !demotes {
+            ("needs `demote`", "add the request that makes one voter a learner")
+        } else if request.uses_member() {
+            ("is not about one member", "replace `{member.X}` and `{member_id}` by `{voters.X}`")
+        } else if !request.needs_members() {
+            ("does not name the voters", "add a list such as `{voters.id}`")
+        } else {
+            return Ok(());
+        };
+        Err(self.error(request.span.clone(), format!("`set_voters` {message}")).with_help(help))
     }
 
     fn readdress_port(&self, admin: &DeTable<'_>) -> Result<Option<String>, FileError> {

@@ -244,10 +244,11 @@ impl Exchange {
 
     /// Whether an admin request says which member it is about.
     pub(crate) fn names_member(&self) -> bool {
-        let names = |it: &RequestTemplate| {
-            matches!(it, RequestTemplate::Shim { .. })
-                || it.has(|text| text.uses_prefix(&Prefix::Member))
-        };
+        self.uses_member() || self.requests().any(|it| matches!(it, RequestTemplate::Shim { .. }))
+    }
+
+    pub(super) fn uses_member(&self) -> bool {
+        let names = |it: &RequestTemplate| it.has(|text| text.uses_prefix(&Prefix::Member));
         self.uses("member_id") || self.requests().any(names)
     }
 

@@ -184,6 +184,7 @@ impl Fixture {
             ("stop", name) => return Some(shown(admin.stop_fault(name, 1, TIME).await)),
             (_, "members") => return Some(shown(admin.members(1, TIME).await)),
             (_, "demote") => return Some(shown(admin.demote(1, 2, TIME).await)),
+            (_, "set_voters") => return Some(shown(admin.set_voters(1, vec![1, 3], TIME).await)),
             (_, "readdress") => {
                 let setup = self.target.cluster_setup()?;
                 setup.note_wipe(2);

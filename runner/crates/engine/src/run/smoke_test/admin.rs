@@ -59,6 +59,12 @@ impl SmokeTest<'_> {
             )
             .await;
         }
+        if FaultSupport::for_target(target).features.sets_voters && self.nodes.len() >= 3 {
+            let (what, advice) = ("changing two voters at once", "[admin]: check `set_voters`");
+            let nodes = self.nodes[self.nodes.len() - 2..].to_vec();
+            let fault = Statement { fault: slugs::DEMOTE.into(), nodes, ..Statement::default() };
+            self.inject_statement(what, fault, advice).await;
+        }
         if FaultSupport::for_target(target).features.readdresses {
             let advice = "[admin]: check `readdress` and `readdress_port`";
             self.inject("giving a member a new address", slugs::READDRESS, None, advice).await;
@@ -68,22 +74,21 @@ impl SmokeTest<'_> {
 
     /// Injects and heals one fault, if a default run would have it.
     async fn inject(&mut self, what: &str, slug: &str, name: Option<String>, advice: &str) {
+        let fault = Statement { fault: slug.into(), name, ..Statement::default() };
+        self.inject_statement(what, fault, advice).await;
+    }
+
+    async fn inject_statement(&mut self, what: &str, fault: Statement, advice: &str) {
         let context = self.context;
         let families = families_by_default(&*context.target, Tier::Auto);
-        let is_used = find(slug).is_some_and(|(family, fault)| {
+        let is_used = find(&fault.fault).is_some_and(|(family, fault)| {
             families.iter().any(|it| it == family.name)
                 && fault.nodes_min() as usize <= self.nodes.len()
         });
         if !is_used || !self.facts.passed() {
             return;
         }
-        let fault = Statement {
-            id: 1,
-            fault: slug.into(),
-            name,
-            duration_ms: FAULT_MS,
-            ..Statement::default()
-        };
+        let fault = Statement { id: 1, duration_ms: FAULT_MS, ..fault };
         let (updates, mut inbox) = mpsc::unbounded_channel();
         let mut interpreter = Interpreter::new(&[fault], 1, monotonic_ns());
         let traces = context.folder.join(TRACES);

@@ -1,5 +1,6 @@
 //! Brings a node to the [place](crate::nemesis::membership) that the active faults want for it.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 
 use whitewater_checker::internal::MILLISECOND;
@@ -12,7 +13,7 @@ use super::removal::RemovalWatch;
 use super::requests::{Requests, STATUS_DEADLINE_NS};
 use crate::cluster::ProcessState;
 use crate::nemesis::backend::FaultBackend;
-use crate::nemesis::membership::{Place, Rejoining};
+use crate::nemesis::membership::{Place, Rejoining, voters_after_several_changes};
 use crate::nemesis::trigger_event::TriggerEventKind;
 
 /// The pause before a refused request is sent again.
@@ -160,12 +161,20 @@ impl Move {
         let is_patient = self.streak.timeouts >= TIMEOUTS_MAX
             && !self.requests.is_late(now_ns, self.requests.within_ns);
         context.prepare_change(change, self.node);
-        self.requests.change(
-            self.streak.leader.0,
-            (change, self.node),
-            is_patient,
-            context.backend,
-        );
+        let leader = self.streak.leader.0;
+        // A patient request tests whether the server responds at all, so it is the simplest one.
+        match self.voters_with_others(change, context).filter(|_| !is_patient) {
+            None => self.requests.change(leader, (change, self.node), is_patient, context.backend),
+            Some(voters) => {
+                let (latest, sent_ns) = &context.active.members.requested_voters;
+                // Each of the nodes gets here, and one request is enough.
+                if *latest != voters || now_ns >= sent_ns + STATUS_DEADLINE_NS {
+                    let change = (&self.streak.members, &voters);
+                    self.requests.set_voters(leader, change, context.backend);
+                    context.active.members.requested_voters = (voters, now_ns);
+                }
+            }
+        }
         if !self.requested.contains(&change) {
             self.requested.push(change);
             context.announce(self.node, TriggerEventKind::ChangeRequested(change));
@@ -173,6 +182,28 @@ impl Move {
         if is_patient {
             self.until_ns = context.backend.now_ns() + self.requests.within_ns;
         }
+    }
+
+    /// The new voters, if one request can make this change together with those of other nodes.
+    fn voters_with_others(
+        &self,
+        change: MemberChange,
+        context: &Context<'_>,
+    ) -> Option<BTreeSet<u32>> {
+        let wanted = |node| {
+            let is_spared =
+                node == self.streak.leader.0 && context.spares_leader(MemberChange::Demote);
+            // An empty node may not be running yet.
+            let is_rejoining = context.active.members.rejoining.contains_key(&node);
+            (!is_spared && !is_rejoining).then(|| context.active.desired_place(node))
+        };
+        let is_covered = match change {
+            MemberChange::Promote => wanted(self.node) == Some(Place::Voter),
+            MemberChange::Demote => wanted(self.node) == Some(Place::Learner),
+            MemberChange::Add | MemberChange::Remove => false,
+        };
+        voters_after_several_changes(&self.streak.members, wanted)
+            .filter(|_| is_covered && context.backend.admin_features().sets_voters)
     }
 
     /// An error from a leader that cannot commit says nothing about an earlier try, which may be in its log.

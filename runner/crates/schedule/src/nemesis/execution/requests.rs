@@ -3,11 +3,13 @@
 //! Responses are not trusted: they can be lost, and a change can take effect before or after its response. So the callers read their
 //! progress from the nodes' status, and use a response only to decide when to ask again.
 
+use std::collections::BTreeSet;
+
 use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::timeline::{
     ChangeOutcome, ChangeRequest, ClusterFact, MemberChange,
 };
-use whitewater_target::{AdminRequest, NodeStatus};
+use whitewater_target::{AdminRequest, Members, NodeStatus};
 
 use crate::cluster::ClusterView;
 use crate::nemesis::backend::{AdminResponse, FaultBackend};
@@ -34,7 +36,8 @@ pub(super) struct SentRequest {
     node: u32,
     pub(super) sent_ns: u64,
     within_ns: u64,
-    change: Option<ChangeRequest>,
+    /// What it asks for, node by node.
+    changes: Vec<ChangeRequest>,
     /// `None` once the response has arrived or timed out.
     pub(super) answer: Option<AdminResponse<()>>,
 }
@@ -63,7 +66,7 @@ impl Requests {
 
     fn note_sent(&mut self, node: u32, answer: AdminResponse<()>, sent_ns: u64) {
         let (answer, within_ns) = (Some(answer), self.answer_within_ns);
-        self.sent = Some(SentRequest { node, sent_ns, within_ns, change: None, answer });
+        self.sent = Some(SentRequest { node, sent_ns, within_ns, changes: Vec::new(), answer });
     }
 
     /// A request that `is_patient` gets the time of a whole operation.
@@ -79,7 +82,26 @@ impl Requests {
         let within_ns = if is_patient { self.within_ns } else { self.answer_within_ns };
         backend.record(&ClusterFact::ChangeRequested(request));
         let answer = Some(backend.send_change(request, within_ns));
-        self.sent = Some(SentRequest { node, sent_ns, within_ns, change: Some(request), answer });
+        self.sent = Some(SentRequest { node, sent_ns, within_ns, changes: vec![request], answer });
+    }
+
+    /// Makes exactly `voters` of the `members` vote. If it arrives late, it can undo a later change of any member, so it is
+    /// recorded as a request about each of them.
+    pub(super) fn set_voters(
+        &mut self,
+        node: u32,
+        (members, voters): (&Members, &BTreeSet<u32>),
+        backend: &mut dyn FaultBackend,
+    ) {
+        let (sent_ns, within_ns) = (backend.now_ns(), self.answer_within_ns);
+        let changes = Vec::from_iter(members.voters.union(&members.learners).map(|&member| {
+            let votes = voters.contains(&member);
+            let change = if votes { MemberChange::Promote } else { MemberChange::Demote };
+            ChangeRequest { to: node, change, member, sent_ns }
+        }));
+        changes.iter().for_each(|it| backend.record(&ClusterFact::ChangeRequested(*it)));
+        let answer = Some(backend.send_voters(node, voters.iter().copied().collect(), within_ns));
+        self.sent = Some(SentRequest { node, sent_ns, within_ns, changes, answer });
     }
 
     /// Returns the outcome of the latest request once.
@@ -99,7 +121,7 @@ impl Requests {
         if let Some(Err(reason)) = response {
             self.error = Some((sent.node, reason.to_string()));
         }
-        if let Some(request) = sent.change {
+        for &request in &sent.changes {
             backend.record(&ClusterFact::ChangeAnswered { request, outcome });
         }
         Some(outcome)

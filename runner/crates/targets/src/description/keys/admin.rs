@@ -30,6 +30,9 @@ sections! { ADMIN_SECTIONS:
         PROMOTE "promote": Request;
         /// Makes a voter a learner. Without it, a run removes the node and adds it again.
         DEMOTE "demote": Request;
+        /// Makes `{voters.X}` the voters, and the other members learners. A run sends it instead of several `promote` and `demote`
+        /// requests that are due together.
+        SET_VOTERS "set_voters": Request;
         /// Removes a node.
         REMOVE "remove": Request;
         /// Transfers leadership. If it names no member, the server chooses one, and the faults that need a chosen successor are
