@@ -403,10 +403,11 @@ pub fn adapt_to_target(
     let profile = target.profile();
     let name = target.name().to_owned();
     let is_implied = target.capabilities().is_implied_by_plans;
-    // A plan must not bring in a fault that the target never claimed to survive.
+    // A plan must not bring in a fault that the target never claimed to survive, unless the user asks for it.
     let is_lacking = |name: &str| {
         nemesis::unsupported_reason(name, target, options.tier).is_some()
             || family(name)
+                .filter(|_| !options.faults.iter().any(|it| it == name))
                 .is_some_and(|it| it.omitted_reason(target, options.started_by).is_some())
     };
     let is_for_this_target = plan.target.as_ref().map_or(is_implied, |it| it.name == name);
@@ -687,6 +688,15 @@ mod tests {
     fn a_target_without_a_trace_gets_a_change_on_a_cut_off_leader() {
         let plan = generate_plan(&options(&[MEMBERSHIP.name]), &*target(""), 1).unwrap();
         assert!(plan.faults.iter().any(|it| it.fault == "membership-cut-off-leader"));
+    }
+
+    #[test]
+    fn an_optional_statement_stays_if_its_family_is_requested() {
+        let text = "kill leader\nfail-one-write leader optional".to_owned();
+        let program = Some(ProgramFile { name: "it.faults".into(), text });
+        let (options, target) = (PlanOptions { program, ..options(&["io"]) }, target(""));
+        let plan = complete_plan(generate_plan(&options, &*target, 1).unwrap(), &options, &*target);
+        assert_eq!(plan.unwrap().faults.len(), 2);
     }
 
     #[test]
