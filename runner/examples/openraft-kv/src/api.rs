@@ -1,129 +1,162 @@
-//! The clients' API, on just enough HTTP/1.1: `GET`, `PUT` and `POST` of `/kv/KEY`, and `/status`.
+//! The HTTP API. After a 4xx status, a request has had no effect. After a 5xx, it may still have one.
 
-use std::collections::BTreeMap;
-use std::io;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 
-use openraft::ReadPolicy;
-use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
-use serde::Deserialize;
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::http::{Method, StatusCode, Uri};
+use axum::serve::ListenerExt;
+use openraft::error::{ClientWriteError, RaftError};
+use openraft::{BasicNode, ChangeMembers};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 
-use crate::machine::{Machine, Raft};
-use crate::types::{Command, Types};
+use crate::log::Log;
+use crate::machine::{Command, Machine};
+use crate::{LogId, Raft};
 
-const REQUEST_BYTES_MAX: u64 = 1 << 20;
-
-type Response = (u16, Value);
-
-pub struct Api {
+#[derive(Clone)]
+pub struct App {
     pub raft: Raft,
+    pub log: Log,
     pub machine: Machine,
-    /// The HTTP address of each node.
-    pub addresses: BTreeMap<u64, String>,
 }
 
-#[derive(Deserialize)]
-struct Swap {
-    old: String,
-    new: String,
+type Response = (StatusCode, String);
+type WriteError = RaftError<u64, ClientWriteError<u64, BasicNode>>;
+
+pub async fn serve(listener: TcpListener, app: App) -> std::io::Result<()> {
+    let handle = |State(app): State<App>, method: Method, uri: Uri, body: String| async move {
+        let response = app.route(method.as_str(), uri.path(), body).await;
+        response.unwrap_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+    };
+    let router = Router::new().fallback(handle).layer(DefaultBodyLimit::disable()).with_state(app);
+    axum::serve(listener.tap_io(|stream| _ = stream.set_nodelay(true)), router).await
 }
 
-impl Api {
-    pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
-        let api = Arc::new(self);
-        loop {
-            tokio::spawn(api.clone().answer(listener.accept().await?.0));
+fn ok(body: impl ToString) -> Response {
+    (StatusCode::OK, body.to_string())
+}
+
+fn failure(error: WriteError) -> Response {
+    match error {
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(refusal)) => {
+            (StatusCode::CONFLICT, refusal.to_string())
         }
+        // `ForwardToLeader` also answers an entry that was truncated here, which another node may still commit.
+        _ => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+    }
+}
+
+impl App {
+    async fn route(
+        &self,
+        method: &str,
+        path: &str,
+        body: String,
+    ) -> Result<Response, Box<dyn Error + Send + Sync>> {
+        let one = |id: &str| id.parse().map(|id: u64| BTreeSet::from([id]));
+        Ok(match (method, &Vec::from_iter(path.split('/').skip(1))[..]) {
+            ("GET", &["kv", key]) => self.read(key).await,
+            ("PUT", &["kv", key]) => {
+                self.write(Command::Put { key: key.into(), value: body }).await
+            }
+            ("DELETE", &["kv", key]) => self.write(Command::Delete { key: key.into() }).await,
+            ("POST", &["kv", key, "append"]) => {
+                self.write(Command::Append { key: key.into(), value: body }).await
+            }
+            ("POST", &["kv", key, "cas"]) => {
+                let (old, new) = serde_json::from_str(&body)?;
+                self.write(Command::Cas { key: key.into(), old, new }).await
+            }
+            ("GET", ["status"]) => ok(self.status()),
+            ("PUT", ["members", id]) => {
+                let added = self.raft.add_learner(id.parse()?, BasicNode::new(body), false).await;
+                added.map_or_else(failure, |_| ok(""))
+            }
+            ("PUT", ["members", id, "address"]) => {
+                let nodes = BTreeMap::from([(id.parse()?, BasicNode::new(body))]);
+                self.change(ChangeMembers::SetNodes(nodes), true).await
+            }
+            ("DELETE", ["members", id]) => self.remove(id.parse()?).await,
+            ("PUT", ["voters"]) => {
+                self.change(ChangeMembers::ReplaceAllVoters(serde_json::from_str(&body)?), true)
+                    .await
+            }
+            ("PUT", ["voters", id]) => {
+                self.change(ChangeMembers::AddVoterIds(one(id)?), true).await
+            }
+            ("DELETE", ["voters", id]) => {
+                self.change(ChangeMembers::RemoveVoters(one(id)?), true).await
+            }
+            ("POST", ["snapshot"]) => self.raft.trigger().snapshot().await.map(|()| ok(""))?,
+            ("POST", ["purge"]) => {
+                self.raft.trigger().purge_log(u64::MAX).await.map(|()| ok(""))?
+            }
+            ("POST", ["elect"]) => self.raft.trigger().elect().await.map(|()| ok(""))?,
+            _ => (StatusCode::BAD_REQUEST, "no such request".into()),
+        })
     }
 
-    async fn answer(self: Arc<Self>, stream: TcpStream) -> io::Result<()> {
-        stream.set_nodelay(true)?;
-        let mut stream = BufReader::new(stream);
-        loop {
-            let (head, body) = read_request(&mut stream).await?;
-            let mut words = head.split(' ');
-            let (method, path) = words.next().zip(words.next()).unwrap_or_default();
-            let (status, body) = self.route(method, path, body).await;
-            let body = body.to_string();
-            let text =
-                format!("HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}", body.len());
-            stream.write_all(text.as_bytes()).await?;
-        }
-    }
-
-    async fn route(&self, method: &str, path: &str, body: String) -> Response {
-        match (method, path.strip_prefix("/kv/").map(str::to_owned)) {
-            ("GET", None) if path == "/status" => self.status(),
-            ("GET", Some(key)) => self.read(&key).await,
-            ("PUT", Some(key)) => self.write(Command { key, old: None, new: body }).await,
-            ("POST", Some(key)) => match serde_json::from_str(&body) {
-                Ok(Swap { old, new }) => self.write(Command { key, old: Some(old), new }).await,
-                Err(error) => (400, json!({ "error": error.to_string() })),
-            },
-            _ => (404, json!({ "error": "no such path" })),
-        }
+    fn redirect(&self) -> Option<Response> {
+        let metrics = self.raft.metrics();
+        let (id, leader) = (metrics.borrow().id, metrics.borrow().current_leader);
+        let body = || json!({ "leader": leader }).to_string();
+        (leader != Some(id)).then(|| (StatusCode::MISDIRECTED_REQUEST, body()))
     }
 
     async fn read(&self, key: &str) -> Response {
-        match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
-            Ok(_) => (200, json!({ "value": self.machine.get(key) })),
-            Err(error) => match error.forward_to_leader() {
-                Some(forward) => self.redirect(forward),
-                None => (503, json!({ "error": error.to_string() })),
-            },
+        if let Err(error) = self.raft.ensure_linearizable().await {
+            return self.redirect().unwrap_or((StatusCode::SERVICE_UNAVAILABLE, error.to_string()));
         }
+        self.machine.state().table.get(key).map_or((StatusCode::NOT_FOUND, String::new()), ok)
     }
 
     async fn write(&self, command: Command) -> Response {
-        match self.raft.client_write(command).await {
-            Ok(response) => (200, json!({ "done": response.data })),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => self.redirect(&to),
-            // The write may still take effect.
-            Err(error) => (503, json!({ "error": error.to_string() })),
+        if let Some(redirect) = self.redirect() {
+            return redirect;
         }
+        let written = self.raft.client_write(command).await;
+        written.map_or_else(failure, |it| ok(json!({ "changed": it.data })))
     }
 
-    fn redirect(&self, to: &ForwardToLeader<Types>) -> Response {
-        (421, json!({ "leader": to.leader_id.and_then(|id| self.addresses.get(&id)) }))
+    /// With `retain`, a node that loses its vote stays as a learner.
+    async fn change(&self, change: ChangeMembers<u64, BasicNode>, retain: bool) -> Response {
+        self.raft.change_membership(change, retain).await.map_or_else(failure, |_| ok(""))
     }
 
-    fn status(&self) -> Response {
-        let (applied, checksum) = self.machine.progress();
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let status = json!({
-            "leads": metrics.state.is_leader(),
+    /// openraft has different requests for voters and learners.
+    async fn remove(&self, id: u64) -> Response {
+        let members = self.raft.metrics().borrow().membership_config.clone();
+        if members.voter_ids().any(|voter| voter == id) {
+            return self.change(ChangeMembers::RemoveVoters([id].into()), false).await;
+        }
+        self.change(ChangeMembers::RemoveNodes([id].into()), false).await
+    }
+
+    /// Testing: each field enables more checks.
+    fn status(&self) -> Value {
+        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
+        let metrics = self.raft.metrics().borrow().clone();
+        let members = metrics.membership_config.membership();
+        let mut voters = members.get_joint_config().iter().rev().cloned();
+        let (log, state) = (self.log.contents(), self.machine.state());
+        let last = log.last().max(state.applied);
+        json!({
+            "role": metrics.state,
             "leader": metrics.current_leader,
             "term": metrics.current_term,
-            "applied": applied.map_or(0, |id| id.index),
-            "hash": format!("{checksum:016x}"),
-        });
-        (200, status)
+            "last_index": index(last),
+            "last_term": last.map_or(0, |id| id.leader_id.term),
+            "commit": index(log.committed.max(state.applied)),
+            "applied": index(state.applied),
+            "hash": state.hash,
+            "snapshot_index": index(*self.machine.saved.borrow()),
+            "voters": voters.next().unwrap_or_default(),
+            "outgoing": voters.next().unwrap_or_default(),
+            "learners": Vec::from_iter(members.learner_ids()),
+            "members_index": index(*metrics.membership_config.log_id()),
+        })
     }
-}
-
-/// Returns the first line and the body of a request.
-async fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<(String, String)> {
-    let mut stream = stream.take(REQUEST_BYTES_MAX);
-    let (mut head, mut length) = (String::new(), 0);
-    stream.read_line(&mut head).await?;
-    loop {
-        let mut header = String::new();
-        if stream.read_line(&mut header).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        let Some((name, value)) = header.split_once(':') else { break };
-        if name.eq_ignore_ascii_case("content-length") {
-            length = value.trim().parse().map_err(io::Error::other)?;
-        }
-    }
-    let mut body = String::new();
-    if (stream.take(length).read_to_string(&mut body).await? as u64) < length {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok((head, body))
 }

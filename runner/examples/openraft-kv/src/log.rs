@@ -4,39 +4,48 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::ops::RangeBounds;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
-use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use openraft::RaftLogReader;
+use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use serde::{Deserialize, Serialize};
+use tokio::sync::{oneshot, watch};
 
-use crate::bug::Bug;
-use crate::disk;
 use crate::trace::Tracer;
-use crate::types::{Entry, LogId, Types, Vote};
+use crate::{Entry, LogId, Types, Vote, files};
 
-/// One line of the write-ahead log.
+type Stored<T> = Result<T, openraft::StorageError<u64>>;
+
 #[derive(Serialize, Deserialize)]
 enum Change {
     Vote(Vote),
-    Append(Entry),
+    Append(Vec<Entry>),
+    Commit(Option<LogId>),
     TruncateFrom(u64),
     Purge(LogId),
 }
 
 #[derive(Default)]
-struct Log {
-    vote: Option<Vote>,
+pub struct Contents {
+    pub vote: Option<Vote>,
+    pub committed: Option<LogId>,
     purged: Option<LogId>,
     entries: BTreeMap<u64, Entry>,
 }
 
-impl Log {
+impl Contents {
+    pub fn last(&self) -> Option<LogId> {
+        self.entries.values().next_back().map(|entry| entry.log_id).or(self.purged)
+    }
+
     fn apply(&mut self, change: Change) {
         match change {
             Change::Vote(vote) => self.vote = Some(vote),
-            // openraft truncates first if it wants to replace an entry.
-            Change::Append(entry) => _ = self.entries.entry(entry.log_id.index).or_insert(entry),
+            Change::Append(new) => {
+                self.entries.extend(new.into_iter().map(|it| (it.log_id.index, it)))
+            }
+            Change::Commit(last) => self.committed = last,
             Change::TruncateFrom(index) => _ = self.entries.split_off(&index),
             Change::Purge(last) => {
                 self.entries = self.entries.split_off(&(last.index + 1));
@@ -45,153 +54,153 @@ impl Log {
         }
     }
 
-    /// The shortest write-ahead log with this content.
+    /// The shortest write-ahead log with these contents.
     fn encode(&self) -> Vec<u8> {
-        let state = self.vote.map(Change::Vote).into_iter().chain(self.purged.map(Change::Purge));
-        let entries = self.entries.values().cloned().map(Change::Append);
-        encode(&state.chain(entries).collect::<Vec<_>>())
+        let entries = Change::Append(self.entries.values().cloned().collect());
+        let head = [self.vote.map(Change::Vote), self.purged.map(Change::Purge)];
+        let all = head.into_iter().flatten().chain([entries, Change::Commit(self.committed)]);
+        all.flat_map(|change| files::encode(&change)).collect()
     }
 }
 
-fn encode(changes: &[Change]) -> Vec<u8> {
-    let line = |change| serde_json::to_string(change).expect("a change is valid JSON") + "\n";
-    changes.iter().map(line).collect::<String>().into_bytes()
+/// Work for the thread that writes the file, so that a sync does not block the runtime.
+struct Job {
+    bytes: Vec<u8>,
+    replaces_file: bool,
+    on_durable: Box<dyn FnOnce() + Send>,
+}
+
+fn write_jobs(path: &Path, mut file: File, jobs: mpsc::Receiver<Job>) -> io::Result<()> {
+    for job in jobs {
+        if job.replaces_file {
+            file = files::replace(path, &job.bytes)?;
+        } else {
+            file.write_all(&job.bytes)?;
+            file.sync_data()?;
+        }
+        (job.on_durable)();
+    }
+    Ok(())
 }
 
 #[derive(Clone)]
-pub struct LogReader(Arc<Mutex<Log>>);
-
-pub struct LogStore {
-    reader: LogReader,
-    path: PathBuf,
-    file: File,
-    bug: Bug,
+pub struct Log {
+    contents: Arc<Mutex<Contents>>,
+    jobs: mpsc::Sender<Job>,
+    /// The last entry of the snapshot on disk.
+    snapshots: Option<watch::Receiver<Option<LogId>>>,
     tracer: Tracer,
 }
 
-impl LogStore {
-    pub fn open(dir: &Path, bug: Bug, tracer: Tracer) -> io::Result<LogStore> {
-        let (path, mut log) = (dir.join("log"), Log::default());
-        let content = disk::read(&path)?.unwrap_or_default();
-        // Each write is synced before the next, so only the last can be torn. A torn line is not
-        // valid JSON. Detecting other damage would take checksums.
-        let lines = content.split(|byte| *byte == b'\n');
-        lines.map_while(|line| serde_json::from_slice(line).ok()).for_each(|it| log.apply(it));
-        // What was read may exist only in the page cache, so write it again.
-        let file = disk::replace(&path, &log.encode());
-        Ok(LogStore { reader: LogReader(Arc::new(Mutex::new(log))), path, file, bug, tracer })
-    }
-
-    pub fn vote(&self) -> Option<Vote> {
-        self.reader.log().vote
-    }
-
-    pub fn last(&self) -> Option<LogId> {
-        let log = self.reader.log();
-        log.entries.values().next_back().map(|entry| entry.log_id).or(log.purged)
-    }
-
-    fn write(&mut self, changes: Vec<Change>) {
-        disk::or_exit(|| self.file.write_all(&encode(&changes)));
-        let mut log = self.reader.log();
-        changes.into_iter().for_each(|change| log.apply(change));
-    }
-
-    fn sync(&mut self) {
-        disk::or_exit(|| self.file.sync_data());
-    }
-
-    fn sync_entries(&mut self, last: Option<LogId>) {
-        self.sync();
-        self.tracer.durable(last);
-    }
-
-    fn acknowledge(&self, last: Option<LogId>, callback: IOFlushed<Types>) {
-        self.tracer.ack(last);
-        callback.io_completed(Ok(()));
-    }
-}
-
-impl LogReader {
-    fn log(&self) -> MutexGuard<'_, Log> {
-        self.0.lock().expect("no thread panics while it holds the log")
-    }
-}
-
-impl RaftLogReader<Types> for LogReader {
-    async fn try_get_log_entries<R: RangeBounds<u64>>(
-        &mut self,
-        range: R,
-    ) -> io::Result<Vec<Entry>> {
-        Ok(self.log().entries.range(range).map(|(_, entry)| entry.clone()).collect())
-    }
-
-    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.log().vote)
-    }
-}
-
-impl RaftLogStorage<Types> for LogStore {
-    type LogReader = LogReader;
-
-    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
-        let last_log_id = self.last();
-        Ok(LogState { last_purged_log_id: self.reader.log().purged, last_log_id })
-    }
-
-    async fn get_log_reader(&mut self) -> LogReader {
-        self.reader.clone()
-    }
-
-    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        if self.bug == Bug::VoteNotPersisted {
-            self.reader.log().apply(Change::Vote(*vote));
-        } else {
-            self.write(vec![Change::Vote(*vote)]);
-            self.sync();
+impl Log {
+    pub fn open(
+        dir: &Path,
+        snapshots: Option<watch::Receiver<Option<LogId>>>,
+        tracer: Tracer,
+    ) -> io::Result<Log> {
+        let (path, mut contents) = (dir.join("log"), Contents::default());
+        let bytes = files::read(&path)?.unwrap_or_default();
+        let mut changes = bytes.split_inclusive(|byte| *byte == b'\n').map(files::decode);
+        changes.by_ref().map_while(|change| change).for_each(|change| contents.apply(change));
+        // Each record is synced before the next is written, so only the last can be torn.
+        if changes.any(|change| change.is_some()) {
+            return Err(io::Error::other("the log is corrupt before its end"));
         }
-        self.tracer.vote(vote, self.last());
+        // What was read may exist only in the page cache, so write it again.
+        let file = files::replace(&path, &contents.encode())?;
+        let (jobs, inbox) = mpsc::channel();
+        std::thread::spawn(move || files::or_exit(write_jobs(&path, file, inbox)));
+        Ok(Log { contents: Arc::new(Mutex::new(contents)), jobs, snapshots, tracer })
+    }
+
+    pub fn contents(&self) -> MutexGuard<'_, Contents> {
+        self.contents.lock().expect("nothing panics while it holds the log")
+    }
+
+    fn submit(&self, change: Change, on_durable: impl FnOnce() + Send + 'static) {
+        let (mut contents, mut bytes) = (self.contents(), files::encode(&change));
+        let replaces_file = matches!(change, Change::Purge(_));
+        contents.apply(change);
+        if replaces_file {
+            bytes = contents.encode();
+        }
+        let job = Job { bytes, replaces_file, on_durable: Box::new(on_durable) };
+        self.jobs.send(job).expect("the writer ends only with the process");
+    }
+
+    async fn save(&self, change: Change) {
+        let (done, is_done) = oneshot::channel();
+        self.submit(change, || _ = done.send(()));
+        is_done.await.expect("the writer ends only with the process");
+    }
+}
+
+impl RaftLogReader<Types> for Log {
+    async fn try_get_log_entries<R: RangeBounds<u64>>(&mut self, range: R) -> Stored<Vec<Entry>> {
+        Ok(self.contents().entries.range(range).map(|(_, entry)| entry.clone()).collect())
+    }
+}
+
+impl RaftLogStorage<Types> for Log {
+    type LogReader = Log;
+
+    async fn get_log_state(&mut self) -> Stored<LogState<Types>> {
+        let contents = self.contents();
+        Ok(LogState { last_purged_log_id: contents.purged, last_log_id: contents.last() })
+    }
+
+    async fn get_log_reader(&mut self) -> Log {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Stored<()> {
+        self.save(Change::Vote(*vote)).await;
+        self.tracer.vote(vote, self.contents().last());
         Ok(())
     }
 
-    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        self.tracer.commit(self.vote(), committed);
+    async fn read_vote(&mut self) -> Stored<Option<Vote>> {
+        Ok(self.contents().vote)
+    }
+
+    /// A restarted leader resumes its term. It would serve stale reads if it forgot what it had applied.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Stored<()> {
+        self.tracer.commit(self.contents().vote, committed);
+        self.save(Change::Commit(committed)).await;
         Ok(())
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
+    async fn read_committed(&mut self) -> Stored<Option<LogId>> {
+        Ok(self.contents().committed)
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: LogFlushed<Types>) -> Stored<()>
     where
         I: IntoIterator<Item = Entry>,
     {
-        let entries: Vec<Entry> = entries.into_iter().collect();
-        let last = entries.last().map(|entry| entry.log_id);
-        self.tracer.append(self.vote(), &entries);
-        self.write(entries.into_iter().map(Change::Append).collect());
-        if self.bug == Bug::AckBeforeFsync {
-            self.acknowledge(last, callback);
-            self.sync_entries(last);
-        } else {
-            self.sync_entries(last);
-            self.acknowledge(last, callback);
-        }
+        let entries = Vec::from_iter(entries);
+        let (tracer, last) = (self.tracer.clone(), entries.last().map(|entry| entry.log_id));
+        tracer.append(self.contents().vote, &entries);
+        self.submit(Change::Append(entries), move || {
+            tracer.durable(last);
+            flushed.log_io_completed(Ok(()));
+        });
         Ok(())
     }
 
-    async fn truncate_after(&mut self, kept: Option<LogId>) -> io::Result<()> {
-        let from = kept.map_or(0, |kept| kept.index + 1);
-        self.tracer.truncate(self.vote(), from);
-        if self.bug != Bug::TruncationIgnored {
-            self.write(vec![Change::TruncateFrom(from)]);
-            self.sync();
-        }
+    async fn truncate(&mut self, first: LogId) -> Stored<()> {
+        self.tracer.truncate(self.contents().vote, first.index);
+        self.save(Change::TruncateFrom(first.index)).await;
         Ok(())
     }
 
-    async fn purge(&mut self, last: LogId) -> io::Result<()> {
-        self.tracer.purge(last);
-        self.reader.log().apply(Change::Purge(last));
-        let content = self.reader.log().encode();
-        self.file = disk::replace(&self.path, &content);
+    async fn purge(&mut self, last: LogId) -> Stored<()> {
+        // openraft 0.9 asks for this while a received snapshot is still being saved. A crash would then lose both.
+        if let Some(snapshots) = &mut self.snapshots {
+            _ = snapshots.wait_for(|saved| *saved >= Some(last)).await;
+            self.tracer.purge(last);
+        }
+        self.save(Change::Purge(last)).await;
         Ok(())
     }
 }

@@ -1,68 +1,92 @@
-//! A small persistent key-value server on openraft that writes a Whitewater trace.
-//!
-//! `trace.rs` has all the tracing. The log store, the state machine and the vote handler call it,
-//! and openraft is unmodified.
-//!
-//! The environment variable `BUG` switches on one of the planted bugs in `bug.rs`.
+//! A small key-value server on openraft. Comments that begin with "Testing:" mark what exists only for Whitewater.
 
 mod api;
-mod bug;
-mod disk;
+mod files;
 mod log;
 mod machine;
 mod network;
 mod trace;
-mod types;
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::path::Path;
+use std::io::Cursor;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use openraft::{BasicNode, Config, SnapshotPolicy};
+use clap::{ArgAction, Parser};
+use openraft::error::{InitializeError, RaftError};
+use openraft::{BasicNode, TokioRuntime};
 use tokio::net::TcpListener;
+use tracing_subscriber::filter::LevelFilter;
 
-use crate::bug::Bug;
-use crate::log::LogStore;
-use crate::machine::{Machine, Raft};
-use crate::trace::Tracer;
+openraft::declare_raft_types!(
+    /// The response to a command says whether it changed anything.
+    pub Types: D = machine::Command, R = bool, NodeId = u64, Node = BasicNode,
+    Entry = Entry, SnapshotData = Cursor<Vec<u8>>, AsyncRuntime = TokioRuntime
+);
 
-const USAGE: &str = "usage: openraft-kv ID DIR HTTP_ADDRESSES RAFT_ADDRESSES
-The addresses of all nodes are separated by commas. ID is this node's position in them, from 1.";
+type Raft = openraft::Raft<Types>;
+type Entry = openraft::Entry<Types>;
+type LogId = openraft::LogId<u64>;
+type Vote = openraft::Vote<u64>;
 
-#[tokio::main(worker_threads = 2)]
+#[derive(Parser)]
+struct Flags {
+    #[arg(long)]
+    id: u64,
+    /// The data folder, which must exist.
+    #[arg(long)]
+    dir: PathBuf,
+    /// The address for clients.
+    #[arg(long)]
+    http: String,
+    /// The address for other nodes.
+    #[arg(long)]
+    raft: String,
+    /// The first voters, as ID=ADDRESS,ID=ADDRESS.
+    #[arg(long, value_delimiter = ',', value_parser = member)]
+    voters: Vec<(u64, BasicNode)>,
+    /// Wait to be added to an existing cluster.
+    #[arg(long)]
+    join: bool,
+    /// Testing: with false, the log is purged whenever openraft says so.
+    #[arg(long, default_value_t = true, action = ArgAction::Set)]
+    purge_waits: bool,
+    #[command(flatten)]
+    config: openraft::Config,
+}
+
+fn member(text: &str) -> Result<(u64, BasicNode), Box<dyn Error + Send + Sync>> {
+    let (id, address) = text.split_once('=').ok_or("expected ID=ADDRESS")?;
+    Ok((id.parse()?, BasicNode::new(address)))
+}
+
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [id, dir, http, peers] = arguments.as_slice() else { return Err(USAGE.into()) };
-    let by_id = |list: &str| (1..).zip(list.split(',').map(str::to_owned)).collect();
-    let (http, peers): (BTreeMap<u64, String>, BTreeMap<u64, String>) = (by_id(http), by_id(peers));
-    let id: u64 = id.parse().map_err(|_| USAGE)?;
-    let clients = TcpListener::bind(http.get(&id).ok_or(USAGE)?).await?;
-    let nodes = TcpListener::bind(peers.get(&id).ok_or(USAGE)?).await?;
+    let flags = Flags::parse();
+    tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).init();
+    let tracer = trace::Tracer::new(flags.id)?; // Testing: every use of it.
+    let machine = machine::Machine::open(&flags.dir, tracer.clone())?;
+    let snapshots = flags.purge_waits.then(|| machine.saved.subscribe());
+    let log = log::Log::open(&flags.dir, snapshots, tracer.clone())?;
+    tracer.boot(&log.contents(), &machine.state());
 
-    let (bug, tracer) = (Bug::from_env()?, Tracer::new(id)?);
-    let log = LogStore::open(Path::new(dir), bug, tracer.clone())?;
-    let machine = Machine::open(Path::new(dir), bug, tracer.clone())?;
-    tracer.boot(log.vote(), log.last(), machine.progress());
-
-    let config = Config {
-        heartbeat_interval: 100,
-        election_timeout_min: 300,
-        election_timeout_max: 600,
-        install_snapshot_timeout: 2_000,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(500),
-        max_in_snapshot_log_to_keep: 500,
-        // The commit index is not stored, so a restarted leader must learn it in an election.
-        enable_leader_restore: Some(false),
-        ..Config::default()
-    };
-    let config = Arc::new(config.validate()?);
-    let raft = Raft::new(id, config, network::Dialer, log, machine.clone()).await?;
-    if id == 1 && !raft.is_initialized().await? {
-        let members = peers.into_iter().map(|(id, address)| (id, BasicNode::new(address)));
-        raft.initialize(members.collect::<BTreeMap<_, _>>()).await?;
+    let config = Arc::new(flags.config.validate()?);
+    let raft = Raft::new(flags.id, config, network::Network, log.clone(), machine.clone()).await?;
+    if !flags.join {
+        // Every first voter may do this, with the same list. One that already has a log is refused.
+        match raft.initialize(BTreeMap::from_iter(flags.voters)).await {
+            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
-    let api = api::Api { raft: raft.clone(), machine, addresses: http };
-    tokio::try_join!(network::serve(nodes, raft, tracer), api.serve(clients))?;
-    Ok(())
+    tokio::spawn(network::serve(TcpListener::bind(flags.raft).await?, raft.clone()));
+    let mut metrics = raft.metrics();
+    tokio::spawn(api::serve(TcpListener::bind(flags.http).await?, api::App { raft, log, machine }));
+
+    // openraft stops after a storage error or a panic, and the process must not outlive it.
+    while metrics.changed().await.is_ok() {
+        metrics.borrow().running_state.clone()?;
+    }
+    Err("openraft has stopped".into())
 }

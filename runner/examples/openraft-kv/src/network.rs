@@ -1,141 +1,133 @@
-//! Raft's messages between nodes: one line of JSON for each request and each response.
+//! Raft's messages between nodes, as lines of JSON over TCP.
 
+use std::error::Error;
 use std::io;
 
-use openraft::BasicNode;
-use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+use openraft::error::{
+    Infallible, InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable,
 };
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
+    VoteRequest, VoteResponse,
+};
+use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::machine::{Raft, Snapshot, State};
-use crate::trace::Tracer;
-use crate::types::{Types, Vote};
-
-type Connection = BufReader<TcpStream>;
+use crate::{Raft, Types};
 
 #[derive(Serialize, Deserialize)]
 enum Request {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Types>),
-    Snapshot(Vote, State),
+    Vote(VoteRequest<u64>),
+    Snapshot(InstallSnapshotRequest<Types>),
 }
 
-async fn send(connection: &mut Connection, message: impl Serialize) -> io::Result<()> {
-    let line = serde_json::to_string(&message)? + "\n";
-    connection.write_all(line.as_bytes()).await
-}
+struct Connection(BufReader<TcpStream>);
 
-async fn receive<T: DeserializeOwned>(connection: &mut Connection) -> io::Result<T> {
-    let mut line = String::new();
-    connection.read_line(&mut line).await?;
-    Ok(serde_json::from_str(&line)?)
-}
+impl Connection {
+    fn new(stream: TcpStream) -> io::Result<Connection> {
+        stream.set_nodelay(true)?;
+        Ok(Connection(BufReader::new(stream)))
+    }
 
-pub async fn serve(listener: TcpListener, raft: Raft, tracer: Tracer) -> io::Result<()> {
-    loop {
-        tokio::spawn(answer(listener.accept().await?.0, raft.clone(), tracer.clone()));
+    async fn send(&mut self, message: impl Serialize) -> io::Result<()> {
+        self.0.write_all((serde_json::to_string(&message)? + "\n").as_bytes()).await
+    }
+
+    async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        let mut line = String::new();
+        self.0.read_line(&mut line).await?;
+        Ok(serde_json::from_str(&line)?)
     }
 }
 
-/// Answers requests until the connection fails.
-async fn answer(stream: TcpStream, raft: Raft, tracer: Tracer) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    let connection = &mut BufReader::new(stream);
+pub async fn serve(listener: TcpListener, raft: Raft) {
     loop {
-        match receive(connection).await? {
-            Request::Append(request) => {
-                let response = raft.append_entries(request).await;
-                send(connection, response.map_err(io::Error::other)?).await?;
-            }
-            Request::Vote(request) => {
-                let response = raft.vote(request).await.map_err(io::Error::other)?;
-                if response.vote_granted {
-                    tracer.granted(&response.vote, response.last_log_id);
-                }
-                send(connection, response).await?;
-            }
-            Request::Snapshot(vote, state) => {
-                let response = raft.install_full_snapshot(vote, state.into_snapshot()).await;
-                send(connection, response.map_err(io::Error::other)?).await?;
-            }
+        if let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(serve_peer(stream, raft.clone()));
         }
     }
 }
 
-pub struct Dialer;
+async fn serve_peer(stream: TcpStream, raft: Raft) -> io::Result<()> {
+    let mut peer = Connection::new(stream)?;
+    loop {
+        match peer.receive().await? {
+            Request::Append(request) => peer.send(raft.append_entries(request).await).await?,
+            Request::Vote(request) => peer.send(raft.vote(request).await).await?,
+            Request::Snapshot(request) => peer.send(raft.install_snapshot(request).await).await?,
+        }
+    }
+}
 
-impl RaftNetworkFactory<Types> for Dialer {
+pub struct Network;
+
+impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
-    async fn new_client(&mut self, _id: u64, node: &BasicNode) -> Peer {
-        Peer { address: node.addr.clone(), idle: None }
+    async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
+        Peer { id, address: node.addr.clone(), idle: None }
     }
 }
 
 pub struct Peer {
+    id: u64,
     address: String,
     idle: Option<Connection>,
 }
 
+type Response<T, E = Infallible> = Result<T, RPCError<u64, BasicNode, RaftError<u64, E>>>;
+
 impl Peer {
-    async fn call<T: DeserializeOwned>(
-        &mut self,
-        request: Request,
-        option: RPCOption,
-    ) -> Result<T, Unreachable<Types>> {
-        let exchange = async {
-            // A call that fails or is cancelled drops its connection, so that a late response
-            // cannot be taken for the next one.
-            let mut connection = match self.idle.take() {
-                Some(connection) => connection,
-                None => BufReader::new(TcpStream::connect(&self.address).await?),
-            };
-            connection.get_ref().set_nodelay(true)?;
-            send(&mut connection, request).await?;
-            let response = receive(&mut connection).await?;
-            self.idle = Some(connection);
-            Ok::<T, io::Error>(response)
+    /// A call that fails or is cancelled drops its connection, so that no later call gets its response.
+    async fn exchange<T: DeserializeOwned>(&mut self, request: Request) -> io::Result<T> {
+        let mut connection = match self.idle.take() {
+            Some(connection) => connection,
+            None => Connection::new(TcpStream::connect(&self.address).await?)?,
         };
-        let response = tokio::time::timeout(option.hard_ttl().max(TIMEOUT_MIN), exchange).await;
-        response.unwrap_or_else(|late| Err(late.into())).map_err(|error| Unreachable::new(&error))
+        connection.send(request).await?;
+        let response = connection.receive().await?;
+        self.idle = Some(connection);
+        Ok(response)
+    }
+
+    async fn call<T, E>(&mut self, request: Request) -> Response<T, E>
+    where
+        T: DeserializeOwned,
+        E: DeserializeOwned + Error,
+    {
+        let response: Result<T, RaftError<u64, E>> =
+            self.exchange(request).await.map_err(|error| Unreachable::new(&error))?;
+        response.map_err(|error| RemoteError::new(self.id, error).into())
     }
 }
 
-/// openraft allows an append one heartbeat interval, which a slow fsync can exceed.
-const TIMEOUT_MIN: std::time::Duration = std::time::Duration::from_millis(500);
-
-impl RaftNetworkV2<Types> for Peer {
-    type SnapshotData = State;
-
+impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        Ok(self.call(Request::Append(request), option).await?)
+        _: RPCOption,
+    ) -> Response<AppendEntriesResponse<u64>> {
+        self.call(Request::Append(request)).await
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<Types>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(Request::Vote(request), option).await?)
+        request: VoteRequest<u64>,
+        _: RPCOption,
+    ) -> Response<VoteResponse<u64>> {
+        self.call(Request::Vote(request)).await
     }
 
-    async fn full_snapshot(
+    async fn install_snapshot(
         &mut self,
-        vote: Vote,
-        snapshot: Snapshot,
-        _cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
-        option: RPCOption,
-    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        Ok(self.call(Request::Snapshot(vote, snapshot.snapshot), option).await?)
+        request: InstallSnapshotRequest<Types>,
+        _: RPCOption,
+    ) -> Response<InstallSnapshotResponse<u64>, InstallSnapshotError> {
+        self.call(Request::Snapshot(request)).await
     }
 }
