@@ -1,8 +1,8 @@
 module hashicorp-raft-kv
 
-go 1.22
+go 1.25.0
 
 require (
-	github.com/hashicorp/raft v1.7.3
+	github.com/hashicorp/raft v1.8.0
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 )
