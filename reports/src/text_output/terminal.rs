@@ -350,6 +350,7 @@ fn known(finding: &Finding, story: &Story<'_>, style: TerminalStyle) -> Vec<Stri
 }
 
 /// Indents blocks of lines and puts an empty line before each block.
+#[cfg(feature = "campaigns")]
 pub(crate) fn indented(
     blocks: impl IntoIterator<Item = Vec<String>>,
 ) -> impl Iterator<Item = String> {

@@ -265,6 +265,10 @@ pub(crate) fn all_problems<'a>(
 
 /// The failures in the record of a campaign or a shard, each with its state at that time. The record takes the place
 /// of its namesake among `campaigns`.
+#[cfg_attr(
+    not(feature = "campaigns"),
+    expect(dead_code, reason = "only a campaign's summary needs it")
+)]
 pub(crate) fn problems<'a>(
     record: &'a ShardRecord,
     runs_dir: &'a Path,

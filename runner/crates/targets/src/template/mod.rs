@@ -380,6 +380,7 @@ impl Template {
     }
 
     /// Whether it contains a captured value that holds bytes as hexadecimal digits.
+    #[cfg_attr(not(feature = "grpc"), expect(dead_code, reason = "only gRPC needs it"))]
     pub(crate) fn is_binary(&self, scope: &Scope<'_>) -> bool {
         let is_set_up = |part: &Part| matches!(part, Part::Placeholder(Placeholder { prefix: Prefix::Variable(it), .. }) if it.is_binary());
         self.parts.iter().any(is_set_up)
