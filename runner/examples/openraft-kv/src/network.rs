@@ -95,6 +95,7 @@ impl Peer {
         Ok(response)
     }
 
+    #[expect(clippy::result_large_err, reason = "openraft prescribes this type")]
     async fn call<T, E>(&mut self, request: Request) -> Response<T, E>
     where
         T: DeserializeOwned,
