@@ -12,3 +12,9 @@
 //! features as with `--workspace`.
 //!
 //! `.ci/run` fails if these builds differ again. `cargo tree --edges features` shows the cause.
+
+// Cargo would otherwise report these as unused.
+use {
+    memchr as _, once_cell as _, regex_automata as _, regex_syntax as _, scopeguard as _,
+    tokio as _, zerocopy as _,
+};
