@@ -1,6 +1,6 @@
 //! Testing: converts openraft's types to Whitewater's events.
 //!
-//! The trace is `complete`, because each event is written before openraft can tell another node about it. It is
+//! The trace is `complete`, because each event is written before another node can learn of it. It is
 //! `durable`, because votes and snapshots are traced after their sync.
 
 use openraft::EntryPayload;
@@ -65,7 +65,7 @@ impl Tracer {
         self.trace.write(Event::truncate(first).term(term(vote)));
     }
 
-    /// Call it just before openraft is told.
+    /// Call it just before the flush is reported to openraft.
     pub fn durable(&self, last: Option<LogId>) {
         if let Some(id) = last {
             self.trace.write(at(Event::durable, last));

@@ -1,6 +1,6 @@
 //! Testing: converts what raft-rs shows in a `Ready` to Whitewater's events.
 //!
-//! The trace is `complete`, because each event is written before a message can tell another node about it. It is
+//! The trace is `complete`, because each event is written before another node can learn of it. It is
 //! `durable`, because a line names a term, a vote or a snapshot only once that is on disk.
 
 use raft::StateRole;
