@@ -75,12 +75,12 @@ fn a_seed_repeats_every_kind_of_fault_in_another_folder_and_environment() {
     let line = format!("{RUN} --target black-box {LIGHT_LOAD} {}", one.faults(&program));
     let _slots = one_core();
     one.call(&line).expect(0);
-    finish(
-        other.command(&line).env("A_SECRET", "hunter2").current_dir("/").spawn().unwrap(),
-        &line,
-    )
-    .expect(0);
+    let mut command = other.command(&line);
+    // Copying this many variables makes the allocator read the clock.
+    command.envs((0..3_000).map(|it| (format!("UNUSED_{it}"), "1")));
+    finish(command.env("A_SECRET", "hunter2").current_dir("/").spawn().unwrap(), &line).expect(0);
     assert_same(&one.latest(), &other.latest());
+    assert!(one.read("turns.txt") == other.read("turns.txt"), "the system calls differ");
     assert!(!other.read("execution.json").contains("hunter2"));
     let cpu = one.record()["cpu_ms"].clone();
     assert!(["servers", "tracer", "runner"].iter().all(|it| cpu[it].as_u64() > Some(0)), "{cpu}");

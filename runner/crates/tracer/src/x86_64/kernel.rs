@@ -9,6 +9,8 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
 use libc::{c_int, c_long};
@@ -128,9 +130,18 @@ pub(super) fn forget_inherited_state() {
     unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) };
 }
 
+/// Executes `command` under [`confine`], and returns only if that fails.
+///
+/// Nothing allocates between the two. The allocator may read the clock, which would advance virtual time by an amount
+/// that depends on the environment's size and on real time.
+pub(super) fn exec_confined(command: &mut Command, filter: Vec<libc::sock_filter>) -> io::Error {
+    // SAFETY: `exec` does not fork, so the closure runs in this process like any other code.
+    unsafe { command.pre_exec(move || Ok(confine(&filter)?)) }.exec()
+}
+
 /// Fixes the memory layout, keeps the kernel from writing real time into timeouts, traps `rdtsc`, and installs the
 /// filter. All four are inherited.
-pub(super) fn confine(filter: &[libc::sock_filter]) -> nix::Result<()> {
+fn confine(filter: &[libc::sock_filter]) -> nix::Result<()> {
     // SAFETY: the call takes no pointers.
     Errno::result(unsafe {
         libc::personality((libc::ADDR_NO_RANDOMIZE | libc::STICKY_TIMEOUTS) as u64)

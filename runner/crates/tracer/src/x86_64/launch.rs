@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
-use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::rc::Rc;
 
@@ -108,7 +107,9 @@ fn start_root(mut command: Command, settings: &Settings) -> Result<Pid, Error> {
     let Some(root) = kernel::fork()? else {
         drop(opener);
         let prepared = gate.read_to_end(&mut Vec::new()).and_then(|_| Ok(prepare_root(settings)?));
-        let error = prepared.err().unwrap_or_else(|| command.exec());
+        let error = prepared
+            .err()
+            .unwrap_or_else(|| kernel::exec_confined(&mut command, filter::program()));
         eprintln!("could not start {} under the tracer: {error}", command.get_program().display());
         std::process::exit(1);
     };
@@ -139,5 +140,5 @@ fn prepare_root(settings: &Settings) -> nix::Result<()> {
         let (_, most) = getrlimit(resource)?;
         setrlimit(resource, most.min(hard).min(soft), most.min(hard))?;
     }
-    kernel::confine(&filter::program())
+    Ok(())
 }
