@@ -529,8 +529,7 @@ impl Placeholder {
                 return Some((message, help));
             }
             (Prefix::Member | Prefix::Voters, _) if !known.member => {
-                let help =
-                    "it is available only in add, promote, remove and transfer under [admin]";
+                let help = "it is available only in the requests under [admin] that are about one member, such as add and transfer";
                 return Some((message, help.into()));
             }
             (Prefix::First, true) => {
