@@ -12,6 +12,10 @@ import pysyncobj_kv as kv  # type: ignore[import-not-found]
 
 class Handler(kv.Handler):  # type: ignore[misc]
     def do_GET(self) -> None:
+        if self.path == "/status":
+            # The public status has no last index.
+            last_index = self.store._SyncObj__getCurrentLogIndex
+            return self.answer(200, self.store.status() | {"last_index": last_index()})  # type: ignore[no-any-return]
         if self.path != "/members":
             return super().do_GET()  # type: ignore[no-any-return]
         prefix = "partner_node_status_server_"
