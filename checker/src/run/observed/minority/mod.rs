@@ -264,7 +264,7 @@ fn while_removed(observed: &Observed, election: Election<'_>) -> Option<Finding>
         .into_iter()
         .max_by_key(|it| it.1 - it.0)?;
     let explanation = format!(
-        "The removal of n{0} was committed. It then became leader of term {1}, and went on leading for {2} \
+        "The removal or demotion of n{0} was committed. It then became leader of term {1}, and went on leading for {2} \
          while it was not a voter. An operator may switch off or wipe such a node at any time. Check \
          that only voters campaign, and that a leader steps down once its removal is committed.",
         election.node,

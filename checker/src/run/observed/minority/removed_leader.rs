@@ -15,8 +15,9 @@ pub(super) fn find(observed: &Observed) -> Option<Finding> {
     let leaders = claims.iter().filter_map(|(_, it)| number(&it.node));
     leaders.collect::<NodeSet>().iter().find_map(|node| {
         // Another fault could keep it from learning that its removal is committed.
+        // A learner is still a member, and openraft lets it lead on purpose.
         let is_removed = |it: &ClusterState| {
-            it.removed().contains(node) && it.faults.len() == 1 && it.duty().is_ok()
+            (it.removed() - it.learners).contains(node) && it.faults.len() == 1 && it.duty().is_ok()
         };
         timeline.when((0, u64::MAX), is_removed).into_iter().find_map(|(from_ns, to_ns)| {
             let during = claims.iter().filter(|(_, it)| (from_ns..to_ns).contains(&it.time_ns));

@@ -250,15 +250,17 @@ fn the_check_holds_only_if_a_node_was_polled_without_a_majority() {
 
 #[test]
 fn a_leader_must_step_down_after_its_own_removal() {
-    let with = |leads_until_s: u64, replaced_s: u64| {
+    let with = |leads_until_s: u64, replaced_s: u64, learner: u64| {
         let mut observed = run(|at| (1, at < leads_until_s));
         let polls = observed.status.as_mut().unwrap();
         polls.retain(|(_, it)| it.node == "n1" || it.time_ns >= replaced_s * S);
         add_fault(&mut observed, 10..30, changing(&[1]));
         add_fact(&mut observed, 10, &ClusterFact::Voters { nodes: (2..=5_u64).collect() });
+        add_fact(&mut observed, 10, &ClusterFact::Learners { nodes: NodeSet::of(learner) });
         found(&observed)
     };
-    assert_eq!(with(20, 21), "removed-leader-stays");
-    assert_eq!(with(13, 21), "", "it stepped down in time");
-    assert_eq!(with(20, 12), "", "only its status was old");
+    assert_eq!(with(20, 21, 6), "removed-leader-stays");
+    assert_eq!(with(13, 21, 6), "", "it stepped down in time");
+    assert_eq!(with(20, 12, 6), "", "only its status was old");
+    assert_eq!(with(20, 21, 1), "", "it was only demoted");
 }
