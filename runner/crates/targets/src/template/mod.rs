@@ -529,7 +529,7 @@ impl Placeholder {
                 return Some((message, help));
             }
             (Prefix::Member | Prefix::Voters, _) if !known.member => {
-                let help = "it is available only in the requests under [admin] that are about one member, such as add and transfer";
+                let help = "it is available only in the requests under [admin] that change the members or the leader";
                 return Some((message, help.into()));
             }
             (Prefix::First, true) => {
