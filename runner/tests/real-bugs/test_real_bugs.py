@@ -19,6 +19,8 @@ flags = dict(it[2:].split("=", 1) for it in sys.argv[2:] if "=" in it)
 signature, log = json.loads(sys.argv[1]).get(flags["seed"], [None, ""])
 if signature == "error":
     sys.exit(4)
+if signature == "silent":
+    sys.exit(0)
 run = pathlib.Path(flags["runs-dir"], flags["seed"])
 (run / "logs").mkdir(parents=True, exist_ok=True)
 (run / "logs/n1.log").write_text(log)
@@ -77,6 +79,8 @@ class Benchmark(unittest.TestCase):
     def test_a_run_without_a_verdict_is_an_error_and_not_a_miss(self):
         with self.assertRaisesRegex(tool.Failure, "exited with 4"):
             tool.search(self.series({1: ["error", ""]}), [BUG], 1, 60)
+        with self.assertRaisesRegex(tool.Failure, "printed no verdict"):
+            tool.search(self.series({1: ["silent", ""]}), [BUG], 1, 60)
 
     def test_a_proof_needs_the_bug_on_one_release_and_a_pass_on_the_other(self):
         bug, other = {2: ["liveness/a", ""]}, {seed: ["terms/back", ""] for seed in (1, 2, 3)}
