@@ -345,6 +345,26 @@ fn an_entry_that_no_node_traced_may_be_a_change() {
 }
 
 #[test]
+fn the_voters_of_an_idle_node_survive_a_restart() {
+    let is_rolled_back = |polls: usize, last_index: u64| {
+        let leader = format!("1 status role=leader voters=[1,2] applied=5 last_index={last_index}");
+        let restarted = "2 status voters=[1,2,3] applied=5; ".repeat(polls);
+        let script =
+            format!("{leader}; 2 status voters=[1,2] applied=5; 2 restart; {restarted}{leader}");
+        let mut polls = records(&script);
+        for poll in &mut polls {
+            poll.after_ns = poll.line * 500_000_000;
+            poll.time_ns = poll.after_ns + 1;
+        }
+        signatures(&check_events(&declared(&[]), &polls, &[]))
+            == ["members-agree/members-rolled-back"]
+    };
+    assert!(is_rolled_back(8, 5));
+    assert!(!is_rolled_back(5, 5), "the fields may be read at different times");
+    assert!(!is_rolled_back(8, 6), "the change may be in an entry that the node had not synced");
+}
+
+#[test]
 fn the_voters_in_a_status_survive_a_restart() {
     let is_rolled_back = |index: &str, step_ms: u64, rest: &str| {
         let script = format!(

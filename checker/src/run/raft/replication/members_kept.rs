@@ -8,6 +8,7 @@ use whitewater_raft::{Index, Membership, NodeId};
 use crate::run::raft::election::leaders::voters;
 use crate::run::raft::finding::{Draft, Evidence, Findings};
 use crate::run::raft::node::Line;
+use crate::run::raft::status::Streak;
 
 /// The fields of a status may be read at different times, so other voters must last this long.
 pub(super) const SETTLED_NS: u64 = 300_000_000;
@@ -75,12 +76,14 @@ pub(super) struct PolledMembers {
     pub(super) restarts: u64,
 }
 
-/// A restarted node that is beyond its earlier index, but has other voters.
+/// A restarted node that has reached its earlier index again, but has other voters.
 #[derive(Debug)]
 struct Suspect {
     first: Sighting,
     /// A poll with the same voters, late enough and at a higher index.
     settled: Option<Sighting>,
+    /// An idle cluster has no higher index, so there the same voters must last longer.
+    streak: Streak,
     /// Whether a leader has reached that index too, without any change.
     is_confirmed: bool,
     has_applied_index: bool,
@@ -102,20 +105,29 @@ impl PolledMembers {
             self.agreed.insert(node, now);
             return;
         }
+        let has_applied_index = event.applied.is_some();
+        // A node that reports only its commit index may not have begun to replay its log.
+        let reached = now.index + u64::from(has_applied_index);
         if before.is_none_or(|before| {
-            now.index <= before.index.max(self.unchanged_from) || !before.is_voter(node)
+            reached <= before.index.max(self.unchanged_from) || !before.is_voter(node)
         }) {
             return;
         }
         let continues =
             |it: &&mut Suspect| it.first.voters == now.voters && it.first.by.is_same_boot(&now.by);
-        let has_applied_index = event.applied.is_some();
         let Some(suspect) = self.suspects.get_mut(&node).filter(continues) else {
-            let suspect =
-                Suspect { first: now, settled: None, is_confirmed: false, has_applied_index };
+            let streak = Streak::new(line.record.time_ns);
+            let suspect = Suspect {
+                first: now,
+                settled: None,
+                streak,
+                is_confirmed: false,
+                has_applied_index,
+            };
             self.suspects.insert(node, suspect);
             return;
         };
+        suspect.streak.extend(line.record.after_ns);
         let least_ns = if has_applied_index { SETTLED_NS } else { REPLAYED_NS };
         if line.record.after_ns >= suspect.first.by.at_ns + least_ns
             && now.index > suspect.first.index
@@ -130,7 +142,14 @@ impl PolledMembers {
             led.voters != now.voters || may_hide_change(led.by.at_ns, line)
         });
         for (node, suspect) in &mut self.suspects {
-            let Some(settled) = &suspect.settled else { continue };
+            // The node has applied the leader's whole log, and with it every change.
+            let is_idle = suspect.has_applied_index
+                && suspect.streak.outlasts_lag()
+                && line.event.last_index == Some(suspect.first.index);
+            let Some(settled) = suspect.settled.as_ref().or(is_idle.then_some(&suspect.first))
+            else {
+                continue;
+            };
             suspect.is_confirmed |= !has_changed && now.index >= settled.index;
             // Without an applied index, the node gets until the next change to finish its replay.
             if suspect.is_confirmed
