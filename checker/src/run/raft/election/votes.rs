@@ -103,11 +103,15 @@ impl VoteOnce {
 }
 
 fn double_vote(line: &Line<'_>, term: Term, first: Logged<NodeId>, second: NodeId) -> Draft {
-    let explanation = format!(
+    let mut explanation = format!(
         "n{} voted for n{} in term {term}, and later in the same term for n{second}. If a node \
          votes twice, two candidates can both get a majority.",
         line.record.node, first.value,
     );
+    if !line.is_exact() && second > first.value && first.by.is_same_boot(&line.by) {
+        explanation += " If your library orders the candidates of a term by their ids, as openraft does, \
+                        write `one_leader_per_term = false` under [promises].";
+    }
     let headline = "A node voted twice in one term.";
     line.draft("double-vote", headline, explanation, &[first.by]).with_nodes([first.value, second])
 }
