@@ -368,6 +368,32 @@ fn a_term_may_have_several_leaders_only_if_the_target_says_so() {
 
 #[test]
 #[ignore = "in .ci/run"]
+fn try_finds_a_wrong_rule_for_candidates_and_a_demotion_that_removes() {
+    let Some(bench) = bench() else { return };
+    // Without `learners`, a node that is no voter is no member.
+    let admin = format!(
+        "{MEMBERS}promote = {{ put = '/members/{{member.id}}' }}\ndemote = {{ delete = '/members/{{member.id}}' }}\n"
+    );
+    assert_eq!(run(&bench, "correct", &admin, "demote chosen optional").0, 0);
+    assert!(bench.read("faults.jsonl").contains("was removed instead of demoted"));
+    for (rule, expected) in [
+        ("{ path = '/leads', equals = 'false' }", "reports being a candidate"),
+        ("{ path = '/rol', equals = 'x' }", "/rol"),
+    ] {
+        let target = TARGET
+            .replace("VARIANT", "correct")
+            .replace("[times]", &format!("campaigns = {rule}\n[times]"));
+        std::fs::write(bench.path("t.toml"), target).unwrap();
+        let output = bench.call(&format!("try {}", bench.path("t.toml").display())).stdout;
+        assert!(
+            output.lines().any(|it| it.starts_with("WRONG") && it.contains(expected)),
+            "{output}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "in .ci/run"]
 fn several_voters_change_in_one_request_only_if_the_target_has_it() {
     let Some(bench) = bench() else { return };
     let one_by_one = MEMBERS.replace("[admin]", "learners = '/nodes'\n[admin]")

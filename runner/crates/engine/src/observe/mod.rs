@@ -161,6 +161,11 @@ impl Observer {
         answers
     }
 
+    /// Why a node has no status now, if it has none.
+    pub(crate) async fn status_error(&self, node: u32) -> Option<NotReady> {
+        self.shared.status(node, FINAL_DEADLINE).await.err()
+    }
+
     /// Fetches the nodes' states, for targets whose status does not include them. Retries until all
     /// states match or time runs out, because a follower may lag briefly.
     pub(crate) async fn states(&self, nodes: &[u32]) -> BTreeMap<u32, StateHash> {

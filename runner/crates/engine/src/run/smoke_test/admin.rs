@@ -96,7 +96,9 @@ impl SmokeTest<'_> {
         Wait::new(context, what.to_owned(), 2 * self.patience()).during(injected).await;
         while let Ok(update) = inbox.try_recv() {
             let FaultUpdate::Over(fault) = update else { continue };
-            let record = fault.record;
+            let mut record = fault.record;
+            // Nodes that change together have the same effect.
+            record.effects.dedup();
             match record.status {
                 FaultStatus::Skipped { reason } => {
                     self.facts.wrong(what, format!("not tried: {reason}"), advice)

@@ -32,6 +32,17 @@ impl SmokeTest<'_> {
         }
         self.await_leader().await;
         let view = self.context.observer.view();
+        if view.answers.is_empty()
+            && !fields.in_log
+            && let Some(error) = self.context.observer.status_error(self.nodes[0]).await
+        {
+            let advice = "[status.…]: check the request, and each path against this response";
+            return self.facts.wrong(
+                "status",
+                format!("no node reported a status: {error}"),
+                advice,
+            );
+        }
         let now_ns = monotonic_ns();
         let reported = self.nodes.iter().map(|node| match view.answers.get(node) {
             None => format!("n{node} reported no status"),
@@ -56,6 +67,7 @@ impl SmokeTest<'_> {
                 self.facts.good("leader", format!("{reported}; the leader is n{leader}"));
                 self.report_role_lines();
                 self.report_followers().await;
+                self.report_candidates().await;
                 self.report_members().await;
             }
             (true, None) => self.facts.wrong(
@@ -65,6 +77,22 @@ impl SmokeTest<'_> {
                 ),
                 "[status.…] leads: check that it matches the leader's response",
             ),
+        }
+    }
+
+    /// Tests that `campaigns` does not match a follower, which would make it seem to campaign as a learner too.
+    async fn report_candidates(&mut self) {
+        let candidate = |it: &Self| {
+            let mut answers = it.context.observer.view().answers.into_iter();
+            answers.find(|(_, (_, status))| status.role == "candidate").map(|it| it.0)
+        };
+        self.wait("all elections to end", self.elections(), |it| candidate(it).is_none()).await;
+        if let Some(node) = candidate(self).filter(|_| self.facts.passed()) {
+            self.facts.wrong(
+                "followers",
+                format!("n{node} reports being a candidate, although the cluster has a leader"),
+                "[status.…] campaigns: check that it does not match a follower's response",
+            );
         }
     }
 

@@ -88,6 +88,14 @@ impl Move {
         let must_leave =
             place != Place::Removed && context.active.members.is(node, Rejoining::Leaving);
         let wanted = if must_leave { Place::Removed } else { desired };
+        // Adding it again would hide a request that does something else than the target file says.
+        if (place, wanted) == (Place::Removed, Place::Learner)
+            && self.requested.contains(&MemberChange::Demote)
+        {
+            return Break(Some(Observation::no_effect(format!(
+                "n{node} was removed instead of demoted"
+            ))));
+        }
         if wanted != Place::Removed && context.backend.rejoin() != Rejoin::WithData {
             self.rejoin_empty(place, context)?;
         }
@@ -344,6 +352,9 @@ impl Move {
         let is_known = self.known_ns.is_some_and(|it| now_ns < it + self.requests.answer_within_ns);
         let state = match wanted {
             _ if !is_known => "no leader reported a committed membership".to_owned(),
+            _ if !self.streak.members.outgoing.is_empty() => {
+                "the cluster is still in joint consensus".to_owned()
+            }
             Place::Voter => format!("n{} is still not a voter", self.node),
             Place::Learner => format!("n{} is still not a learner", self.node),
             Place::Removed => format!("n{} is still a member", self.node),
