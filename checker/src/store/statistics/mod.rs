@@ -58,7 +58,7 @@ pub struct Statistics {
     /// The time under load runs from the start of the warm-up to the start of the final reads. If
     /// phases were not recorded, it runs from the first invocation to the last completion. A gap
     /// between two ok completions that is longer than [`AVAILABILITY_GAP_NS`] counts in full as
-    /// unavailable.
+    /// unavailable. A time without faults in which the clients were stopped does not count at all.
     pub availability: Option<f64>,
     /// The longest time under load without an ok completion.
     pub longest_outage: Option<Outage>,
@@ -322,8 +322,26 @@ struct OkTimes {
     /// The gaps between completions during the time under load, whose start and end count as
     /// completions.
     gaps: Vec<(u64, u64)>,
+    /// The times without faults at which the clients asked for nothing. They do not count as time under load.
+    rests: Vec<(u64, u64)>,
     from_ns: u64,
     to_ns: u64,
+}
+
+/// The long times without any open operation, after the clients had just been served. A run stops its clients on purpose,
+/// while a client that only pauses between its retries has not been served.
+fn rests(operations: &[Operation], ok_times: &[u64]) -> Vec<(u64, u64)> {
+    let (mut busy_until_ns, mut all) = (0u64, Vec::new());
+    for operation in operations {
+        if operation.invoked_at_ns > busy_until_ns.saturating_add(AVAILABILITY_GAP_NS) {
+            let served = ok_times[..ok_times.partition_point(|it| *it <= busy_until_ns)].last();
+            if served.is_some_and(|it| busy_until_ns - it < AVAILABILITY_GAP_NS) {
+                all.push((busy_until_ns, operation.invoked_at_ns));
+            }
+        }
+        busy_until_ns = busy_until_ns.max(operation.completed_at_ns.unwrap_or(u64::MAX));
+    }
+    all
 }
 
 impl OkTimes {
@@ -347,8 +365,15 @@ impl OkTimes {
             .unwrap_or(first);
         let to_ns = phase("final").or_else(|| phase("quiesce")).unwrap_or(last);
         let from_ns = phase("warm-up").unwrap_or(first);
-        let gaps = between(times.iter().copied(), (from_ns, to_ns));
-        OkTimes { times, gaps, from_ns, to_ns }
+        let rests = without(rests(&recording.operations, &times), &union(fault_spans(recording)));
+        let gaps = without(between(times.iter().copied(), (from_ns, to_ns)), &rests);
+        OkTimes { times, gaps, rests, from_ns, to_ns }
+    }
+
+    /// The parts of the time under load that are outside `stretches`.
+    fn outside(&self, mut stretches: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
+        stretches.extend(&self.rests);
+        without([(self.from_ns, self.to_ns)], &union(stretches))
     }
 
     /// The first ok completion at or after a time.
@@ -359,7 +384,7 @@ impl OkTimes {
     /// Ok completions per second during the time under load outside `stretches`, or `None` if they
     /// cover all of it.
     fn rate_outside(&self, stretches: Vec<(u64, u64)>) -> Option<f64> {
-        let free = without([(self.from_ns, self.to_ns)], &union(stretches));
+        let free = self.outside(stretches);
         let free_ns = length_ns(&free);
         let at = |time_ns| self.times.partition_point(|time| *time < time_ns);
         let count: usize = free.iter().map(|(from, to)| at(*to) - at(*from)).sum();
@@ -367,7 +392,8 @@ impl OkTimes {
     }
 
     fn availability(&self) -> Option<f64> {
-        if self.times.is_empty() || self.to_ns <= self.from_ns {
+        let loaded_ns = length_ns(&self.outside(Vec::new()));
+        if self.times.is_empty() || loaded_ns == 0 {
             return None;
         }
         let lost: u64 = self
@@ -376,7 +402,7 @@ impl OkTimes {
             .map(|(from, to)| to - from)
             .filter(|gap| *gap > AVAILABILITY_GAP_NS)
             .sum();
-        Some(1.0 - lost as f64 / (self.to_ns - self.from_ns) as f64)
+        Some(1.0 - lost as f64 / loaded_ns as f64)
     }
 
     fn longest_outage(&self, faults: &[FaultRecord]) -> Option<Outage> {
@@ -545,8 +571,8 @@ mod tests {
     }
 
     fn ok_times(seconds: &[u64]) -> OkTimes {
-        let operations =
-            seconds.iter().map(|at| operation(at * S / 10, 0, Outcome::Ok)).collect::<Vec<_>>();
+        let served = seconds.iter().map(|at| operation(at * S / 10, 0, Outcome::Ok));
+        let operations = [operation(0, 2 * S, Outcome::Info)].into_iter().chain(served).collect();
         let phases = vec![("warm-up".to_owned(), 0), ("final reads".to_owned(), 2 * S)];
         OkTimes::from_recording(&Recording { operations, phases, ..Recording::default() })
     }
@@ -557,6 +583,20 @@ mod tests {
         // s.
         let available = ok_times(&[4, 8, 16]).availability().unwrap();
         assert!((available - 0.6).abs() < 1e-9, "{available}");
+    }
+
+    #[test]
+    fn a_time_in_which_served_clients_ask_for_nothing_is_no_outage() {
+        let longest_gap_ns = |at_8: Outcome| {
+            let outcomes = [(0, Outcome::Ok), (4, Outcome::Fail), (8, at_8), (30, Outcome::Ok)];
+            let operations = outcomes.map(|(at, outcome)| operation(at * S / 10, 0, outcome));
+            let recording = Recording { operations: operations.into(), ..Recording::default() };
+            OkTimes::from_recording(&recording).longest_gap(0, 3 * S)
+        };
+        assert_eq!(
+            [Outcome::Ok, Outcome::Fail].map(longest_gap_ns),
+            [Some(S * 8 / 10), Some(3 * S)]
+        );
     }
 
     #[test]
