@@ -20,6 +20,7 @@ use tempfile::TempDir;
 
 use super::{Clusters, Contender, READY_DEADLINE};
 use crate::direct::DirectClient;
+use whitewater_processes::internal::{Usage, UsageMeter};
 use whitewater_processes::{Child, Launch, Reservation, SetupError, Spawner};
 use whitewater_target::{LogObserver, NodeSetup, NodeStatus, Probe, ServerBuild, by_name};
 
@@ -198,6 +199,12 @@ impl Cluster {
     /// Each node's number and process id.
     pub(super) fn pids(&self) -> impl Iterator<Item = (u32, u32)> + '_ {
         self.nodes.iter().map(|(number, node)| (*number, node.child.pid()))
+    }
+
+    /// What a node holds now. It is measured like the vital signs of a run.
+    pub(super) fn usage(&self, node: u32) -> Result<Usage> {
+        let usage = UsageMeter::new(&self.nodes[&node].child).read();
+        usage.with_context(|| format!("measure the memory of n{node}"))
     }
 
     pub(super) async fn connect(&self, node: u32, deadline: Duration) -> Result<DirectClient> {

@@ -1,4 +1,4 @@
-//! Reads CPU time, peak memory and machine load from `/proc`.
+//! Reads CPU time and machine load from `/proc`.
 //!
 //! The kernel counts CPU time in ticks of 10 ms, so measurements under a second are imprecise.
 
@@ -45,21 +45,6 @@ impl std::iter::Sum for Ticks {
     }
 }
 
-/// The peak resident set size of a process, in bytes.
-pub(super) fn peak_rss_bytes(pid: u32) -> Result<u64> {
-    memory_bytes(pid, "VmHWM:")
-}
-
-/// The current resident set size of a process, in bytes.
-pub(super) fn rss_bytes(pid: u32) -> Result<u64> {
-    memory_bytes(pid, "VmRSS:")
-}
-
-fn memory_bytes(pid: u32, name: &str) -> Result<u64> {
-    let path = format!("/proc/{pid}/status");
-    memory(&read(&path)?, name).with_context(|| format!("find {name} in {path}"))
-}
-
 fn read(path: &str) -> Result<String> {
     fs::read_to_string(Path::new(path)).with_context(|| format!("read {path}"))
 }
@@ -76,13 +61,6 @@ fn machine_ticks(stat: &str) -> Option<Ticks> {
     Some(Ticks(user + nice + system + irq + softirq + steal))
 }
 
-/// Parses a field of `/proc/PID/status`, such as `VmHWM:`, into bytes.
-fn memory(status: &str, name: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix(name))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib * 1024)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,17 +73,8 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_read_in_bytes() {
-        let status = "Name:\tetcd\nVmHWM:\t   12048 kB\nVmRSS:\t 100 kB\n";
-        assert_eq!(memory(status, "VmHWM:"), Some(12048 * 1024));
-        assert_eq!(memory(status, "VmRSS:"), Some(100 * 1024));
-        assert_eq!(memory("Name:\tkthreadd\n", "VmHWM:"), None);
-    }
-
-    #[test]
     fn this_process_has_counters_and_a_missing_one_is_named() {
         let own = std::process::id();
-        assert!(peak_rss_bytes(own).unwrap() > 1 << 20);
         assert!(
             Ticks::of_machine().unwrap().since(Ticks::of_process(own).unwrap()).as_micros() > 0.0
         );

@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use serde::Serialize;
 
 use super::cluster::{Cluster, Harness};
-use super::counters::{self, Ticks};
+use super::counters::Ticks;
 use super::load::{self, Tally, Window};
 pub use super::load::{Operation, Parameters};
 use super::machine::{self, Machine};
@@ -183,8 +183,10 @@ async fn measure(cluster: &Cluster, parameters: &Parameters, leader: u32) -> Res
     cluster.refuse_if_ended()?;
     let after = used(cluster)?;
     let used = std::array::from_fn(|of| after[of].since(before[of]));
-    let peak_rss_bytes =
-        cluster.pids().map(|(_, pid)| counters::peak_rss_bytes(pid)).collect::<Result<_>>()?;
+    let peak_rss_bytes = cluster
+        .pids()
+        .map(|(node, _)| Ok(cluster.usage(node)?.resident_peak_bytes))
+        .collect::<Result<_>>()?;
     Ok(Measured { tally: running.tally().await?, used, peak_rss_bytes })
 }
 

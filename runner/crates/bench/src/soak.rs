@@ -22,7 +22,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::cluster::{Cluster, Harness};
-use super::counters;
 use super::load::Tally;
 use super::machine::Machine;
 use super::statistics::Spread;
@@ -255,13 +254,14 @@ async fn follow(
 
 async fn measure_nodes(cluster: &Cluster) -> Result<Vec<NodeUsage>> {
     let mut usages = Vec::new();
-    for (node, pid) in cluster.pids() {
+    for (node, _) in cluster.pids() {
         let status = cluster.status(node, STATUS_DEADLINE).await;
         let status = status.map_err(|error| SoakError::Status { node, error })?;
+        let usage = cluster.usage(node)?;
         usages.push(NodeUsage {
             node: format!("n{node}"),
-            rss_bytes: counters::rss_bytes(pid)?,
-            rss_peak_bytes: counters::peak_rss_bytes(pid)?,
+            rss_bytes: usage.resident_bytes,
+            rss_peak_bytes: usage.resident_peak_bytes,
             wal_bytes: wal_bytes(cluster.data_dir(node))?,
             snapshot_index: status.snapshot_index,
             last_index: status.last_index,

@@ -20,6 +20,7 @@ mod process_tree;
 mod time;
 #[cfg(target_arch = "x86_64")]
 mod tracer;
+mod usage;
 #[cfg(target_arch = "x86_64")]
 mod vdso;
 
@@ -46,6 +47,7 @@ pub mod internal {
     pub use crate::git_variables::remove_git_variables;
     pub use crate::network::configure_address_families;
     pub use crate::process::{replace_environment, survivor};
+    pub use crate::usage::{Usage, UsageMeter};
     #[cfg(target_arch = "x86_64")]
     pub use crate::vdso::{jump, mapped as mapped_vdso};
     pub use whitewater_redirect::traced::is_traced;

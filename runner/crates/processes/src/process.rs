@@ -409,6 +409,10 @@ impl Child {
         self.tree.first
     }
 
+    pub(crate) fn tree(&self) -> &ProcessTree {
+        &self.tree
+    }
+
     /// Whether the child or any of its descendants is still running, as far as is known.
     pub fn is_alive(&self) -> bool {
         self.shared.exit.borrow().is_none()
@@ -670,6 +674,22 @@ mod tests {
         assert_eq!(exits.recv_timeout(DEADLINE).unwrap(), ("exit code 3".into(), false));
         assert_eq!(fs::read_to_string(folder.path().join("log")).unwrap(), "hello\n");
         assert!(!child.signal(Signal::SIGKILL).unwrap(), "an exited child cannot be signalled");
+    }
+
+    #[tokio::test]
+    async fn the_usage_of_a_child_includes_its_descendants_and_ends_with_it() {
+        let script = "(exec 3</dev/null 4</dev/null; kill -STOP $$ $BASHPID) & wait";
+        let (child, _exits, _folder) = spawn(&["bash", "-c", script]);
+        assert!(child.wait_stopped(true, DEADLINE).await);
+        let mut meter = crate::usage::UsageMeter::new(&child);
+        let usage = meter.read().unwrap();
+        assert!(
+            usage.threads == 2 && usage.descriptors >= 2 * 3 + 2 && usage.memory_bytes > 0,
+            "{usage:?}"
+        );
+        child.signal(Signal::SIGKILL).unwrap();
+        child.wait_exit(DEADLINE).await.unwrap();
+        assert_eq!(meter.read(), None);
     }
 
     #[tokio::test]

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, getpgid};
 use whitewater_redirect::traced::read_untraced;
 
 pub(crate) const MARK: &str = "WHITEWATER_KIN";
@@ -115,9 +115,7 @@ impl ProcessTree {
         let has_group = !is_reaped || !all.contains_key(&self.first);
         let is_member = |pid: u32, stat: &Stat| {
             has_group && (pid == self.first || stat.group == self.first)
-                || stat.started >= since
-                    && (carries(pid, |mark| mark == self.mark.as_bytes())
-                        || lock_limit(pid) == Some(mark_as_limit(&self.mark)))
+                || stat.started >= since && self.has_marked(pid)
         };
         members.extend(
             all.iter()
@@ -135,6 +133,16 @@ impl ProcessTree {
             }
             members.extend(fresh);
         }
+    }
+
+    fn has_marked(&self, pid: u32) -> bool {
+        carries(pid, |mark| mark == self.mark.as_bytes())
+            || lock_limit(pid) == Some(mark_as_limit(&self.mark))
+    }
+
+    /// Whether a process is in the child's group or has its marker. This needs no stop in a deterministic run.
+    pub(crate) fn includes(&self, pid: u32) -> bool {
+        getpgid(Some(pid_of(pid))) == Ok(pid_of(self.first)) || self.has_marked(pid)
     }
 
     /// Signals the whole process group at once, and then the processes that left it.
@@ -216,12 +224,13 @@ pub(crate) fn describe_if_protected(pid: u32) -> Option<String> {
     Some(format!("process {pid} ({})", name.trim()))
 }
 
-fn processes() -> BTreeMap<u32, Stat> {
+pub(crate) fn pids() -> impl Iterator<Item = u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| {
-        std::str::from_utf8(entry.file_name().as_bytes()).ok()?.parse::<u32>().ok()
-    });
-    let all = pids.filter_map(|pid| Some((pid, Stat::read(pid)?)));
+    entries.filter_map(|entry| std::str::from_utf8(entry.file_name().as_bytes()).ok()?.parse().ok())
+}
+
+fn processes() -> BTreeMap<u32, Stat> {
+    let all = pids().filter_map(|pid| Some((pid, Stat::read(pid)?)));
     all.filter(|(_, stat)| stat.is_alive()).collect()
 }
 
