@@ -60,6 +60,11 @@ pub mod timeline {
     pub use crate::timeline::state::{ActiveFault, ClusterState, Duty, Excuse, Majority, Reason};
 }
 
+/// The nodes' vital signs.
+pub mod health {
+    pub use crate::recording::vitals::{Sign, Vitals, by_process, sampled_at};
+}
+
 /// Watches and leases.
 pub mod coordination {
     pub use crate::recording::coordination::*;

@@ -25,3 +25,4 @@ pub mod starvation;
 pub(crate) mod statement;
 pub(crate) mod stored_fault;
 pub mod target;
+pub(crate) mod vitals;

@@ -95,6 +95,10 @@ pub const EVENTS: Stream<EventRecord> = Stream::large(Cow::Borrowed("events.json
 #[doc(hidden)]
 pub const COORDINATION: Stream<crate::recording::coordination::Record> =
     Stream::large(Cow::Borrowed("coordination.jsonl"));
+/// The nodes' vital signs.
+#[doc(hidden)]
+pub const VITALS: Stream<crate::recording::vitals::Vitals> =
+    Stream::large(Cow::Borrowed("vitals.jsonl"));
 /// The result of replaying each journal.
 pub const CONFORMANCE: Stream<JournalReplay> = Stream::named("conformance.jsonl");
 /// The smallest failing set of operations.

@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 use whitewater_history::CheckError;
 use whitewater_history::internal::{file, without_location};
 
-use super::{ATTEMPTS, COORDINATION, EVENTS, HISTORY, RESPONSES, STATUS, traces};
+use super::{ATTEMPTS, COORDINATION, EVENTS, HISTORY, RESPONSES, STATUS, VITALS, traces};
 
 /// The size of the write buffer.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -292,6 +292,7 @@ pub fn compress(folder: &Path) -> io::Result<()> {
         STATUS.plain_path(folder),
         EVENTS.plain_path(folder),
         COORDINATION.plain_path(folder),
+        VITALS.plain_path(folder),
     ]
     .into_iter()
     .chain(traces)

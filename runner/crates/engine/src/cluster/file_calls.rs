@@ -47,6 +47,8 @@ struct State {
     halted: Option<(u32, u32, CrashPoint)>,
     /// When, where and in which thread each node's current process was last halted.
     latest: BTreeMap<u32, (Instant, CrashPoint, u32)>,
+    /// How often each node has synced.
+    syncs: BTreeMap<u32, u64>,
 }
 
 impl FileCalls {
@@ -127,6 +129,10 @@ impl FileCalls {
         }
     }
 
+    pub(crate) fn syncs(&self, node: u32) -> u64 {
+        self.state().syncs.get(&node).copied().unwrap_or(0)
+    }
+
     pub(crate) fn coverage(&self) -> Vec<StepCoverage> {
         self.state().steps.coverage()
     }
@@ -144,6 +150,7 @@ struct NodeCalls {
 
 impl Syncs for NodeCalls {
     fn answer(&self, file: Option<&Path>) -> Answer {
+        *self.all.state().syncs.entry(self.node).or_default() += 1;
         let answer = self.disk.answer(file);
         Answer { after: answer.after + self.all.sync_latency, ..answer }
     }

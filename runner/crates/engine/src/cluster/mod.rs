@@ -106,6 +106,8 @@ pub struct Cluster {
     /// Whether the nodes' syncs are intercepted, which disk faults require.
     pub(crate) intercepts_syncs: bool,
     pub(crate) file_calls: Arc<FileCalls>,
+    /// Whether the traffic between nodes passes through the runner.
+    pub(crate) counts_traffic: bool,
     /// Routes messages between nodes that communicate over standard input and output.
     pub router: Option<Arc<Router>>,
     /// The run folder, if the nodes may write traces of events and assertions into it.
@@ -220,6 +222,7 @@ impl Cluster {
             dials: BTreeMap::new(),
             intercepts_syncs: false,
             file_calls: Arc::default(),
+            counts_traffic: false,
             router: None,
             power: None,
             target,
@@ -564,6 +567,10 @@ impl Cluster {
             let exited = ProcessChange::Exited { how, expected, last_words };
             recorder.exit(&name, pid.recv().unwrap_or_default(), exited, report);
         }
+    }
+
+    pub(crate) fn data_dir(&self, number: u32) -> PathBuf {
+        locked(&self.node(number).setup).data_dir.clone()
     }
 
     pub fn setups(&self) -> BTreeMap<u32, NodeSetup> {

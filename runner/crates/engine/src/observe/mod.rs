@@ -4,6 +4,7 @@
 //! converged states watches this view.
 
 pub(crate) mod replicas;
+pub(crate) mod vitals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -8,6 +8,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use nix::sys::socket::{Backlog, Shutdown, listen, shutdown};
@@ -45,6 +46,7 @@ const LISTENER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct Link {
     pub(super) address: SocketAddr,
     task: AbortHandle,
+    connections: Arc<AtomicU64>,
     /// A socket that is bound but never listens. It reserves the port while the listener is closed.
     _reserved: TcpSocket,
 }
@@ -72,8 +74,14 @@ impl Link {
             )
         })?;
         let gate = Gate { address, listener, path, servers };
-        let task = tokio::spawn(serve(gate, rng)).abort_handle();
-        Ok(Self { address, task, _reserved: reserved })
+        let connections = Arc::<AtomicU64>::default();
+        let task = tokio::spawn(serve(gate, connections.clone(), rng)).abort_handle();
+        Ok(Self { address, task, connections, _reserved: reserved })
+    }
+
+    /// The number of open connections.
+    pub(super) fn connections(&self) -> u64 {
+        self.connections.load(Ordering::Relaxed)
     }
 }
 
@@ -153,10 +161,11 @@ impl Gate {
     }
 }
 
-async fn serve(mut gate: Gate, mut rng: SeededRng) {
+async fn serve(mut gate: Gate, count: Arc<AtomicU64>, mut rng: SeededRng) {
     let mut connections: JoinSet<Option<TcpStream>> = JoinSet::new();
     let (half_closes, mut closed_by_server) = HalfCloses::new();
     loop {
+        count.store(connections.len() as u64, Ordering::Relaxed);
         gate.settle();
         let near = tokio::select! {
             biased;

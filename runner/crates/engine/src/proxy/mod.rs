@@ -207,6 +207,16 @@ impl Network {
         of_nodes.collect()
     }
 
+    /// The connections that clients have open to a node. `None` if only their packets are seen.
+    pub(crate) fn client_connections(&self, node: u32) -> Option<u64> {
+        let address = self.nodes.get(&node).and_then(|it| it.first());
+        let own = self
+            .links
+            .iter()
+            .filter(|((from, to), _)| matches!(from, Endpoint::Client(_)) && Some(to) == address);
+        (!self.has_packets).then(|| own.map(|(_, link)| link.connections()).sum())
+    }
+
     /// The (sender, receiver) pairs of nodes between which any traffic was delivered.
     pub fn pairs(&self) -> BTreeSet<(u32, u32)> {
         self.sent().into_iter().filter_map(|(pair, sent)| (sent > 0).then_some(pair)).collect()

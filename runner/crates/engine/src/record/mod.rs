@@ -21,6 +21,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::sync::{broadcast, watch};
 use whitewater_checker::internal::coordination::Record;
+use whitewater_checker::internal::health::Vitals;
 use whitewater_checker::internal::{
     CrashReport, StoredFault, StoredProcessEvent, names_disk_error,
 };
@@ -31,7 +32,7 @@ use whitewater_checker::recording::raft_event::{EventRecord, EventSources, Sourc
 use whitewater_checker::recording::response::Response;
 use whitewater_checker::store::run_folder::{
     ATTEMPTS, COORDINATION, EVENT_SOURCES, EVENTS, HISTORY, Lines, RESPONSES, STATUS,
-    STORED_FAULTS, STORED_PROCESSES, write_json,
+    STORED_FAULTS, STORED_PROCESSES, VITALS, write_json,
 };
 use whitewater_history::event::{Event, EventType};
 use whitewater_processes::monotonic_ns;
@@ -78,6 +79,7 @@ struct Files {
     attempts: Mutex<Lines<Attempt>>,
     responses: Mutex<Lines<Response>>,
     status: Mutex<Lines<StatusPoll>>,
+    vitals: Mutex<Lines<Vitals>>,
     processes: Mutex<Lines<StoredProcessEvent>>,
     faults: Mutex<Lines<StoredFault>>,
     /// The faults that have begun and have no line yet, by id.
@@ -102,6 +104,7 @@ impl Recorder {
             attempts: Mutex::new(ATTEMPTS.create(folder)?),
             responses: Mutex::new(RESPONSES.create(folder)?),
             status: Mutex::new(STATUS.create(folder)?),
+            vitals: Mutex::new(VITALS.create(folder)?),
             processes: Mutex::new(STORED_PROCESSES.create(folder)?),
             faults: Mutex::new(STORED_FAULTS.create(folder)?),
             open_faults: Mutex::default(),
@@ -202,6 +205,10 @@ impl Recorder {
 
     pub fn status(&self, poll: &StatusPoll) {
         self.append(&self.files.status, poll);
+    }
+
+    pub(crate) fn vitals(&self, sample: &Vitals) {
+        self.append(&self.files.vitals, sample);
     }
 
     pub fn process(&self, node: &str, pid: u32, change: ProcessChange) {
@@ -310,6 +317,7 @@ impl Files {
         flush(&self.attempts)?;
         flush(&self.responses)?;
         flush(&self.status)?;
+        flush(&self.vitals)?;
         flush(&self.processes)?;
         self.raft_events.get().map_or(Ok(()), flush)?;
         self.coordination.get().map_or(Ok(()), flush)?;

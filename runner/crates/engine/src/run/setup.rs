@@ -31,6 +31,7 @@ use crate::machine::self_test::SelfTest;
 use crate::machine::starvation::{StarvationMonitor, host_detector};
 use crate::machine::{environment, loopback};
 use crate::nemesis::RealBackend;
+use crate::observe::vitals::VitalsMonitor;
 use crate::observe::{Observer, ObserverConfig};
 use crate::proxy::{DialStats, Network, Router};
 use crate::record::Recorder;
@@ -53,6 +54,7 @@ pub(super) struct RunContext {
     pub(super) network: Arc<Network>,
     pub(super) backend: Arc<RealBackend>,
     pub(super) observer: Arc<Observer>,
+    pub(super) vitals: Arc<VitalsMonitor>,
     pub(super) target: Arc<dyn Target>,
     pub(super) profile: Profile,
     /// Routes messages for nodes that communicate over stdin and stdout.
@@ -331,6 +333,11 @@ impl Drop for RunContext {
     }
 }
 
+/// Whether the traffic between nodes passes through the runner.
+fn carries_traffic(tier: Tier, has_router: bool, target: &dyn Target) -> bool {
+    tier != Tier::Proxy || has_router || target.capabilities().uses_proxy_addresses
+}
+
 impl RunContext {
     pub(super) async fn create(config: &mut RunConfig, sink: ProgressSink) -> anyhow::Result<Self> {
         let support = check_machine(config, Interceptor::Kernel).await?;
@@ -376,6 +383,7 @@ impl RunContext {
                 .map(|node| (*node, dial_stats.handler_for(*node, &network)))
                 .collect();
         }
+        cluster.counts_traffic = carries_traffic(active, router.is_some(), &*target);
         cluster.router.clone_from(&router);
         cluster.set_hosts(hosts.clone());
         let environment = describe_environment(config, &cluster, &folder, description)?;
@@ -389,6 +397,7 @@ impl RunContext {
                 .with_clients(plan.workload.has_clients());
         Ok(Self {
             _loopback: forward_loopback(&cluster, &network),
+            vitals: VitalsMonitor::start(&cluster, &network, &observer)?,
             progress: Progress::new(sink),
             folder,
             started,
@@ -419,9 +428,7 @@ impl RunContext {
         if !self.cluster.hosts().is_empty() {
             return self.cluster.hosts().partition_error.is_some();
         }
-        let is_intercepted =
-            self.dial_stats.is_some() || self.router.is_some() || self.network.has_packets;
-        !is_intercepted && !self.target.capabilities().uses_proxy_addresses
+        !self.cluster.counts_traffic
     }
 
     /// Creates the connections of client `number`, which are subject to that client's network

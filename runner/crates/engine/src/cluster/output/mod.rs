@@ -319,6 +319,11 @@ impl Cluster {
         thread::Builder::new().name("output".into()).spawn(follow).map(drop)
     }
 
+    /// The lines of a node's log that have been read so far.
+    pub(crate) fn log_lines(&self, number: u32) -> u64 {
+        locked(&self.node(number).output).log.lines
+    }
+
     /// Reads the next part of every node's output. Returns whether more is waiting.
     fn read_output(&self, trims: bool) -> bool {
         let mut has_more = false;
