@@ -131,7 +131,7 @@ impl RealBackend {
         false
     }
 
-    /// Runs the nemesis until the plan is finished. If this is cancelled, faults stay active until
+    /// Runs the nemesis until the plan is finished or paused. If this is cancelled, faults stay active until
     /// [`RealBackend::heal`] is called or the value is dropped.
     pub async fn run(
         &self,
@@ -177,7 +177,8 @@ impl RealBackend {
                 // The receiver may be gone.
                 let _ = updates.send(note);
             }
-            if interpreter.is_over() {
+            if interpreter.is_over() || interpreter.is_paused() {
+                self.cluster.file_calls.wait_for(None);
                 return;
             }
             again_ns = step_ns.map_or(again_ns, |step_ns| step_ns.min(again_ns));
@@ -203,6 +204,11 @@ impl RealBackend {
     /// Makes [`RealBackend::run`] heal and record its active faults, and return.
     pub fn stop(&self) {
         self.stop_requested.notify_one();
+    }
+
+    /// Waits for [`Self::stop`], while no interpreter is running.
+    pub(crate) async fn stopped(&self) {
+        self.stop_requested.notified().await;
     }
 
     /// Undoes all active faults, starts every node that is down, and makes every node whose

@@ -44,6 +44,7 @@ pub(crate) use catalogue::{DISK, LINK, SWAP_NEXT, voters_min, without_replacemen
 pub use execution::Healer;
 pub use interpreter::{Interpreter, RETRIES_MAX};
 pub use outage_wait::LivenessDemand;
+pub use recovery::RecoveryWait;
 pub use roles::Role;
 pub use statement::{PICK_END, Statement, UntilFailover, WAIT};
 pub use supervisor::Supervisor;

@@ -22,7 +22,7 @@ pub(super) enum Readiness {
 
 /// The wait between two sequences.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RecoveryWait {
+pub struct RecoveryWait {
     /// When the last fault ended.
     healed_ns: u64,
     begun_ns: u64,
@@ -31,7 +31,7 @@ pub(super) struct RecoveryWait {
 }
 
 impl RecoveryWait {
-    pub(super) fn begin(healed_ns: u64, backend: &dyn FaultBackend) -> Self {
+    pub fn begin(healed_ns: u64, backend: &dyn FaultBackend) -> Self {
         let begun_ns = backend.now_ns();
         let goal = backend.view().progress(begun_ns);
         Self {
@@ -67,6 +67,13 @@ impl RecoveryWait {
             true => Readiness::Ready,
             false => Readiness::NotYet,
         }
+    }
+
+    /// Whether a write has succeeded, and every member runs and has caught up. Unlike [`Self::readiness`], it has no time limit.
+    pub fn is_over(&self, backend: &dyn FaultBackend) -> bool {
+        backend.acknowledged_writes().into_values().any(|at_ns| at_ns >= self.healed_ns)
+            && self.is_led(backend)
+            && self.lagging(backend).next().is_none()
     }
 
     /// Whether a member is still behind, although the cluster serves and the member has had half an election.

@@ -6,6 +6,7 @@ mod events;
 mod injection;
 mod laggards;
 mod outcomes;
+mod pause;
 mod scopes;
 mod sequences;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use crate::workload::Load;
 use cursor::Cursor;
 pub use outcomes::RETRIES_MAX;
 use outcomes::{Attempt, Retries};
+use pause::Pause;
 use scopes::Scopes;
 use waiting::Waiting;
 
@@ -65,6 +67,7 @@ pub struct Interpreter {
     /// Set while the next sequence is waiting for the cluster to recover.
     recovery: Option<RecoveryWait>,
     outage: OutageWait,
+    pause: Pause,
     /// While `caught-up` is awaited: since when a member has been lagging.
     lags_since_ns: Option<u64>,
     /// Between two sequences: since when the clients have been stopped for a lagging member.
@@ -189,7 +192,7 @@ impl Interpreter {
 
     /// Cancels the remaining faults. Active ones are healed in the next step.
     pub fn stop(&mut self) {
-        self.is_stopped = true;
+        (self.is_stopped, self.pause) = (true, Pause::Never);
         self.demand(LivenessDemand::default());
         self.waiting.clear();
         self.future.clear();
@@ -268,6 +271,9 @@ impl Interpreter {
         self.keep_to_time(backend.now_ns());
         loop {
             let begins_ns = self.begin_sequence(backend);
+            if self.is_paused() {
+                return None;
+            }
             let again_ns = self.step_faults(backend, active_acts);
             let pass = self.poll_program(backend);
             if !pass.has_changed {

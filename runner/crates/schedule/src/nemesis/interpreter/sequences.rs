@@ -4,6 +4,7 @@ use whitewater_checker::internal::MILLISECOND;
 
 use super::cursor::{Cursor, Pass};
 use super::outcomes::Attempt;
+use super::pause::Pause;
 use super::scopes::{OUTSIDE, Scopes};
 use super::{Interpreter, LEADER_POLL_NS};
 use crate::nemesis::catalogue::SkipReason;
@@ -37,6 +38,10 @@ impl Interpreter {
                 self.skip_pending(|_| true, &SkipReason::Stalled);
                 return None;
             }
+        }
+        if self.may_pause_before(&self.queued[0], now_ns) {
+            self.pause = Pause::Since(now_ns);
+            return None;
         }
         let scope = self.scopes.open(self.assign_roles(Some(first), backend));
         let block = self.queued.pop_front()?;

@@ -201,3 +201,29 @@ fn the_lines_after_a_new_leader_know_it_before_any_poll() {
     let (_, records) = execute_with(serving_from(0), &mut interpreting(program), &[led]);
     assert_eq!(Vec::from_iter(records.into_iter().flat_map(|it| it.nodes)), ["n3", "n3"]);
 }
+
+#[test]
+fn a_pause_comes_before_a_generated_kill_and_postpones_it() {
+    let run = |is_written: bool| {
+        let program = "sequence at 0s {\npause chosen for 100ms\n}\nsequence at 0s {\nkill chosen for 100ms\n}";
+        let (mut faults, steps) = crate::program::for_tests::read(program).unwrap();
+        faults.iter_mut().for_each(|it| it.line *= u32::from(is_written));
+        let (mut backend, mut interpreter, mut acts) =
+            (serving_from(0), Interpreter::new(&[], 4, 0), ActiveActs::default());
+        interpreter.add(&faults, &steps);
+        interpreter.pause_after(0);
+        let mut done_at_pause = None;
+        for at_ms in 0..9_000 {
+            backend.now_ns = at_ms * MILLISECOND;
+            if at_ms == 5_000 {
+                done_at_pause = interpreter.is_paused().then_some(interpreter.outcomes.len());
+                interpreter.resume(backend.now_ns);
+            }
+            interpreter.step(&mut backend, &mut acts);
+            interpreter.take_updates();
+        }
+        assert!(interpreter.is_over() && interpreter.is_examinable());
+        (done_at_pause, interpreter.outcomes[1].started_at_ns >= Some(5_000 * MILLISECOND))
+    };
+    assert_eq!([run(false), run(true)], [(Some(1), true), (None, false)]);
+}
