@@ -24,8 +24,8 @@ pub use crate::run::custom::known::check_model_past_known;
 pub use crate::run::evidence::{ProblemReport, Severity, SourceProblems, evidence_check};
 pub use crate::run::observed::outside::names_disk_error;
 pub use crate::run::observed::scenario::SCENARIO;
-pub use crate::run::observed::strength::needed_during;
 pub use crate::run::observed::strength::outage::OUTAGE;
+pub use crate::run::observed::strength::{EXAMINATION, needed_during};
 pub use crate::run::observed::stuck::LOCK_EXPIRY_NS;
 pub use crate::run::ranking::matching::{Names, violation_signatures_as};
 pub use crate::run::ranking::{is_covered, violation_signatures};
@@ -60,9 +60,13 @@ pub mod timeline {
     pub use crate::timeline::state::{ActiveFault, ClusterState, Duty, Excuse, Majority, Reason};
 }
 
-/// The nodes' vital signs.
+/// Vital signs and examinations, with the rules that the runner shares with the `health` check.
 pub mod health {
+    pub use crate::recording::examination::{Examined, Measurement, Repetitions, Speed};
     pub use crate::recording::vitals::{Sign, Vitals, by_process, sampled_at};
+    pub use crate::run::health::compaction::{Backlog, overdue_node};
+    pub use crate::run::health::growth::{Growth, REPETITIONS_MAX, REST_NS, Suspect, suspects};
+    pub use crate::run::health::{HEALTH, idle::Idle, is_examined, sign_of};
 }
 
 /// Watches and leases.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use whitewater_history::event::{Event, EventType, Process};
 
+use super::examination::Examined;
 use super::member_change::{ChangeOutcome, ChangeRequest};
 use super::node_set::NodeSet;
 use super::promise::Promise;
@@ -109,6 +110,8 @@ pub enum ClusterFact {
     SharedService {},
     /// The target allows several leaders in a term.
     SharedTerms {},
+    /// A period of an examination has ended.
+    Examined(Examined),
 }
 
 /// What a fault does to the cluster. A node that it does not mention must work as usual.
@@ -125,6 +128,9 @@ pub struct Footprint {
     /// fault that disrupts them.
     #[serde(skip_serializing_if = "is_empty")]
     pub impaired: NodeSet,
+    /// Those of them whose disk hangs.
+    #[serde(skip_serializing_if = "is_empty")]
+    pub hung: NodeSet,
     /// The nodes that it asks the cluster to remove or to add.
     #[serde(skip_serializing_if = "is_empty")]
     pub changing: NodeSet,
@@ -172,6 +178,7 @@ impl ClusterFact {
         "partitions-leak",
         "shared-service",
         "shared-terms",
+        "examined",
     ];
 
     /// Converts the fact to a history event. The caller sets the time.

@@ -8,6 +8,7 @@ pub mod bounds;
 pub(crate) mod cluster_fact;
 pub(crate) mod coordination;
 pub(crate) mod crash_point;
+pub(crate) mod examination;
 pub(crate) mod exit;
 pub mod fact;
 pub mod fault;

@@ -19,6 +19,8 @@ pub enum Promise {
     ChangesOnlyOnRequest,
     /// A node exits within `stop_within` of its stop signal, although clients and peers are still connected.
     StopsInTime,
+    /// If the leader's disk hangs, another node takes over within the liveness bound.
+    LeavesHungDisk,
 }
 
 impl Promise {
@@ -30,6 +32,7 @@ impl Promise {
         ("durable_changes", Self::DurableChanges),
         ("changes_only_on_request", Self::ChangesOnlyOnRequest),
         ("stops_in_time", Self::StopsInTime),
+        ("leaves_hung_disk", Self::LeavesHungDisk),
     ];
 
     /// Whether a server that promises this also promises `other`.

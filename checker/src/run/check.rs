@@ -25,6 +25,7 @@ use crate::run::attempts::Attempts;
 use crate::run::conformance::{self, JournalReplay, Journals};
 use crate::run::coordination::{self, Circumstances};
 use crate::run::custom::StoredResults;
+use crate::run::health::{HEALTH, health};
 use crate::run::observed::scenario::SCENARIO;
 use crate::run::observed::step_down::STEP_DOWN;
 use crate::run::observed::strength::Requirements;
@@ -44,8 +45,8 @@ use crate::store::run_folder::checked::Checked;
 use crate::store::run_folder::plan::ELECTIONS;
 use crate::store::run_folder::{
     ATTEMPTS, CONFORMANCE, COORDINATION, EVENTS, FAULTS, HISTORY, JOURNALS, PROCESSES, PlanOutline,
-    RESPONSES, STATUS, STORED_FAULTS, STORED_PROCESSES, Settings, TRACES, event_sources, recorded,
-    trace,
+    RESPONSES, STATUS, STORED_FAULTS, STORED_PROCESSES, Settings, TRACES, VITALS, event_sources,
+    recorded, trace,
 };
 use crate::store::statistics::Statistics;
 use crate::timeline::Timeline;
@@ -279,6 +280,7 @@ fn read(folder: &Path, options: &Options) -> Result<Observed, CheckError> {
         name: path.display().to_string(),
         status: STATUS.read(folder)?,
         crash_reports: reports.collect(),
+        vitals: VITALS.read(folder)?.map(|all| all.into_iter().map(|it| it.1).collect()),
         processes: processes
             .map(|all| all.into_iter().map(|(line, it)| (line, it.into())).collect()),
         faults,
@@ -309,6 +311,7 @@ fn torn_ends(folder: &Path) -> Result<Vec<String>, CheckError> {
         PROCESSES.torn_end(folder)?,
         FAULTS.torn_end(folder)?,
         EVENTS.torn_end(folder)?,
+        VITALS.torn_end(folder)?,
     ];
     Ok(all.into_iter().flatten().collect())
 }
@@ -527,7 +530,7 @@ fn check_all(
     }
     checks.extend(raft.results(&EvidenceTexts { lines, operations }));
     review_quorum(&observed, &mut checks);
-    checks.extend(observed.checks());
+    checks.extend(observed.checks().into_iter().chain(health(&observed)));
     if let Some(history) = observed.history() {
         attempts.review_final_reads(&mut checks, history);
         responses.review_outages(&mut checks);
@@ -687,7 +690,7 @@ pub fn check_names() -> Vec<String> {
         .into_iter()
         .chain(coordination::CHECKS.map(|it| it.name.to_owned()))
         .chain(checks.into_iter().map(|check| check.name))
-        .chain([MEMBERSHIP, STEP_DOWN, SCENARIO].map(str::to_owned))
+        .chain([MEMBERSHIP, STEP_DOWN, SCENARIO, HEALTH].map(str::to_owned))
         .collect()
 }
 

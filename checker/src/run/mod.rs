@@ -10,6 +10,7 @@ pub mod conformance;
 pub(crate) mod coordination;
 pub mod custom;
 pub(crate) mod evidence;
+pub(crate) mod health;
 pub(crate) mod observed;
 pub(crate) mod raft;
 pub mod ranking;

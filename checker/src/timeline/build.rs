@@ -61,8 +61,9 @@ impl Timeline {
                     timeline.change_requests_ns.push(at_ns)
                 }
                 Some(ClusterFact::PartitionsLeak {}) => state.do_partitions_leak = true,
-                Some(ClusterFact::Promised { promise: Promise::ToleratesOneWayFaults }) => {
-                    state.tolerates_one_way_faults = true
+                Some(ClusterFact::Promised { promise }) => {
+                    state.tolerates_one_way_faults |= promise == Promise::ToleratesOneWayFaults;
+                    timeline.promises.push(promise);
                 }
                 Some(ClusterFact::SharedTerms {}) => timeline.shares_terms = true,
                 Some(ClusterFact::SharedService {}) => timeline.has_shared_service = true,

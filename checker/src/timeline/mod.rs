@@ -23,6 +23,7 @@ use whitewater_raft::{Membership, NodeId};
 use crate::recording::fault::FaultRecord;
 use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{ProcessEvent, StatusPoll};
+use crate::recording::promise::Promise;
 use crate::recording::spans::{Span, intersection, union, without};
 use crate::recording::starvation::Starvation;
 use state::{ClusterState, Duty, Excuse, Reason};
@@ -74,6 +75,8 @@ pub(crate) struct Timeline {
     pub(crate) has_shared_service: bool,
     /// Whether a term may have several leaders.
     pub(crate) shares_terms: bool,
+    /// What the target promises beyond Raft.
+    pub(crate) promises: Vec<Promise>,
 }
 
 #[derive(Clone, Debug)]

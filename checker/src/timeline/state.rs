@@ -259,6 +259,15 @@ impl ClusterState {
         self.faults.iter().all(|it| it.footprint.as_deref().is_some_and(is_it))
     }
 
+    /// Whether this node's disk is known to hang, while nothing else is wrong with any node.
+    pub(crate) fn has_only_hung_disk(&self, node: NodeId) -> bool {
+        let own = NodeSet::of(node);
+        let hang = Footprint { impaired: own, hung: own, ..Footprint::default() };
+        (self.down | self.booting | self.stopped).is_empty()
+            && self.faults.len() == 1
+            && self.certain().eq([&hang])
+    }
+
     /// The nodes that a fault may be pausing.
     pub(crate) fn paused(&self) -> NodeSet {
         self.union(|it| it.paused)

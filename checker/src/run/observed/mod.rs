@@ -46,6 +46,7 @@ use crate::recording::node_set::NodeSet;
 use crate::recording::observation::{ProcessEvent, StatusPoll};
 use crate::recording::stored_fault::StoredFault;
 use crate::recording::target::TargetOutline;
+use crate::recording::vitals::Vitals;
 use crate::run::conformance::{Journals, conformance};
 use crate::run::custom::StoredResults;
 use crate::run::raft::Nodes;
@@ -73,6 +74,7 @@ pub(crate) struct Observed {
     pub(crate) status: Option<Numbered<StatusPoll>>,
     pub(crate) processes: Option<Numbered<ProcessEvent>>,
     pub(crate) crash_reports: CrashReports,
+    pub(crate) vitals: Option<Vec<Vitals>>,
     pub(crate) faults: Vec<FaultRecord>,
     /// The faults that have a line in `faults.jsonl`, with all its fields.
     pub(crate) stored_faults: Vec<StoredFault>,
@@ -270,7 +272,7 @@ pub(crate) fn began_ns(history: &History, name: &str) -> Option<u64> {
 
 /// Builders of small histories, faults and process events for tests.
 #[cfg(test)]
-mod written {
+pub(crate) mod written {
     use std::ops::Range;
 
     use whitewater_history::event::Event;
@@ -284,11 +286,11 @@ mod written {
     use crate::recording::node_set::NodeSet;
     use crate::recording::observation::{ProcessChange, ProcessEvent};
 
-    pub(super) const S: u64 = 1_000_000_000;
+    pub(crate) const S: u64 = 1_000_000_000;
 
     /// A 30 s history of `per_s` reads per second. A read succeeds if `is_served` returns true for
     /// its time in milliseconds.
-    pub(super) fn clients(per_s: u64, is_served: impl Fn(u64) -> bool) -> Source {
+    pub(crate) fn clients(per_s: u64, is_served: impl Fn(u64) -> bool) -> Source {
         let mut events = Events::default();
         events.phase(0, "warm-up");
         for at_ns in (0..30 * S).step_by((S / per_s) as usize) {
@@ -300,7 +302,7 @@ mod written {
         events.source()
     }
 
-    pub(super) fn fault(kind: &str, nodes: &[u64], from_s: u64, to_s: Option<u64>) -> FaultRecord {
+    pub(crate) fn fault(kind: &str, nodes: &[u64], from_s: u64, to_s: Option<u64>) -> FaultRecord {
         FaultRecord {
             id: 1,
             kind: kind.into(),
@@ -315,13 +317,13 @@ mod written {
     }
 
     /// Adds a fact to a run's history.
-    pub(super) fn add_fact(observed: &mut Observed, second: u64, fact: &ClusterFact) {
+    pub(crate) fn add_fact(observed: &mut Observed, second: u64, fact: &ClusterFact) {
         let nemesis = &mut observed.history.as_mut().unwrap().history.nemesis;
         nemesis.push((0, Event { time_ns: second * S, ..fact.event() }));
     }
 
     /// Adds a fault as the runner records it.
-    pub(super) fn add_fault(observed: &mut Observed, seconds: Range<u64>, footprint: Footprint) {
+    pub(crate) fn add_fault(observed: &mut Observed, seconds: Range<u64>, footprint: Footprint) {
         let id = observed.faults.len() as u32 + 1;
         observed
             .faults
@@ -332,20 +334,20 @@ mod written {
     }
 
     /// A partition of five nodes into these and the others.
-    pub(super) fn cut_off(nodes: &[u64]) -> Footprint {
+    pub(crate) fn cut_off(nodes: &[u64]) -> Footprint {
         let inside: NodeSet = nodes.iter().copied().collect();
         let outside = (1..=5_u64).collect::<NodeSet>() - inside;
         let cuts = vec![Cut { from: inside, to: outside }, Cut { from: outside, to: inside }];
         Footprint { cuts, ..Footprint::default() }
     }
 
-    pub(super) fn process(node: u64, at_ms: u64, change: ProcessChange) -> (u32, ProcessEvent) {
+    pub(crate) fn process(node: u64, at_ms: u64, change: ProcessChange) -> (u32, ProcessEvent) {
         let (node, time_ns) = (format!("n{node}"), at_ms * MILLISECOND);
         (1, ProcessEvent { node, time_ns, pid: 1, change })
     }
 
     /// Five nodes that are ready from the start.
-    pub(super) fn five() -> Vec<(u32, ProcessEvent)> {
+    pub(crate) fn five() -> Vec<(u32, ProcessEvent)> {
         (1..=5).map(|node| process(node, 0, ProcessChange::Ready)).collect()
     }
 }

@@ -228,7 +228,7 @@ fn is_beside(at_ns: u64, moments_ns: &[u64]) -> bool {
 /// Whether an operation changes the state if it succeeds. That includes transactions and a user's
 /// operations, unless they only read. A dequeue and the operations of a lock are excluded, because a
 /// correct server may refuse them for any length of time.
-pub(super) fn is_write(operation: &Operation) -> bool {
+pub(crate) fn is_write(operation: &Operation) -> bool {
     use Function::{Add, Append, Cas, Delete, Enqueue, Remove, Write};
     matches!(operation.function, Write | Cas | Delete | Append | Add | Remove | Enqueue)
 }

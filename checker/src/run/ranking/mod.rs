@@ -53,7 +53,7 @@ pub enum CheckLevel {
 
 /// The checks whose findings are timed by when the problem was noticed, with their level. Within a
 /// level, this order breaks ties. All other checks are server-side.
-const LATE: [(&str, CheckLevel); 30] = [
+const LATE: [(&str, CheckLevel); 31] = [
     ("linearizability", CheckLevel::Clients),
     (whitewater_history::txn::CHECK_NAME, CheckLevel::Clients),
     (crate::run::responses::HEADING.name, CheckLevel::Clients),
@@ -74,6 +74,7 @@ const LATE: [(&str, CheckLevel); 30] = [
     ("final-state", CheckLevel::Service),
     ("watch-catch-up", CheckLevel::Service),
     ("lease-release", CheckLevel::Service),
+    ("health", CheckLevel::Service),
     ("conformance", CheckLevel::Run),
     // An outage is often why the following checks are undecided.
     ("strength/outage", CheckLevel::Run),

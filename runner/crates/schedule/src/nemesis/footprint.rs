@@ -3,7 +3,7 @@
 use whitewater_checker::internal::timeline::{Cut, Footprint, NodeSet};
 
 use super::act::{Act, AdminOperation, DirectedLink};
-use crate::cluster::{Endpoint, Rule};
+use crate::cluster::{DiskFault, Endpoint, Rule};
 use crate::workload::Routing;
 
 /// The clients that write, in the order of [`Footprint::writers_cut_from`].
@@ -16,6 +16,9 @@ pub(super) fn footprint(acts: &[Act], nodes: &[u32], clients: u32) -> Footprint 
     let mut footprint = Footprint::default();
     let mut cut: Vec<DirectedLink> = Vec::new();
     for act in acts {
+        if let Act::Disk(node, DiskFault::Hangs) = act {
+            footprint.hung = footprint.hung | NodeSet::of(*node);
+        }
         let Footprint { killed, paused, impaired, changing, .. } = &mut footprint;
         let (set, own) = match act {
             Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
