@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 
 use memchr::memmem;
 use serde_json::Value;
+use whitewater_checker::internal::health::Vitals;
 use whitewater_checker::internal::{FaultCoverage, LineCoverage};
 use whitewater_checker::run::custom::Test;
 use whitewater_checker::run::ranking;
 use whitewater_checker::store::rate::Rate;
 use whitewater_checker::store::run_folder::{
-    Figures, HISTORY, PlanOutline, RUN, RunRecord, SCHEMA_VERSION, Settings, Shrunk, replays,
+    Figures, HISTORY, PlanOutline, RUN, RunRecord, SCHEMA_VERSION, Settings, Shrunk, VITALS,
+    replays,
 };
 use whitewater_checker::store::statistics::{ClientCalls, Recording, Statistics};
 use whitewater_checker::{CheckError, Options, Verdict, check_run, objectives_of_run};
@@ -29,6 +31,7 @@ pub(crate) struct Run {
     pub(crate) record: RunRecord,
     pub(crate) recording: Recording,
     pub(crate) statistics: Statistics,
+    pub(crate) vitals: Vec<Vitals>,
     /// How often replays of the plan failed in the same way, if it was replayed.
     pub(crate) replays: Option<Rate>,
     /// The smallest plan that fails in the same way, if it was shrunk.
@@ -54,6 +57,7 @@ impl Run {
         let statistics = Statistics::of_recording(&recording);
         let calls = ClientCalls::read(folder, &mut recording.remarks);
         calls.add_to(&mut recording);
+        let vitals = VITALS.read_leniently(folder, &mut recording.remarks);
         if record.origin_ns == 0 {
             record.origin_ns = recording.first_ns;
         }
@@ -69,6 +73,7 @@ impl Run {
             record,
             recording,
             statistics,
+            vitals,
             replays,
             shrunk,
             test,

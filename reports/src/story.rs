@@ -8,6 +8,7 @@ use whitewater_checker::Verdict;
 use whitewater_checker::internal::KeyTimes;
 use whitewater_checker::internal::coordination::witness_file;
 use whitewater_checker::internal::evidence_check;
+use whitewater_checker::internal::health::{HEALTH, is_examined};
 use whitewater_checker::internal::{Checked, ELECTIONS, EXECUTION, ExactRun, RequiredProgress};
 use whitewater_checker::internal::{CrashReport, Remedy};
 use whitewater_checker::internal::{RunAdvice, StartedBy};
@@ -273,6 +274,9 @@ impl<'a> Story<'a> {
         match (correlation::blocked_operation(finding), finding.until_ns) {
             (Some(blocked), _) => Some((blocked.node.clone()?, at_ns)),
             (None, None) => Some((finding.nodes.first()?.clone(), at_ns)),
+            _ if is_examined(&finding.anomaly) && !finding.nodes.is_empty() => {
+                Some((finding.nodes[0].clone(), at_ns))
+            }
             (None, Some(until_ns)) => {
                 let leaders = correlation::leaders_during(&statistics.nodes, (at_ns, until_ns));
                 leaders.first().map(|(node, span)| ((*node).to_owned(), span.start_ns))
@@ -322,7 +326,10 @@ pub(crate) fn failure_title(found @ (check, finding): ranking::Found<'_>) -> Str
     const ERROR_CHARS_MAX: usize = 110;
     let node = correlation::blocked_operation(finding).and_then(|it| it.node.as_ref());
     // An outage lists the healthy nodes.
-    let node = node.or(finding.nodes.first().filter(|_| finding.until_ns.is_none()));
+    let node = node.or(finding
+        .nodes
+        .first()
+        .filter(|_| finding.until_ns.is_none() || is_examined(&finding.anomaly)));
     let headline = finding_headline(check, finding);
     match (node, server_error(found)) {
         (Some(node), Some(error)) => {
@@ -489,15 +496,22 @@ fn weaknesses(run: &Run) -> Vec<String> {
         run.record.settings.mutant.is_some().then(|| "the server was a mutant".to_owned()),
         busy_machine(run),
     ];
-    let evidence = evidence_check(&run.record.analysis).into_iter().flat_map(|it| &it.findings);
+    let evidence = warnings(&run.record.analysis);
     let evidence = evidence.map(|finding| finding.headline.trim_end_matches('.').to_owned());
     found.into_iter().flatten().chain(evidence).collect()
 }
 
-/// Explains each kind of evidence from the servers that could not be used, unless it is what the
-/// report leads with.
+/// The evidence from the servers that could not be used, and the losses that are only suspected.
+fn warnings(analysis: &Analysis) -> impl Iterator<Item = &Finding> {
+    let is_suspicion =
+        |it: &&CheckResult| it.name == HEALTH && it.state == CheckState::NotExercised;
+    let checks = analysis.checks.iter().filter(is_suspicion).chain(evidence_check(analysis));
+    checks.flat_map(|check| &check.findings)
+}
+
+/// Explains each warning, unless it is what the report leads with.
 pub(crate) fn evidence_warnings<'a>(analysis: &'a Analysis, story: &Story<'_>) -> Vec<&'a str> {
-    let all = evidence_check(analysis).into_iter().flat_map(|check| &check.findings);
+    let all = warnings(analysis);
     let others = all.filter(|it| story.finding.is_none_or(|leading| !std::ptr::eq(leading, *it)));
     others.map(|finding| finding.explanation.as_str()).collect()
 }

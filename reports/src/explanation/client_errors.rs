@@ -5,6 +5,7 @@ use std::path::Path;
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::ErrorGroup;
 use whitewater_checker::internal::StartedBy;
+use whitewater_checker::internal::health::is_examined;
 use whitewater_checker::run::ranking::{self, CheckLevel};
 use whitewater_checker::store::run_folder::RunRecord;
 use whitewater_checker::store::statistics::Statistics;
@@ -33,8 +34,9 @@ impl ErrorDigest {
     pub(crate) fn read(folder: &Path, record: &RunRecord) -> Option<ErrorDigest> {
         let (check, finding) = ranking::leading(&record.analysis)?;
         let period = finding.at_ns.zip(finding.until_ns);
-        let is_about_service =
-            ranking::check_level(&check.name) == CheckLevel::Service && check.name != "final-state";
+        let is_about_service = ranking::check_level(&check.name) == CheckLevel::Service
+            && check.name != "final-state"
+            && !is_examined(&finding.anomaly);
         if record.verdict == Verdict::Violation && !is_about_service {
             return None;
         }

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use whitewater_checker::internal::coordination::witness_file;
+use whitewater_checker::internal::health::is_examined;
 use whitewater_checker::internal::{OUTAGE, names_fault};
 use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::store::statistics::{
@@ -45,7 +46,8 @@ pub(crate) struct Correlation {
 }
 
 pub(crate) fn of_finding(statistics: &Statistics, clock: Clock, finding: &Finding) -> Correlation {
-    let Some(at_ns) = finding.at_ns else {
+    // An examination may come long after the fault that did the harm.
+    let Some(at_ns) = finding.at_ns.filter(|_| !is_examined(&finding.anomaly)) else {
         return Correlation::default();
     };
     let blocked = blocked_operation(finding);

@@ -100,6 +100,7 @@ fn sections(
         Some(tested::tested(run, story)),
         Some(figures::figures(run)),
         later.filter(|_| !run.has_only_checks()),
+        whole_run::vital_signs(run),
         coverage::coverage(run),
         run.lines.as_ref().map(crate::lines::section),
         program::program(run),

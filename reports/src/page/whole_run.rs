@@ -10,7 +10,9 @@ use flate2::Compression;
 use flate2::write::DeflateEncoder;
 use serde_json::{Value, json};
 use whitewater_checker::Verdict;
+use whitewater_checker::internal::health::{Sign, sign_of};
 use whitewater_checker::internal::timeline::Exemption;
+use whitewater_checker::store::run_folder::VITALS;
 use whitewater_checker::store::statistics::{NodeRoles, Operation, Outcome, percentile};
 use whitewater_history::analysis::Finding;
 use whitewater_history::event::{EventType, Process};
@@ -160,9 +162,38 @@ const BIN: f64 = (RIGHT - LEFT) / BINS as f64;
 /// The maximum number of faults drawn.
 const FAULTS_MAX: usize = 200;
 
-fn draw(run: &Run, story: &Story<'_>) -> Html {
+fn window(run: &Run) -> (u64, u64) {
     let from_ns = run.record.origin_ns.min(run.recording.first_ns);
-    let window = (from_ns, run.recording.last_ns.max(from_ns + 1));
+    (from_ns, run.recording.last_ns.max(from_ns + 1))
+}
+
+/// The section with each vital sign over the whole run. It is folded, unless one of them has a finding.
+pub(super) fn vital_signs(run: &Run) -> Option<Html> {
+    run.vitals.first()?;
+    let ruler = Ruler::plain(window(run), COLUMNS);
+    let faults = faults_shown(&run.statistics, &ruler, FAULTS_MAX);
+    let mut drawing = Drawing::new(&ruler, Clock(run.record.origin_ns), &faults);
+    let findings = || run.record.analysis.checks.iter().flat_map(|it| &it.findings);
+    for sign in Sign::ALL {
+        let own = findings().find(|it| sign_of(&it.anomaly) == Some(sign));
+        drawing.vitals(&run.vitals, sign, own.map_or(&[], |it| &it.nodes));
+    }
+    let description =
+        format!("What each node held and did, beside the faults. {VITALS} contains the same data.");
+    let picture =
+        tag("div.card.scroll", drawing.finish("vitals-picture", "Vital signs", &description));
+    let inside = match findings().any(|it| sign_of(&it.anomaly).is_some()) {
+        true => picture,
+        false => tag(
+            "details",
+            [tag("summary", "descriptors, threads, memory, data, traffic and logging"), picture],
+        ),
+    };
+    Some(section_of("vitals", "Vital signs", "one curve for each process", inside))
+}
+
+fn draw(run: &Run, story: &Story<'_>) -> Html {
+    let window = window(run);
     let ruler = Ruler::plain(window, COLUMNS);
     let faults = faults_shown(&run.statistics, &ruler, FAULTS_MAX);
     let mut drawing = Drawing::new(&ruler, Clock(run.record.origin_ns), &faults);

@@ -4,6 +4,7 @@
 //! A finding with a witness shows its operations. A finding without one, such as two leaders or a
 //! panic, shows the roles of all nodes around that time.
 
+use whitewater_checker::internal::health::{is_examined, sign_of};
 use whitewater_checker::internal::timeline::Exemption;
 use whitewater_checker::store::statistics::{
     InForce, NodeRoles, Operation, Outcome, Recording, Span, State,
@@ -65,7 +66,9 @@ pub(crate) fn draw(id: &str, run: &Run, finding: &Finding) -> Option<Html> {
     let mut drawing = Drawing::new(&picture.ruler, clock, &picture.faults);
     drawing.has_axis = !run.is_untimed;
     drawing.clients(&picture, finding);
-    if operations.is_empty() && finding.until_ns.is_some() {
+    if let Some(sign) = sign_of(&finding.anomaly) {
+        drawing.vitals(&run.vitals, sign, &finding.nodes);
+    } else if operations.is_empty() && finding.until_ns.is_some() {
         drawing.responses(&run.recording, window);
     }
     drawing.nodes(picture.nodes.iter().copied(), &run.statistics.nodes);
@@ -97,7 +100,9 @@ pub(crate) fn is_outage(finding: &Finding) -> bool {
         "stop-hung",
         "change-unanswered",
     ];
-    finding.until_ns.is_some() && !OF_A_MEMBER.contains(&&*finding.anomaly)
+    finding.until_ns.is_some()
+        && !OF_A_MEMBER.contains(&&*finding.anomaly)
+        && !is_examined(&finding.anomaly)
 }
 
 fn window(operations: &[WitnessOperation], finding: &Finding, last_ns: u64) -> Option<(u64, u64)> {
@@ -168,8 +173,12 @@ impl<'a> Drawing<'a> {
         Drawing { svg: Svg::default(), ruler, clock, faults, has_axis: true, y }
     }
 
-    fn x(&self, time_ns: u64) -> f64 {
+    pub(super) fn x(&self, time_ns: u64) -> f64 {
         LEFT + COLUMN * self.ruler.at(time_ns)
+    }
+
+    pub(super) fn shows(&self, time_ns: u64) -> bool {
+        self.ruler.contains(time_ns)
     }
 
     /// Writes a lane's name, with a note in small print.

@@ -7,6 +7,7 @@ mod arrows;
 pub(crate) mod characters;
 pub(crate) mod drawing;
 pub(crate) mod ruler;
+mod vitals;
 
 use whitewater_checker::store::statistics::{InForce, NodeRoles, Span, State, Statistics};
 use whitewater_history::analysis::{Finding, WitnessOperation};
