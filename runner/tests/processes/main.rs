@@ -24,6 +24,7 @@ mod grid;
 mod grpc;
 mod guide;
 mod harness;
+mod health;
 mod hosts;
 mod interception;
 mod interrupted;

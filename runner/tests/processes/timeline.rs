@@ -214,7 +214,8 @@ fn a_failed_stop_request_is_sent_again_and_otherwise_prevents_a_pass() {
 fn a_write_is_given_the_whole_bound_before_its_server_is_called_stuck() {
     let Some(bench) = bench() else { return };
     let with = |variant| run(&bench, variant, "", "kill chosen at-once for 6s then 2s");
-    assert_eq!(with("thorough 1.5").0, 0);
+    // This exceeds a usual request's 0.9 s. It fits into the bound even after 2 s of outage and one such request.
+    assert_eq!(with("thorough 1.2").0, 0);
     assert_finds(with("thorough 3600"), 1, "liveness/no-change");
 }
 

@@ -162,6 +162,12 @@ impl Recorder {
         self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).count
     }
 
+    /// The latencies of the latest acknowledged writes that were invoked since this time.
+    pub(crate) fn write_latencies_ns(&self, since_ns: u64) -> Vec<u64> {
+        let writes = self.files.writes.lock().unwrap_or_else(PoisonError::into_inner);
+        writes.recent.iter().filter(|it| it.0 >= since_ns).map(|it| it.1 - it.0).collect()
+    }
+
     fn served(&self) -> MutexGuard<'_, Option<Event>> {
         self.files.served.lock().unwrap_or_else(PoisonError::into_inner)
     }

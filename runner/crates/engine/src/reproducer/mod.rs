@@ -79,6 +79,9 @@ pub struct Settings {
     #[serde(default, skip_serializing_if = "Latency::is_none")]
     pub latency: Latency,
     server_settings: Option<ServerSettings>,
+    /// Whether the cluster is examined before and after the program.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    examined: bool,
 }
 
 /// The runs of the build that has the bug.
@@ -134,6 +137,7 @@ impl Settings {
             choices: plan.choices.clone(),
             latency: plan.latency,
             server_settings: plan.server_settings,
+            examined: plan.is_examined,
         }
     }
 }
@@ -285,7 +289,7 @@ impl Reproducer {
         let mut plan = generate_plan(&options, target, seed)?;
         (plan.choices, plan.latency, plan.server_settings) =
             (own.choices.clone(), own.latency, own.server_settings);
-        plan.workload.rate = own.rate;
+        (plan.workload.rate, plan.is_examined) = (own.rate, own.examined);
         let bounds = plan
             .bounds
             .and(target.capabilities().liveness_bounds)

@@ -18,6 +18,7 @@ use whitewater_schedule::plan::Plan;
 use whitewater_schedule::timing::{Samples, Timing};
 use whitewater_target::Target;
 
+use super::examination::{EXAMINE_EVERY_MS, Examiner, Injector};
 use super::setup::{Measured, RunContext};
 use crate::nemesis::RealBackend;
 use crate::proxy::DialStats;
@@ -33,6 +34,7 @@ pub(super) struct FaultPhase {
     measured: Arc<OnceLock<Measured>>,
     origin_ns: u64,
     dial_stats: Option<Arc<DialStats>>,
+    examiner: Option<Arc<Examiner>>,
 }
 
 impl FaultPhase {
@@ -40,6 +42,7 @@ impl FaultPhase {
     pub(super) fn new(
         plan: &Plan,
         context: &RunContext,
+        examiner: Option<Arc<Examiner>>,
         updates: mpsc::UnboundedSender<FaultUpdate>,
     ) -> Self {
         Self {
@@ -48,6 +51,7 @@ impl FaultPhase {
             backend: context.backend.clone(),
             recorder: context.recorder.clone(),
             folder: context.folder.path.clone(),
+            examiner,
             updates,
             measured: context.measured.clone(),
             origin_ns: monotonic_ns(),
@@ -60,6 +64,9 @@ impl FaultPhase {
         let mut interpreter = Interpreter::new(&[], self.plan.workload.clients, self.origin_ns);
         interpreter.outcomes = earlier;
         let settled = self.plan.settled_faults().len();
+        if self.plan.provisional.is_none() {
+            self.schedule_examination(&mut interpreter, self.origin_ns, 0);
+        }
         self.inject(&mut interpreter, &self.plan.faults[..settled]).await;
         if self.plan.provisional.is_some() && !interpreter.is_stopped() {
             let measured = self.complete_plan(&interpreter);
@@ -71,18 +78,58 @@ impl FaultPhase {
             self.backend.set_timing(measured.limits);
             self.plan = measured.plan.clone();
             self.measured.get_or_init(|| measured);
+            self.schedule_examination(&mut interpreter, self.origin_ns, 0);
             self.inject(&mut interpreter, &self.plan.faults[settled..]).await;
         }
+        interpreter.resume(monotonic_ns());
         self.repeat_what_is_lacking(&mut interpreter).await;
+        self.examine_at_end(&mut interpreter).await;
+    }
+
+    /// Asks for the next pause, `done_ms` into the schedule. There is none shortly before the examination at the end.
+    fn schedule_examination(&self, interpreter: &mut Interpreter, now_ns: u64, done_ms: u64) {
+        if self.examiner.is_some() && done_ms + EXAMINE_EVERY_MS * 3 / 2 <= self.plan.time_ms {
+            interpreter.pause_after(now_ns + EXAMINE_EVERY_MS * MILLISECOND);
+        }
+    }
+
+    async fn examine_at_end(&self, interpreter: &mut Interpreter) {
+        let Some(examiner) = self.examiner.as_ref().filter(|_| interpreter.is_examinable()) else {
+            return;
+        };
+        let session = examiner.begin();
+        let examine = async {
+            examiner.examine().await?;
+            examiner.follow_up(self, interpreter).await
+        };
+        let is_stopped = tokio::select! {
+            _ = examine => false,
+            () = self.backend.stopped() => true,
+        };
+        drop(session);
+        if is_stopped {
+            // A repeated fault may be active.
+            interpreter.stop();
+            self.inject(interpreter, &[]).await;
+        }
     }
 
     /// Returns when all these faults are over.
     async fn inject(&self, interpreter: &mut Interpreter, faults: &[Statement]) {
         interpreter.demand(self.demand());
         interpreter.add(faults, &self.plan.program);
-        self.backend
-            .run(interpreter, &self.recorder, &self.folder.join(TRACES), &self.updates)
-            .await;
+        let traces = self.folder.join(TRACES);
+        for rounds in 1.. {
+            self.backend.run(interpreter, &self.recorder, &traces, &self.updates).await;
+            let Some(examiner) = self.examiner.as_ref().filter(|_| interpreter.is_paused()) else {
+                return;
+            };
+            if interpreter.is_examinable() {
+                examiner.examine_alone().await;
+            }
+            interpreter.resume(monotonic_ns());
+            self.schedule_examination(interpreter, monotonic_ns(), rounds * EXAMINE_EVERY_MS);
+        }
     }
 
     async fn repeat_what_is_lacking(&self, interpreter: &mut Interpreter) {
@@ -143,6 +190,12 @@ impl FaultPhase {
         let needed_ms = if is_stuck { 0 } else { now_ms };
         let summary = describe(&interpreter.samples, timing, needed_ms, plan.time_ms);
         Measured { plan, limits, summary }
+    }
+}
+
+impl Injector for FaultPhase {
+    async fn inject_queued(&self, interpreter: &mut Interpreter) {
+        self.inject(interpreter, &[]).await;
     }
 }
 

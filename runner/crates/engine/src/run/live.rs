@@ -22,6 +22,7 @@ use whitewater_workload::phases::{
     Ending, PhaseCommand, PhaseInput, PhaseInstruction, PhaseLog, Phases,
 };
 
+use super::examination::Examiner;
 use super::fault_phase::FaultPhase;
 use super::first_start;
 use super::joining::{self, Joiners};
@@ -68,6 +69,7 @@ pub(super) async fn live(
         must_learn: config.plan.workload.has_registers()
             && context.target.capabilities().has_write_template,
         certain,
+        examiner: Examiner::for_run(&config.plan, context, phases, &updates),
         updates,
         inbox,
     };
@@ -105,12 +107,7 @@ pub(super) async fn live(
             PhaseInstruction::Wait { until_ns } => {
                 if last_tick.elapsed() >= TICK {
                     last_tick = Instant::now();
-                    let snapshot = run.snapshot(phases.faults_for_ns(monotonic_ns()));
-                    progress.report(RunEvent::Tick(snapshot));
-                    if last_heartbeat.elapsed() >= HEARTBEAT_EVERY {
-                        last_heartbeat = last_tick;
-                        progress.report(RunEvent::Heartbeat(snapshot));
-                    }
+                    run.tick(phases, last_tick, &mut last_heartbeat);
                 }
                 let left = Duration::from_nanos(until_ns.saturating_sub(monotonic_ns()));
                 let period = if run.script_driver.is_some() { SCRIPT_POLL } else { POLL };
@@ -165,11 +162,21 @@ struct Run<'a> {
     writes_at_probe: u64,
     /// The signature of a certain violation that ends the run early.
     certain: Arc<OnceLock<String>>,
+    examiner: Option<Arc<Examiner>>,
     updates: mpsc::UnboundedSender<FaultUpdate>,
     inbox: mpsc::UnboundedReceiver<FaultUpdate>,
 }
 
 impl Run<'_> {
+    fn tick(&self, phases: &Phases<'_>, now: Instant, last_heartbeat: &mut Instant) {
+        let snapshot = self.snapshot(phases.faults_for_ns(monotonic_ns()));
+        self.progress.report(RunEvent::Tick(snapshot));
+        if last_heartbeat.elapsed() >= HEARTBEAT_EVERY {
+            *last_heartbeat = now;
+            self.progress.report(RunEvent::Heartbeat(snapshot));
+        }
+    }
+
     fn watch_joiners(&mut self, log: &mut PhaseLog) {
         self.joiners.observe(self.context);
         log.not_joined = self.joiners.doubt();
@@ -187,6 +194,7 @@ impl Run<'_> {
             has_lost_majority: self.context.backend.has_lost_majority(),
             is_idle: self.clients.is_idle(),
             are_faults_over: self.nemesis.is_empty() && self.script_driver.is_none(),
+            is_examining: self.examiner.as_ref().is_some_and(|it| it.is_examining()),
             unhealed: self.healed.take(),
             certain: self.certain.get().cloned(),
         }
@@ -310,6 +318,10 @@ impl Run<'_> {
                 self.clients.work(each_ns);
             }
             PhaseCommand::AbortClients => self.clients.abort().await,
+            PhaseCommand::Examine => {
+                let examiner = self.examiner.clone().expect("the phases ask only if there is one");
+                self.nemesis.spawn(async move { examiner.examine_alone().await });
+            }
             PhaseCommand::StartFaults => self.start_faults(log),
             PhaseCommand::Lead(node) => {
                 let has_worked = context.backend.transfer_to(node).await;
@@ -374,7 +386,8 @@ impl Run<'_> {
         }
         self.script_driver = self.script.map(|it| ScriptDriver::start(it, self.plan, context));
         if self.script.is_none() {
-            let phase = FaultPhase::new(self.plan, context, self.updates.clone());
+            let phase =
+                FaultPhase::new(self.plan, context, self.examiner.clone(), self.updates.clone());
             self.nemesis.spawn(phase.run(std::mem::take(&mut self.first_outcomes)));
         }
         let (backend, recorder) = (context.backend.clone(), context.recorder.clone());

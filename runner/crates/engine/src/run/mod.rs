@@ -9,6 +9,7 @@ mod conclude;
 mod control;
 mod coverage;
 pub mod deterministic;
+mod examination;
 mod fail_fast;
 mod fault_phase;
 mod first_start;
@@ -236,6 +237,7 @@ fn phases<'a>(config: &'a RunConfig, context: &RunContext) -> Phases<'a> {
     };
     let mut phases = Phases::new(&config.plan, context.profile.tells, timing);
     phases.rest_ns = rest_ms * MILLISECOND;
+    phases.examines = config.plan.is_examined && config.script.is_none();
     phases.rotates_leader = config.plan.may_have(|family| family.name == TRANSFER.name)
         && FaultSupport::for_target(&*config.target).transfers_to_chosen;
     phases
@@ -302,5 +304,10 @@ fn limit(config: &RunConfig) -> Duration {
     let phases = PHASES + Duration::from_millis(5 * timing.starts_within_ms());
     // The warm-up, the fault phase and the recovery may each be extended.
     let extensions = Duration::from_millis(3 * plan.extension_ms());
+    // Each examination can wait for several recoveries, and the last one also repeats faults.
+    let examinations =
+        u64::from(plan.is_examined) * (3 + plan.time_ms / examination::EXAMINE_EVERY_MS);
+    let extensions =
+        extensions + Duration::from_millis(examinations * 10 * timing.recovers_within_ms());
     own + extensions + 2 * config.options.check_budget + phases + nodes
 }

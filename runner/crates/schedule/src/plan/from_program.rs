@@ -60,6 +60,7 @@ impl Plan {
         let end_ms = program.timed.iter().map(Statement::end_ms).fold(timeline.at_ms, u64::max);
         self.time_ms = self.time_ms.max(end_ms + MARGIN_MS);
         (self.faults, self.program) = timeline.merged(program.timed);
+        self.is_examined = self.workload.has_clients() && !self.has_steady_load;
         self.source = text.lines().map(Into::into).collect();
         (self.provisional, self.covered) = Default::default();
         Ok(self.requiring_its_faults())

@@ -128,6 +128,9 @@ pub struct Plan {
     /// Whether the clients stop while a member lags between two sequences.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub idles_for_laggards: bool,
+    /// Whether a real run examines the cluster before, between and after the faults.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_examined: bool,
     /// The background latency of a real run.
     #[serde(default, skip_serializing_if = "Latency::is_none")]
     pub latency: Latency,
@@ -258,7 +261,7 @@ impl Plan {
 
     /// Removes the sequences' changes of the load, because a speed is measured at the requested rate.
     fn keep_load_steady(&mut self) {
-        (self.has_steady_load, self.idles_for_laggards) = (true, false);
+        (self.has_steady_load, self.idles_for_laggards, self.is_examined) = (true, false, false);
         self.faults.iter_mut().for_each(|it| it.load = None);
     }
 
@@ -316,6 +319,7 @@ impl Plan {
             is_calm: false,
             is_lean: cluster.is_lean,
             idles_for_laggards: true,
+            is_examined: time_ms >= schedule::FULL_RUN_MS && clients > 0 && !pools.is_empty(),
             latency: Latency::default(),
             covered: provisional.features.covered.clone(),
             provisional: None,
@@ -539,8 +543,17 @@ impl Plan {
     /// The same cluster and clients, without any fault, and for as short a time as possible.
     pub fn without_faults(&self) -> Self {
         let (faults, program, families, extras, provisional) = Default::default();
-        Self { faults, program, families, extras, provisional, time_ms: 0, ..self.clone() }
-            .with_attainable_requirements()
+        Self {
+            faults,
+            program,
+            families,
+            extras,
+            provisional,
+            time_ms: 0,
+            is_examined: false,
+            ..self.clone()
+        }
+        .with_attainable_requirements()
     }
 
     /// Sets the timing guarantees to check.

@@ -185,6 +185,7 @@ impl<'a> World<'a> {
             // A server that exits by itself is always restarted.
             has_lost_majority: false,
             is_idle: self.is_idle(),
+            is_examining: false,
             are_faults_over: self.nemesis.faults.interpreter.is_over(),
             unhealed: mem::take(&mut self.nemesis.unhealed),
             // A simulated run is too fast for checking it while it runs to be useful.
@@ -200,7 +201,7 @@ impl<'a> World<'a> {
             PhaseCommand::StartFaults => self.start_faults(),
             PhaseCommand::Heal | PhaseCommand::StopFaults => self.heal_everything(),
             // Traces show every node's state.
-            PhaseCommand::Lead(_) => {}
+            PhaseCommand::Lead(_) | PhaseCommand::Examine => {}
             PhaseCommand::Poll => {
                 let view = FaultBackend::view(self);
                 for node in view.members(1..=self.build.plan.nodes, self.now_ns) {

@@ -1,9 +1,11 @@
 //! Follows a history to learn which nodes are acknowledging writes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use serde_json::Value;
 use whitewater_history::event::{Event, EventType, Process};
+
+const RECENT_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub struct AcknowledgedWrites {
@@ -12,6 +14,8 @@ pub struct AcknowledgedWrites {
     /// For each node, the latest invocation time of a write that it acknowledged.
     pub latest: BTreeMap<u32, u64>,
     pub count: u64,
+    /// When each of the latest ones was invoked and completed.
+    pub recent: VecDeque<(u64, u64)>,
 }
 
 impl AcknowledgedWrites {
@@ -30,6 +34,10 @@ impl AcknowledgedWrites {
         let node = event.node.as_deref().and_then(|name| name.strip_prefix('n')?.parse().ok());
         if let Some((invoked_ns, node)) = invoked_ns.zip(node) {
             self.count += 1;
+            if self.recent.len() == RECENT_MAX {
+                self.recent.pop_front();
+            }
+            self.recent.push_back((invoked_ns, event.time_ns));
             let latest = self.latest.entry(node).or_default();
             *latest = invoked_ns.max(*latest);
         }

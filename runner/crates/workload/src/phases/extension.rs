@@ -45,14 +45,15 @@ impl Phases<'_> {
         {
             return true;
         }
-        let [.., (_, warm_up_ns), (_, faults_ns)] = self.log.phases[..] else { return false };
-        let ratio = (faults_ns > warm_up_ns)
-            .then(|| (now_ns + HEALING_NS - faults_ns) as f64 / (faults_ns - warm_up_ns) as f64);
+        let [.., (_, faults_ns)] = self.log.phases[..] else { return false };
+        let (warm_up, warm_up_ns) = &self.warm_up;
+        let ratio = (*warm_up_ns > 0)
+            .then(|| (now_ns + HEALING_NS - faults_ns) as f64 / *warm_up_ns as f64);
         kinds(&self.plan.workload).into_iter().any(|(kind, _)| {
             let requested =
                 self.plan.requirements.operations_ok_min.get(kind).map_or(0, |it| it.during);
-            let before = self.since.ok(kind);
-            shared.tally.ok(kind) - before < needed_during(requested, before, ratio)
+            shared.tally.ok(kind) - self.since.ok(kind)
+                < needed_during(requested, warm_up.ok(kind), ratio)
         })
     }
 }

@@ -11,7 +11,7 @@ mod retries;
 use std::collections::BTreeMap;
 
 use whitewater_checker::internal::timeline::{Goal, Lag};
-use whitewater_checker::internal::{MILLISECOND, UNSTABLE_LEADER_CHANGES};
+use whitewater_checker::internal::{EXAMINATION, MILLISECOND, UNSTABLE_LEADER_CHANGES};
 use whitewater_checker::recording::fact::Fact;
 use whitewater_checker::recording::response::STOPPED_BY;
 use whitewater_checker::run::strength::PhaseMinimum;
@@ -151,6 +151,8 @@ pub struct PhaseInput {
     pub is_idle: bool,
     /// Whether every planned fault is over.
     pub are_faults_over: bool,
+    /// Whether the cluster is being examined. That time does not count as part of the fault phase.
+    pub is_examining: bool,
     /// Set once healing has finished. Lists the faults that could not be undone.
     pub unhealed: Option<Vec<String>>,
     /// The signature of a certain violation that should end the run early.
@@ -162,6 +164,8 @@ pub enum PhaseCommand {
     Start,
     /// Idle clients start on the current work. The value is a new operation timeout, if it changes.
     Work(Option<u64>),
+    /// Examine the cluster, as the reference for later examinations. This counts as a fault that is not over.
+    Examine,
     /// The nemesis starts executing the plan, with times relative to now.
     StartFaults,
     /// Stop the nemesis and heal everything.
@@ -202,6 +206,12 @@ pub struct Phases<'a> {
     pub rest_ns: u64,
     /// Whether each node is made the leader before the final reads through it.
     pub rotates_leader: bool,
+    /// Whether the cluster is examined before the faults.
+    pub examines: bool,
+    /// The successes of the warm-up, and its length.
+    warm_up: (Tally, u64),
+    /// The time of the previous step.
+    stepped_ns: u64,
     /// The number of final reads that have failed.
     unread: usize,
     /// Descriptions of the first few final writes that have failed.
@@ -238,6 +248,8 @@ enum Awaited {
     /// The start of the clients.
     Clients,
     Service,
+    /// The examination before the faults.
+    Reference,
     /// Waiting for the plan to finish. Its times are relative to this timestamp.
     Plan(u64),
     Healing,
@@ -274,6 +286,9 @@ impl<'a> Phases<'a> {
             outage_wait_ms: plan.liveness_demand().wait_max_ms(),
             rest_ns: 0,
             rotates_leader: false,
+            examines: false,
+            warm_up: Default::default(),
+            stepped_ns: 0,
             unread: 0,
             write_failures: Vec::new(),
             has_recovered: false,
@@ -320,7 +335,7 @@ impl<'a> Phases<'a> {
         history: &mut impl HistoryWriter,
     ) -> PhaseInstruction {
         let now_ns = input.now_ns;
-        self.note_served(shared.tally.total().ok, now_ns);
+        self.note_time(&input, shared.tally.total().ok);
         // Nothing can undo a certain violation, so skip the remaining phases. Active faults are
         // still healed, so that each of them is recorded.
         if self.certain.is_none() && input.certain.is_some() {
@@ -345,6 +360,9 @@ impl<'a> Phases<'a> {
                 self.faults(&input, false, shared, history)
             }
             Awaited::Service => self.faults(&input, is_late, shared, history),
+            Awaited::Reference => {
+                input.are_faults_over.then(|| self.start_faults(now_ns, shared, history))
+            }
             Awaited::Plan(origin_ns) => self.heal_when_done(&input, origin_ns, is_late, shared),
             Awaited::Healing => self.recover(input, shared, history),
             Awaited::Recovery { was_healthy } => {
@@ -412,7 +430,14 @@ impl<'a> Phases<'a> {
         self.poll(is_settled, is_late)
     }
 
-    fn note_served(&mut self, ok: u64, now_ns: u64) {
+    fn note_time(&mut self, input: &PhaseInput, ok: u64) {
+        let now_ns = input.now_ns;
+        let passed_ns = now_ns.saturating_sub(std::mem::replace(&mut self.stepped_ns, now_ns));
+        if let (Awaited::Plan(origin_ns), true) = (&mut self.awaited, input.is_examining) {
+            *origin_ns += passed_ns;
+            self.until_ns += passed_ns;
+            self.served.1 += passed_ns;
+        }
         if ok > self.served.0 {
             self.served = (ok, now_ns);
         }
@@ -493,19 +518,20 @@ impl<'a> Phases<'a> {
                 return None;
             }
             self.note_extension(now_ns);
-            self.since = shared.tally.clone();
-            shared.coordination.begin_faults();
-            self.log.begin("faults", None, history);
-            self.served.1 = now_ns;
+            self.warm_up = (shared.tally.clone(), now_ns.saturating_sub(self.log.phases.last()?.1));
             if let Some((request, true)) = failing {
+                self.begin_faults(now_ns, shared, history);
                 self.log.incomplete.push(format!(
                     "no `{request}` request succeeded in the warm-up, so the faults were skipped"
                 ));
                 return Some(self.order(PhaseCommand::Heal, Awaited::Healing, u64::MAX));
             }
-            let overrun_ns = self.plan.overrun_ms(self.timing) * MILLISECOND;
-            let until_ns = now_ns + self.faults_ns() + overrun_ns;
-            return Some(self.order(PhaseCommand::StartFaults, Awaited::Plan(now_ns), until_ns));
+            if self.examines {
+                self.log.begin(EXAMINATION, None, history);
+                // Each of its waits has its own deadline.
+                return Some(self.order(PhaseCommand::Examine, Awaited::Reference, u64::MAX));
+            }
+            return Some(self.start_faults(now_ns, shared, history));
         }
         let within_s =
             now_ns.saturating_sub(self.log.phases.last()?.1).saturating_add(SECOND / 2) / SECOND;
@@ -517,6 +543,30 @@ impl<'a> Phases<'a> {
         };
         let trouble = is_late.then(trouble)?;
         (!self.extends(&shared.tally, now_ns)).then(|| self.end_before_faults(input, trouble))
+    }
+
+    fn begin_faults(
+        &mut self,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) {
+        self.since = shared.tally.clone();
+        shared.coordination.begin_faults();
+        self.log.begin("faults", None, history);
+        self.served.1 = now_ns;
+    }
+
+    fn start_faults(
+        &mut self,
+        now_ns: u64,
+        shared: &mut SharedWorkload,
+        history: &mut impl HistoryWriter,
+    ) -> PhaseInstruction {
+        self.begin_faults(now_ns, shared, history);
+        let overrun_ns = self.plan.overrun_ms(self.timing) * MILLISECOND;
+        let until_ns = now_ns + self.faults_ns() + overrun_ns;
+        self.order(PhaseCommand::StartFaults, Awaited::Plan(now_ns), until_ns)
     }
 
     fn heal_when_done(

@@ -110,6 +110,7 @@ impl Cluster {
             view: ClusterView { answers, ..ClusterView::default() },
             unexpected_exit: self.ended.clone(),
             is_idle: !has_work && phase != self.busy_in,
+            is_examining: false,
             are_faults_over: self.is_calm,
             has_lost_majority: self.is_lost,
             unhealed: Some(self.trouble.clone()),

@@ -39,12 +39,14 @@ fn lines(target: &dyn Target) -> Vec<String> {
     let survives = Vec::from_iter(survives.map(|it| format!("{it:?}")));
     let survives = (!survives.is_empty()).then(|| format!("{} in `survives`", survives.join(", ")));
     let promises = Promise::ALL.iter().filter(|(key, promise)| {
-        let needs_members =
-            !matches!(promise, Promise::StopsInTime | Promise::ToleratesOneWayFaults);
+        let can_be_checked = match promise {
+            Promise::StopsInTime | Promise::ToleratesOneWayFaults | Promise::LeavesHungDisk => true,
+            _ => has_members,
+        };
         // One that depends on a choice may not hold with the choices of `try`.
         let is_claimed = capabilities.promises.iter().any(|it| it.includes(*promise))
             || target.place_of(key).is_some();
-        !is_claimed && (has_members || !needs_members)
+        !is_claimed && can_be_checked
     });
     let promises = survives.into_iter().chain(promises.map(|(key, _)| format!("`{key} = true`")));
     let requests = [
@@ -81,7 +83,7 @@ mod tests {
         let plain = advice("promises = { survives = ['power'], stops_in_time = true }");
         assert_eq!(
             plain,
-            r#"under [promises], "io", "clock", "first-start" in `survives`, `tolerates_one_way_faults = true`; under [times], `step_down`; under [admin], `add` and `remove`"#
+            r#"under [promises], "io", "clock", "first-start" in `survives`, `tolerates_one_way_faults = true`, `leaves_hung_disk = true`; under [times], `step_down`; under [admin], `add` and `remove`"#
         );
         let members = advice(
             "admin = { add = 'x', remove = 'x', members = { voters = '/v', committed = true } }",

@@ -60,6 +60,8 @@ sections! { PROMISE_SECTIONS:
         DURABLE_CHANGES "durable_changes": Claim;
         /// A node exits within `stop_within` of its stop signal, even under load. Some servers wait for their clients to disconnect.
         STOPS_IN_TIME "stops_in_time": Claim;
+        /// If the leader's disk hangs, another node takes over within the liveness bound. Basic Raft lets the leader stay.
+        LEAVES_HUNG_DISK "leaves_hung_disk": Claim;
     }
 
     /// After the last fault, the cluster has five election times or one restart time to recover, whichever is longer, and at
