@@ -47,6 +47,7 @@ pub(super) enum Edit {
     Plain(Vec<String>),
     SmallValues,
     NoLatency,
+    NoExamination,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +68,7 @@ impl Edit {
     pub(super) fn all(plan: &Plan) -> Vec<(Edit, f64)> {
         use Clause::*;
         let mut all = removals(plan);
+        all.push((Edit::NoExamination, 0.3));
         all.extend([false, true].map(|is_halved| (Edit::Shorten { is_halved }, 0.15)));
         let names = || plan.choices.keys().cloned();
         all.push((Edit::Plain(names().collect()), 0.15));
@@ -130,6 +132,7 @@ impl Edit {
                 new.choices.insert(VALUE_BYTES.into(), bytes.to_string());
             }
             Edit::NoLatency => new.latency = Default::default(),
+            Edit::NoExamination => new.is_examined = false,
         }
         (new != *plan).then(|| fitted(new)).filter(|it| it.validate().is_ok())
     }

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use whitewater_checker::internal::health::HEALTH;
 use whitewater_checker::internal::{CrashPoint, MILLISECOND, StoredFault, is_covered};
 use whitewater_checker::run::ranking::{full_signature, ranked};
 use whitewater_checker::store::run_folder::RunRecord;
@@ -36,6 +37,8 @@ pub(super) struct Clues {
     pub(super) violation_ms: Option<u64>,
     /// The node that misbehaved.
     pub(super) node: Option<String>,
+    /// Whether only an examination can show it.
+    pub(super) needs_examination: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -88,7 +91,7 @@ impl Clues {
         };
         let mut injected: Vec<_> = faults.iter().filter_map(injected).collect();
         injected.order_by_key(|it| it.span_ms.start);
-        Self { injected, violation_ms, node }
+        Self { injected, violation_ms, node, needs_examination: is_covered(HEALTH, signature) }
     }
 
     fn of(&self, fault: &Statement) -> Option<&Injected> {
@@ -117,6 +120,8 @@ pub(super) fn guesses(plan: &Plan, clues: &Clues) -> Vec<Guess> {
                     faults: faults.clone(),
                     program: program.to_vec(),
                     time_ms,
+                    // It would take longer than a short plan.
+                    is_examined: plan.is_examined && clues.needs_examination,
                     ..plan.clone()
                 },
                 worth,

@@ -47,7 +47,11 @@ fn clues(plan: &Plan, last: u32) -> Clues {
     };
     let injected: Vec<_> =
         plan.faults.iter().filter(|it| it.id <= last && !it.is_wait()).map(injected).collect();
-    Clues { violation_ms: injected.last().map(|it| it.span_ms.start + 1), injected, node: None }
+    Clues {
+        violation_ms: injected.last().map(|it| it.span_ms.start + 1),
+        injected,
+        ..Clues::default()
+    }
 }
 
 struct Fake {
