@@ -21,6 +21,8 @@ pub enum Promise {
     StopsInTime,
     /// If the leader's disk hangs, another node takes over within the liveness bound.
     LeavesHungDisk,
+    /// A restarted node still has the entries that it had reported as committed.
+    KeepsCommitted,
 }
 
 impl Promise {
@@ -33,6 +35,7 @@ impl Promise {
         ("changes_only_on_request", Self::ChangesOnlyOnRequest),
         ("stops_in_time", Self::StopsInTime),
         ("leaves_hung_disk", Self::LeavesHungDisk),
+        ("keeps_committed", Self::KeepsCommitted),
     ];
 
     /// Whether a server that promises this also promises `other`.

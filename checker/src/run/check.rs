@@ -19,6 +19,7 @@ use crate::recording::coordination::{Entry, LEASE, Record as CoordinationRecord,
 use crate::recording::fault::{FaultRecord, Scope, add_unrecorded};
 use crate::recording::legacy::{self, facts_of_record};
 use crate::recording::observation::{ProcessEvent, StatusPoll};
+use crate::recording::promise::Promise;
 use crate::recording::raft_event::{EventRecord, EventSources, Reduction};
 use crate::recording::starvation::Starvation;
 use crate::run::attempts::Attempts;
@@ -493,6 +494,7 @@ fn check_all(
         declared,
         membership_in_doubt: timeline.membership_in_doubt(),
         shares_terms: timeline.shares_terms,
+        keeps_committed: timeline.promises.contains(&Promise::KeepsCommitted),
         change_requests_ns: timeline.change_requests_ns,
         is_volatile: observed.target.as_ref().is_some_and(|target| !target.promises.persistent),
     };

@@ -106,3 +106,16 @@ fn a_leader_may_stay_on_a_hung_disk_unless_it_promises_otherwise() {
     assert_finds(run(&bench, &stubborn, "", program), 0, "health/hung-leader");
     assert!(bench.read("summary.md").contains("**Warning:** The disk of n"));
 }
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_node_may_lose_committed_entries_of_its_own_unless_it_promises_otherwise() {
+    let Some(bench) = bench() else { return };
+    let events =
+        "[events]\nboot = 'booted in term (?<term>\\d+) with (?<last_index>\\d+) entries'\n";
+    let promise = format!("{events}[promises]\nkeeps_committed = true");
+    assert_eq!(run(&bench, "hasty 0", &promise, KILL), PASS);
+    assert!(bench.read("run.json").contains("the log after 1"));
+    assert_finds(run(&bench, "hasty 1", &promise, KILL), 1, "boot-equals-disk/committed-forgot");
+    assert_eq!(run(&bench, "hasty 1", events, KILL), PASS);
+}

@@ -165,5 +165,19 @@ class Patient(Healthy):
         return (200, "") if is_done else (503, "unknown outcome")
 
 
+class Hasty(Healthy):
+    """A follower keeps its entries only in memory, unless its trouble lasts 0 s. It logs what it has recovered."""
+
+    def __init__(self):
+        super().__init__()
+        print("booted in term", self.term, "with", len(self.log), "entries", flush=True)
+
+    def save(self, after=None, entries=()):
+        if self.role == "leader" or not entries or not self.lasts:
+            return super().save(after, entries)
+        self.log[after:] = entries
+        return None
+
+
 VARIANTS = {it.__name__.lower(): it for it in Healthy.__subclasses__()}
 asyncio.run(VARIANTS[sys.argv[6]]().run())

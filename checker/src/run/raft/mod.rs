@@ -157,6 +157,8 @@ pub(crate) struct EventContext {
     pub(crate) is_volatile: bool,
     /// Whether a term may have several leaders.
     pub(crate) shares_terms: bool,
+    /// See [`Nodes::keeps_committed`].
+    pub(crate) keeps_committed: bool,
 }
 
 impl EventContext {
@@ -164,6 +166,7 @@ impl EventContext {
     fn nodes(&self) -> Nodes {
         let mut nodes = Nodes::of_source(self.declared.primary(), &self.declared);
         nodes.membership_in_doubt = self.membership_in_doubt.as_slice().into();
+        nodes.keeps_committed = self.keeps_committed;
         nodes
     }
 }

@@ -247,6 +247,8 @@ pub(crate) struct Nodes {
     pub(super) is_complete: bool,
     pub(super) is_durable: bool,
     declares_installs: bool,
+    /// Whether a node promises to have an entry on its own disk before it reports it as committed.
+    pub(super) keeps_committed: bool,
     /// The events and fields so far.
     pub(super) seen: EventSources,
     /// Each new membership, with its index and the time at which it first appeared.

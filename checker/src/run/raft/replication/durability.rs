@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use whitewater_history::internal::{Heading, Setting};
 
-use whitewater_raft::{HardState, NodeId, Position, Term};
+use whitewater_raft::{HardState, Index, NodeId, Position, Term};
 
 use crate::recording::raft_event::Guarantee::{Complete, Durable};
 use crate::recording::raft_event::{EventKind, RaftEvent};
@@ -17,12 +17,15 @@ use crate::run::raft::{Check, CheckSummary};
 /// Nothing is acknowledged or applied before it is persisted (thesis 3.8).
 const DURABLE_FIRST: Heading =
     Heading::new("durable-first", "entries are on disk before they are acknowledged or applied");
-/// After a crash, a node recovers everything that it had persisted.
+/// After a crash, a node recovers what it had reported as persisted. With `keeps_committed`, that includes committed entries.
 const BOOT_EQUALS_DISK: Heading =
-    Heading::new("boot-equals-disk", "a restarted node has everything that was durable");
+    Heading::new("boot-equals-disk", "a restarted node has what it was known to have stored");
 /// A snapshot matches the applied state, never goes backward, and covers all compacted entries (7).
 const SNAPSHOT: Heading =
     Heading::new("snapshot", "snapshots only move forward, and cover all purged entries");
+
+/// A line of a process that was wiped may be read this long after the wipe.
+const READ_LATE_NS: u64 = 1_000_000_000;
 
 /// Entries are durable before they are acknowledged. The bundled server also waits before it
 /// applies them, which Raft does not require.
@@ -92,6 +95,10 @@ impl Check for DurableFirst {
 #[derive(Debug, Default)]
 pub(crate) struct BootEqualsDisk {
     restarts: u64,
+    /// The restarts after which a node's log could be compared with an entry that it must have.
+    logs: u64,
+    /// The highest index that each node has reported as committed since its latest `boot` event.
+    committed: BTreeMap<NodeId, Logged<Index>>,
     /// Each node's votes that a candidate received, in the order of their terms.
     received: BTreeMap<NodeId, Vec<Logged<HardState>>>,
     polled: PolledVotes,
@@ -133,6 +140,35 @@ impl BootEqualsDisk {
             .then_some((Logged { value: vote.value.term, by: vote.by }, vote))
     }
 
+    /// Raft lets a node learn of a commit before its own disk has the entry, so this needs a promise. Returns whether
+    /// the line is a boot whose log was compared.
+    fn compare_committed(&mut self, line: &Line<'_>, found: &mut Findings) -> bool {
+        let (node, event) = (line.record.node, line.event);
+        let earlier =
+            (event.kind == EventKind::Boot).then(|| self.committed.remove(&node)).flatten();
+        let highest = self.committed.entry(node).or_default();
+        if let Some(value) = event.committed().filter(|it| *it > highest.value) {
+            *highest = Logged { value, by: line.by };
+        }
+        let is_kept = |it: &Logged<Index>| {
+            let reported_ns = it.by.at_ns.saturating_sub(READ_LATE_NS);
+            it.value > 0 && !it.by.is_same_boot(&line.by) && !line.node.was_wiped_after(reported_ns)
+        };
+        let earlier = earlier.filter(|it| line.nodes.keeps_committed && is_kept(it));
+        let Some((earlier, last_index)) = earlier.zip(event.last_index) else { return false };
+        let end = last_index.max(event.committed().unwrap_or(0));
+        if end < earlier.value {
+            let explanation = format!(
+                "When n{node} restarted, its log ended at index {end}, although it had reported index {} as committed. \
+                 The target promises `keeps_committed`.",
+                earlier.value
+            );
+            let headline = "A restarted node had lost entries that it had reported as committed.";
+            found.add(line.draft("committed-forgot", headline, explanation, &[earlier.by]));
+        }
+        true
+    }
+
     fn receive(&mut self, line: &Line<'_>) {
         let (node, term) = (line.record.node, line.term());
         let Some(voter) = line.event.peer.filter(|voter| *voter != node) else { return };
@@ -156,14 +192,19 @@ impl Check for BootEqualsDisk {
     fn summary(&self) -> CheckSummary {
         CheckSummary::new(BOOT_EQUALS_DISK)
             .exercised_if(
-                self.restarts > 0,
+                self.restarts + self.logs > 0,
                 ["no node with a known state on disk was restarted", "a run that kills nodes"],
             )
-            .with_summary("{} restarts", &[self.restarts])
+            .with_summary(
+                "the term after {} restarts, the log after {}",
+                &[self.restarts, self.logs],
+            )
     }
 
     fn on_line(&mut self, line: &Line<'_>, found: &mut Findings) {
         let (node, event) = (line.node, line.event);
+        let has_compared_log = !line.is_exact() && self.compare_committed(line, found);
+        self.logs += u64::from(has_compared_log);
         if event.kind == EventKind::VoteReceived {
             return self.receive(line);
         }
@@ -187,6 +228,8 @@ impl Check for BootEqualsDisk {
             lost(headline, detail, node.snapshot.by);
         }
         let Some(last) = event.last() else { return };
+        self.logs +=
+            u64::from(!has_compared_log && (line.is_exact() || node.durable.value.term > 0));
         // A leader's snapshot may reach the disk before that leader's term does.
         let term = hard_state.term.max(event.snapshot_term.unwrap_or(0));
         let lost_entries = match line.is_exact() {

@@ -65,6 +65,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     ("a_term_may_have_several_leaders_only_if_the_target_says_so", "Promises.one_leader_per_term"),
     ("a_stop_must_not_crash_and_must_end_in_the_promised_time", "Promises.stops_in_time"),
     ("a_leader_may_stay_on_a_hung_disk_unless_it_promises_otherwise", "Promises.leaves_hung_disk"),
+    ("a_node_may_lose_committed_entries_of_its_own_unless_it_promises_otherwise", "Promises.keeps_committed"),
     ("a_leader_without_a_majority_must_step_down_if_a_limit_is_stated", "Times.step_down"),
     ("a_member_must_be_reached_at_its_new_address", "Admin.readdress_port"),
     ("nodes_differ_in_a_choice_only_if_the_file_allows_it", "per_node"),

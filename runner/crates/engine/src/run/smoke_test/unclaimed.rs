@@ -1,6 +1,7 @@
 //! Lists the lines of a target file that would let runs test more.
 
 use whitewater_checker::internal::timeline::Promise;
+use whitewater_checker::recording::raft_event::EventKind;
 use whitewater_schedule::cluster::tier::Tier;
 use whitewater_schedule::nemesis::{
     FAMILIES, FaultSupport, MEMBERSHIP, Requirement, families_by_default, unsupported_reason,
@@ -38,9 +39,11 @@ fn lines(target: &dyn Target) -> Vec<String> {
         .filter(|it| !policy.claims(it));
     let survives = Vec::from_iter(survives.map(|it| format!("{it:?}")));
     let survives = (!survives.is_empty()).then(|| format!("{} in `survives`", survives.join(", ")));
+    let events = target.event_sources();
     let promises = Promise::ALL.iter().filter(|(key, promise)| {
         let can_be_checked = match promise {
             Promise::StopsInTime | Promise::ToleratesOneWayFaults | Promise::LeavesHungDisk => true,
+            Promise::KeepsCommitted => events.provides(events.primary(), EventKind::Boot, &[]),
             _ => has_members,
         };
         // One that depends on a choice may not hold with the choices of `try`.

@@ -62,6 +62,9 @@ sections! { PROMISE_SECTIONS:
         STOPS_IN_TIME "stops_in_time": Claim;
         /// If the leader's disk hangs, another node takes over within the liveness bound. Basic Raft lets the leader stay.
         LEAVES_HUNG_DISK "leaves_hung_disk": Claim;
+        /// A restarted node still has the entries that it had reported as committed or applied. Raft lets a node report them before
+        /// its own disk has them. The check needs a `boot` event with `last_index`.
+        KEEPS_COMMITTED "keeps_committed": Claim;
     }
 
     /// After the last fault, the cluster has five election times or one restart time to recover, whichever is longer, and at
