@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::harness::Bench;
+use crate::harness::{Bench, finish, one_core};
 use crate::timeline::{MEMBERS, TARGET, assert_finds, bench, run_target};
 
 const PASS: (i32, Vec<String>) = (0, Vec::new());
@@ -118,4 +118,19 @@ fn a_node_may_lose_committed_entries_of_its_own_unless_it_promises_otherwise() {
     assert!(bench.read("run.json").contains("the log after 1"));
     assert_finds(run(&bench, "hasty 1", &promise, KILL), 1, "boot-equals-disk/committed-forgot");
     assert_eq!(run(&bench, "hasty 1", events, KILL), PASS);
+}
+
+#[test]
+#[ignore = "in .ci/run"]
+fn one_seed_in_four_turns_a_use_after_free_into_a_crash() {
+    let Some(bench) = bench().filter(|_| cfg!(target_env = "gnu")) else { return };
+    let first = run(&bench, &format!("dangling {FOR_GOOD}"), "", KILL).0;
+    let _slots = one_core();
+    let others = (2..=4).map(|seed| {
+        let line = &format!("run --deterministic --target t.toml --program it.faults --nodes 3 --seed {seed} --rate 40");
+        finish(bench.command(line).current_dir(bench.path("")).spawn().unwrap(), line).exit
+    });
+    let mut exits = Vec::from_iter(others.chain([first]));
+    exits.sort_unstable();
+    assert_eq!(exits, [0, 0, 0, 1]);
 }

@@ -4,6 +4,7 @@ The first option selects one. The second is how many seconds its trouble lasts, 
 """
 
 import asyncio
+import ctypes
 import json
 import os
 import socket
@@ -177,6 +178,20 @@ class Hasty(Healthy):
             return super().save(after, entries)
         self.log[after:] = entries
         return None
+
+
+class Dangling(Healthy):
+    """It reads a block of memory that it has freed."""
+
+    async def write(self, key, value):
+        libc = ctypes.CDLL(None)
+        libc.malloc.restype = ctypes.c_void_p
+        block = libc.malloc(64)
+        ctypes.memset(block, 7, 64)
+        libc.free(ctypes.c_void_p(block))
+        if self.is_upset() and ctypes.string_at(block + 32, 1) == bytes([165]):
+            os.abort()
+        return await super().write(key, value)
 
 
 VARIANTS = {it.__name__.lower(): it for it in Healthy.__subclasses__()}

@@ -25,6 +25,7 @@ mod routine;
 mod services;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -108,6 +109,7 @@ pub struct Cluster {
     pub(crate) file_calls: Arc<FileCalls>,
     /// Whether the traffic between nodes passes through the runner.
     pub(crate) counts_traffic: bool,
+    pub(crate) poisons_memory: bool,
     /// Routes messages between nodes that communicate over standard input and output.
     pub router: Option<Arc<Router>>,
     /// The run folder, if the nodes may write traces of events and assertions into it.
@@ -223,6 +225,7 @@ impl Cluster {
             intercepts_syncs: false,
             file_calls: Arc::default(),
             counts_traffic: false,
+            poisons_memory: false,
             router: None,
             power: None,
             target,
@@ -456,7 +459,7 @@ impl Cluster {
         let variables = variables.into_iter().map(|(name, path)| {
             (name.into(), host.map(|it| it.output_path(&path)).unwrap_or(path).into())
         });
-        launch.environment.splice(..0, variables);
+        launch.environment.splice(..0, variables.chain(self.poison()));
         if let Some(other) = self.other.as_ref().filter(|_| self.is_swapped(node)) {
             whitewater_target::internal::replace_server(&mut launch, other);
         }
@@ -567,6 +570,15 @@ impl Cluster {
             let exited = ProcessChange::Exited { how, expected, last_words };
             recorder.exit(&name, pid.recv().unwrap_or_default(), exited, report);
         }
+    }
+
+    /// The variables with which glibc overwrites freed memory, unless the user has set them.
+    fn poison(&self) -> impl Iterator<Item = (OsString, OsString)> {
+        // The cache of each thread would keep small blocks as they were.
+        let all = [("MALLOC_PERTURB_", "165"), ("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0")];
+        let own =
+            all.into_iter().filter(|it| self.poisons_memory && std::env::var_os(it.0).is_none());
+        own.map(|(name, value)| (name.into(), value.into()))
     }
 
     pub(crate) fn data_dir(&self, number: u32) -> PathBuf {

@@ -82,6 +82,8 @@ pub struct Settings {
     /// Whether the cluster is examined before and after the program.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     examined: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    poisons_memory: bool,
 }
 
 /// The runs of the build that has the bug.
@@ -138,6 +140,7 @@ impl Settings {
             latency: plan.latency,
             server_settings: plan.server_settings,
             examined: plan.is_examined,
+            poisons_memory: plan.poisons_memory,
         }
     }
 }
@@ -289,7 +292,8 @@ impl Reproducer {
         let mut plan = generate_plan(&options, target, seed)?;
         (plan.choices, plan.latency, plan.server_settings) =
             (own.choices.clone(), own.latency, own.server_settings);
-        (plan.workload.rate, plan.is_examined) = (own.rate, own.examined);
+        (plan.workload.rate, plan.is_examined, plan.poisons_memory) =
+            (own.rate, own.examined, own.poisons_memory);
         let bounds = plan
             .bounds
             .and(target.capabilities().liveness_bounds)

@@ -291,6 +291,7 @@ fn configure_cluster(
     let has_seccomp = !cluster.dials.is_empty();
     cluster.intercepts_syncs =
         plan.needs(Requirement::Syncs) || has_seccomp && plan.uses_file_calls();
+    cluster.poisons_memory = plan.poisons_memory;
     cluster.file_calls = Arc::new(FileCalls::new(&plan.covered.steps, plan.latency.sync()));
     if let Some(other) = &config.build.other {
         cluster

@@ -150,8 +150,10 @@ impl Plan {
 
     /// For example, `cold_keys=20, pre_vote=true`. `None` if there are no choices.
     pub fn describe_choices(&self) -> Option<String> {
-        let all =
-            Vec::from_iter(self.choices.iter().map(|(name, value)| format!("{name}={value}")));
+        let all = self.choices.iter().map(|(name, value)| format!("{name}={value}"));
+        let all = Vec::from_iter(
+            all.chain(self.poisons_memory.then(|| "glibc poisons freed memory".into())),
+        );
         (!all.is_empty()).then(|| format!("choices: {}", all.join(", ")))
     }
 }

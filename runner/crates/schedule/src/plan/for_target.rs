@@ -27,6 +27,7 @@ use super::{
 };
 use crate::cluster::tier::Tier;
 use crate::nemesis::{self, DISK, Family, FaultSupport, LINK, MEMBERSHIP, family};
+use crate::rng::stratified;
 use crate::timing::Timing;
 use crate::workload;
 
@@ -132,6 +133,9 @@ pub fn generate_plan(
             sync_ms: if has(DISK.name) { sync_ms } else { 0 },
             link_ms: if has(LINK.name) { link_ms } else { 0 },
         };
+        // It slows a server down. The bundled one does not use the C library's allocator.
+        plan.poisons_memory =
+            !target.profile().traces && stratified(seed, "poison", &[false, false, false, true]);
     }
     Ok(plan)
 }

@@ -131,6 +131,9 @@ pub struct Plan {
     /// Whether a real run examines the cluster before, between and after the faults.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_examined: bool,
+    /// Whether the C library overwrites the memory that a node frees, so that a use after free does harm.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub poisons_memory: bool,
     /// The background latency of a real run.
     #[serde(default, skip_serializing_if = "Latency::is_none")]
     pub latency: Latency,
@@ -251,7 +254,7 @@ impl Plan {
     pub fn with_quiet_start(mut self, calm_ms: u64) -> Self {
         self.time_ms += calm_ms;
         self.remove_first_start();
-        self.latency = Latency::default();
+        (self.latency, self.poisons_memory) = Default::default();
         self.choices.retain(|name, _| name != COLD_KEYS && name != VALUE_BYTES);
         self.keep_load_steady();
         self.faults.iter_mut().for_each(|fault| fault.at_ms += calm_ms);
@@ -320,6 +323,7 @@ impl Plan {
             is_lean: cluster.is_lean,
             idles_for_laggards: true,
             is_examined: time_ms >= schedule::FULL_RUN_MS && clients > 0 && !pools.is_empty(),
+            poisons_memory: false,
             latency: Latency::default(),
             covered: provisional.features.covered.clone(),
             provisional: None,

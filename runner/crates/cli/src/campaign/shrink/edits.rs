@@ -48,6 +48,7 @@ pub(super) enum Edit {
     SmallValues,
     NoLatency,
     NoExamination,
+    NoPoison,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +76,11 @@ impl Edit {
         // An even number of nodes tolerates no more failures than the odd number below it.
         all.extend((3..plan.nodes).step_by(2).map(|nodes| (Edit::Nodes(nodes), 0.15)));
         let settings = names().map(|name| Edit::Plain(vec![name]));
-        all.extend(settings.chain([Edit::SmallValues, Edit::NoLatency]).map(|it| (it, 0.1)));
+        all.extend(
+            settings
+                .chain([Edit::SmallValues, Edit::NoLatency, Edit::NoPoison])
+                .map(|it| (it, 0.1)),
+        );
         for id in plan.faults.iter().map(|it| it.id) {
             let clauses = [Load, Burst, Trigger, UntilWrite, Pauses, Power];
             all.extend(clauses.map(|it| (Edit::Simplify(id, it), 0.08)));
@@ -132,6 +137,7 @@ impl Edit {
                 new.choices.insert(VALUE_BYTES.into(), bytes.to_string());
             }
             Edit::NoLatency => new.latency = Default::default(),
+            Edit::NoPoison => new.poisons_memory = false,
             Edit::NoExamination => new.is_examined = false,
         }
         (new != *plan).then(|| fitted(new)).filter(|it| it.validate().is_ok())
