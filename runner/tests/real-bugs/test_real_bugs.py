@@ -19,6 +19,9 @@ flags = dict(it[2:].split("=", 1) for it in sys.argv[2:] if "=" in it)
 signature, log = json.loads(sys.argv[1]).get(flags["seed"], [None, ""])
 if signature == "error":
     sys.exit(4)
+if signature == "endless":
+    while True:
+        pass
 if signature == "silent":
     sys.exit(0)
 run = pathlib.Path(flags["runs-dir"], flags["seed"])
@@ -57,6 +60,14 @@ class Benchmark(unittest.TestCase):
     def test_a_find_after_the_budget_is_a_miss(self):
         [line] = tool.search(self.series({1: ["liveness/a", ""]}), [BUG], 1, 1e-6)
         self.assertRegex(line, "^missed ")
+
+    def test_a_run_that_does_not_end_is_stopped_after_the_budget(self):
+        self.addCleanup(setattr, tool, "GRACE_S", tool.GRACE_S)
+        tool.GRACE_S = 1.0
+        series = self.series({1: ["endless", ""]})
+        [line] = tool.search(series, [BUG], 1, 1e-6)
+        self.assertRegex(line, "^missed ")
+        self.assertEqual([it.verdict for it in series.results], ["over budget"])
 
     def test_an_interrupted_series_continues_with_a_stricter_rule(self):
         findings = {1: ["liveness/a", ""], 2: ["liveness/a", "x"]}
