@@ -268,6 +268,11 @@ impl ClusterState {
             && self.certain().eq([&hang])
     }
 
+    /// Whether a former voter is none now. A removal can commit after its fault, and the removed node may campaign forever.
+    pub fn lacks_voter(&self) -> bool {
+        !(self.non_voters - self.never_voters).is_empty()
+    }
+
     /// The nodes that a fault may be pausing.
     pub(crate) fn paused(&self) -> NodeSet {
         self.union(|it| it.paused)

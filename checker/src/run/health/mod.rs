@@ -157,14 +157,14 @@ impl Records<'_> {
         first.map(|it| &it.examined.measurement)
     }
 
-    /// Whether every node was running throughout `span`, and `allows` the faults.
+    /// Whether every node was running throughout `span`, and `allows` its states.
     fn is_calm_but_for(&self, span: Span, allows: impl Fn(&ClusterState) -> bool) -> bool {
         let mut states = self.observed.timeline().states(span);
         states.all(|it| (it.down | it.booting | it.stopped).is_empty() && allows(it))
     }
 
     fn is_calm(&self, span: Span) -> bool {
-        self.is_calm_but_for(span, |it| it.faults.is_empty())
+        self.is_calm_but_for(span, |it| it.faults.is_empty() && !it.lacks_voter())
     }
 
     /// A loss that the machine's load could have caused. `None` if that load was seen.

@@ -68,6 +68,14 @@ fn a_loss_of_speed_is_a_warning_in_real_time_and_nothing_during_a_fault_or_a_sta
 }
 
 #[test]
+fn a_cluster_whose_removed_node_may_campaign_is_not_accused() {
+    let mut run = examined(&vec![speed(500); 5], true);
+    add_fact(&mut run, 1, &ClusterFact::Voters { nodes: (1..=5_u32).collect() });
+    add_fact(&mut run, 9, &ClusterFact::Voters { nodes: (2..=5_u32).collect() });
+    assert_result(&run, HOLDS);
+}
+
+#[test]
 fn one_election_is_no_loss_and_elections_before_the_faults_leave_a_doubt() {
     let elections = |count| Measurement::Elections { count };
     assert_result(&examined(&[elections(1), elections(0)], true), HOLDS);

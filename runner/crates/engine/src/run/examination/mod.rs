@@ -151,6 +151,9 @@ impl Examiner {
             return None;
         }
         self.await_recovery().await?;
+        if self.backend().view().membership(&self.backend().nodes()).lacks_voter() {
+            return None;
+        }
         let since_ns = monotonic_ns();
         self.watch(|| self.measure_speed()).await?;
         self.watch_leader(since_ns).await;
