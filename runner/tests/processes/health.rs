@@ -56,6 +56,14 @@ fn threads_leak_only_if_they_never_end() {
 
 #[test]
 #[ignore = "in .ci/run"]
+fn memory_that_is_never_released_is_a_warning() {
+    let Some(bench) = bench() else { return };
+    assert_eq!(run(&bench, "greedy 30", "", KILL), PASS);
+    assert_finds(run(&bench, &format!("greedy {FOR_GOOD}"), "", KILL), 0, "health/memory-leak");
+}
+
+#[test]
+#[ignore = "in .ci/run"]
 fn a_node_that_has_compacted_must_go_on_doing_so() {
     let program = format!("wait for 2s\n{KILL}\nwait for 6s");
     assert_found_unless_it_passes("hoarder", 9, "", &program, "health/no-compaction");

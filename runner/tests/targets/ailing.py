@@ -6,6 +6,7 @@ The first option selects one. The second is how many seconds its trouble lasts, 
 import asyncio
 import ctypes
 import json
+import mmap
 import os
 import socket
 import sys
@@ -73,6 +74,21 @@ class Threads(Healthy):
     def tick(self):
         if len(self.links) < len(self.peers) and self.commit > 10:
             threading.Thread(target=time.sleep, args=[self.lasts], daemon=True).start()
+        super().tick()
+
+
+class Greedy(Healthy):
+    """It takes 70 MB when it first loses a peer, and 2 MB each time from then on."""
+
+    was_linked, size = False, 70 << 20
+
+    def tick(self):
+        is_linked = len(self.links) == len(self.peers)
+        if self.was_linked and not is_linked and self.commit > 10:
+            block, self.size = mmap.mmap(-1, self.size, flags=mmap.MAP_PRIVATE), 2 << 20
+            block[::4096] = b"x" * (len(block) // 4096)
+            asyncio.get_running_loop().call_later(self.lasts, block.close)
+        self.was_linked = is_linked
         super().tick()
 
 
