@@ -44,7 +44,7 @@ pub struct LivenessDemand {
 
 impl LivenessDemand {
     /// How long a stall has to be left alone for the check to see that it has exceeded the bound.
-    pub(super) fn proof_ms(self) -> u64 {
+    pub(crate) fn proof_ms(self) -> u64 {
         self.bound_ms.map_or(0, |bound_ms| bound_ms + MARGIN_MS)
     }
 

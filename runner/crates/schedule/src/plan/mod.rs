@@ -45,6 +45,7 @@ use crate::nemesis::{
     Step, effects, family, find, renumber, slugs,
 };
 use crate::program::Timeline;
+use crate::rng::stratified;
 use crate::timing::Timing;
 use crate::workload::ClientPlan;
 pub use crate::workload::WorkloadPlan;
@@ -377,6 +378,14 @@ impl Plan {
         }
         let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
         let names = generator.names();
+        // Only a run that leaves the choice of families to the seed has time for slow harm.
+        let is_thorough = self.is_examined && !self.is_lean && !self.extras.is_empty();
+        let gentle_pools =
+            generator::pools_without_kills(self.seed, &pools).filter(|_| is_thorough);
+        if let Some(pools) = &gentle_pools {
+            generator = Generator::new(self.seed, cluster, pools, &self.covered);
+        }
+        let hangs = is_thorough && stratified(self.seed, "hang", &[false, false, true]);
         if !pools.is_empty() {
             let shared_ms = pools
                 .iter()
@@ -392,6 +401,8 @@ impl Plan {
                 timeline,
                 missing: new_families,
                 shared_ms,
+                hang_ms: Some(self.liveness_demand().proof_ms()).filter(|it| hangs && *it > 0),
+                spares_processes: gentle_pools.is_some(),
             };
             let (mut faults, mut program) = schedule.fill(self.time_ms);
             self.prune_program();

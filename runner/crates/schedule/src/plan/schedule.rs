@@ -37,6 +37,10 @@ pub(super) struct Schedule<'a> {
     pub(super) missing: Vec<&'a [CatalogueEntry]>,
     /// The families that share the time, with the time that each has had.
     pub(super) shared_ms: BTreeMap<&'static str, u64>,
+    /// How long the leader's disk may hang before the closing sequences, if this seed does that. A leader that stays takes all of it.
+    pub(super) hang_ms: Option<u64>,
+    /// Whether the generator lacks the families that end a process. Each still gets its short fault, before all others.
+    pub(super) spares_processes: bool,
 }
 
 impl Schedule<'_> {
@@ -45,10 +49,16 @@ impl Schedule<'_> {
         // Without clients, few sequences can show a bug, so even a short run is extended for those.
         let limit_ms = |ms| if has_clients { ms } else { u64::MAX };
         let file = if has_clients { library::CLOSING } else { library::ELECTIONS };
-        let closing = self.generator.read(file).concat();
+        let hang = self
+            .hang_ms
+            .map(|it| self.generator.read(&format!("hang-disk leader until write within {it}ms")));
+        let closing = [hang.unwrap_or_default(), self.generator.read(file)].concat().concat();
         let (from_ms, end_ms) =
             (self.timeline.at_ms, time_ms.saturating_sub(self.length_ms(&closing)));
         let extended_ms = if time_ms >= FULL_RUN_MS { u64::MAX } else { end_ms };
+        if self.spares_processes {
+            self.add_missing(extended_ms);
+        }
         for restart in self.generator.read(library::RESTARTS) {
             self.add(restart, extended_ms, time_ms < FULL_RUN_MS);
         }

@@ -1034,3 +1034,34 @@ fn a_lean_run_requires_one_failover_and_floods_only_a_server_that_has_sent_no_sn
         [false, true, false]
     );
 }
+
+/// The faults that 16 seeds have after their openings, with a liveness bound of 8 s.
+fn after_openings() -> Vec<Vec<Statement>> {
+    let of_seed = |seed| {
+        let features = TargetFeatures { is_timing_estimated: true, ..TargetFeatures::default() };
+        let (extras, usual) =
+            (vec!["power".into(), "disk".into()], settings(3, 60_000, default_families()));
+        let mut plan = Plan::new(PlanSettings { seed, extras, features, ..usual }).unwrap();
+        plan.bounds =
+            Some(LivenessBounds { service_within_ms: Some(8_000), ..LivenessBounds::default() });
+        let opening = plan.settled_faults().to_vec();
+        let plan = plan.completed(&opening, opening.last().unwrap().end_ms(), Timing::default());
+        plan.faults[opening.len()..].to_vec()
+    };
+    (1..=16).map(of_seed).collect()
+}
+
+#[test]
+fn one_seed_in_sixteen_kills_no_node_after_its_first_faults() {
+    let kills = |it: &Statement| find(&it.fault).is_some_and(|it| it.0.scope == Scope::ProcessDown);
+    let is_gentle = |it: &&Vec<Statement>| it.len() > 10 && !it[2..].iter().any(kills);
+    assert_eq!(after_openings().iter().filter(is_gentle).count(), 1);
+}
+
+#[test]
+fn some_seeds_let_a_disk_hang_for_longer_than_the_liveness_bound() {
+    let hangs = |it: &Statement| {
+        it.fault == "disk-hang" && it.until_failover.is_some_and(|it| it.within_ms > 8_000)
+    };
+    assert!((4..=6).contains(&after_openings().iter().filter(|it| it.iter().any(hangs)).count()));
+}

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use whitewater_checker::recording::fault::Scope;
+
 use crate::nemesis::FAMILIES;
+use crate::plan::pools::CatalogueEntry;
 use crate::rng::{Stream, stratified};
 
 /// Where a sequence comes from.
@@ -57,6 +60,20 @@ const STYLES: [Style; 8] = [BROAD, BROAD, BROAD, BROAD, BROAD, NEIGHBOURS, RECOV
 /// Whether a lean run with this seed spends most of its time on walks, if the target supports them.
 pub(in crate::plan) fn is_lean_walk(seed: u64) -> bool {
     stratified(seed, "style", &[false, true])
+}
+
+/// The faults of a seed that lets its processes live, because a restart repairs leaks and most other lasting harm. Many
+/// disk faults end in one too. These are half of the seeds of the style that needs crashes least, and none of the first eight.
+pub(in crate::plan) fn pools_without_kills(
+    seed: u64,
+    pools: &[Vec<CatalogueEntry>],
+) -> Option<Vec<Vec<CatalogueEntry>>> {
+    let is_gentle =
+        |it: &&Vec<CatalogueEntry>| !matches!(it[0].0.scope, Scope::ProcessDown | Scope::Disk);
+    let has_turn = stratified(seed, "style", &STYLES) == NEIGHBOURS
+        && seed.wrapping_sub(1) / STYLES.len() as u64 % 2 == 1;
+    Some(Vec::from_iter(pools.iter().filter(is_gentle).cloned()))
+        .filter(|it| has_turn && !it.is_empty())
 }
 
 #[derive(Clone, Debug)]

@@ -22,7 +22,7 @@ use crate::program::{Environment, library};
 use crate::rng::{SeededRng, Stream};
 pub(super) use first_start::first_start;
 use mix::Mix;
-pub(super) use mix::{Source, is_lean_walk};
+pub(super) use mix::{Source, is_lean_walk, pools_without_kills};
 
 /// A smaller cluster cannot spare a node, so it gets only single faults.
 const NODES_MIN: u32 = 3;
