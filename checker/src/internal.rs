@@ -67,6 +67,15 @@ pub mod health {
     pub use crate::run::health::compaction::{Backlog, overdue_node};
     pub use crate::run::health::growth::{Growth, REPETITIONS_MAX, REST_NS, Suspect, suspects};
     pub use crate::run::health::{HEALTH, idle::Idle, is_examined, sign_of};
+    pub use crate::store::run_folder::peaks::{Peaks, RunPeaks};
+}
+
+/// The costs by which deterministic runs of two builds are compared.
+#[cfg(feature = "campaigns")]
+pub mod costs {
+    pub use crate::store::comparison::costs::{ComparedCost, ComparedCosts};
+    pub use crate::store::comparison::evaluate_with;
+    pub use crate::store::statistics::costs::{RunCosts, Unit};
 }
 
 /// Watches and leases.

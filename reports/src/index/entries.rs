@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
+use whitewater_checker::internal::health::{Peaks, RunPeaks};
 use whitewater_checker::store::run_folder::{
     Figures, LINKS, Part, PlanOutline, REPORT, RUN, RUN_LINES, RunLine, RunRecord, is_run,
 };
@@ -25,6 +26,7 @@ const RUNS: &str = "runs";
 #[derive(Clone, Debug, Default)]
 pub(super) struct Entry {
     pub(super) line: RunLine,
+    pub(super) peaks: Peaks,
     /// The start time, formatted for display and sorting.
     pub(super) began: String,
     /// Whether the run has neither run.json nor a later report. It is still running or was killed.
@@ -105,6 +107,7 @@ pub(super) struct Runs {
     pub(super) entries: Vec<Entry>,
     /// The new contents of index.jsonl. `None` if it is up to date.
     lines: Option<Vec<RunLine>>,
+    peaks: RunPeaks,
     pub(super) remarks: Vec<String>,
 }
 
@@ -113,7 +116,8 @@ impl Runs {
     pub(super) fn read(runs_dir: &Path) -> Result<Runs, ReportError> {
         let mut remarks = Vec::new();
         let kept = RunLine::read_all(runs_dir, &mut remarks)?;
-        let count = kept.len();
+        let (count, mut peaks) = (kept.len(), RunPeaks::default());
+        peaks.add_index(runs_dir);
         let mut lines: BTreeMap<String, RunLine> =
             kept.into_iter().map(|line| (line.id.clone(), line)).collect();
         let mut is_changed = !remarks.is_empty() || lines.len() < count;
@@ -135,6 +139,7 @@ impl Runs {
                     if line.figures.headline == of_pass(&line) {
                         line.figures.headline.clear();
                     }
+                    peaks.add_run(&name, &folder);
                     lines.insert(name.clone(), line);
                     has_folder.insert(name);
                 }
@@ -156,17 +161,25 @@ impl Runs {
             .and_then(Path::file_name)
             .unwrap_or_default()
             .to_string_lossy();
-        entries.iter_mut().for_each(|entry| entry.runs_dir_name = runs_dir_name.to_string());
+        for entry in &mut entries {
+            entry.runs_dir_name = runs_dir_name.to_string();
+            entry.peaks = peaks.0.get(&entry.line.id).cloned().unwrap_or_default();
+        }
         entries
             .order_by(|one, other| (&one.began, &one.line.id).cmp(&(&other.began, &other.line.id)));
-        Ok(Runs { entries, lines: is_changed.then(|| lines.into_values().collect()), remarks })
+        Ok(Runs {
+            entries,
+            lines: is_changed.then(|| lines.into_values().collect()),
+            peaks,
+            remarks,
+        })
     }
 
     /// Writes index.jsonl if it is out of date.
     pub(super) fn keep(&self, runs_dir: &Path) -> Result<(), ReportError> {
         let Some(lines) = &self.lines else { return Ok(()) };
         let path = RUN_LINES.path(runs_dir);
-        RUN_LINES.write(runs_dir, lines).map_err(crate::failed("write", &path))
+        self.peaks.write_index(runs_dir, lines).map_err(crate::failed("write", &path))
     }
 }
 
@@ -362,6 +375,21 @@ mod tests {
         assert_eq!(verdicts(root), [a(Verdict::Violation, true), b(true)]);
         fs::remove_dir_all(root.join("a")).unwrap();
         assert_eq!(verdicts(root), [a(Verdict::Violation, false), b(true)]);
+    }
+
+    #[test]
+    fn the_peaks_of_a_run_outlast_its_folder() {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        run(root, "a", Verdict::Pass);
+        fs::write(root.join("a/vitals.jsonl"), "{\"threads\":9,\"syncs\":5}\n{\"threads\":4}\n")
+            .unwrap();
+        verdicts(root);
+        fs::remove_dir_all(root.join("a")).unwrap();
+        run(root, "b", Verdict::Pass);
+        verdicts(root);
+        let peaks = &Runs::read(root).unwrap().entries[0].peaks;
+        assert_eq!(serde_json::to_string(peaks).unwrap(), r#"{"threads":9}"#);
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! The trend charts of each scenario (failover time, latency, availability and operation count),
+//! The trend charts of each scenario (failover time, latency, availability, operation count and vital signs),
 //! and the combined state coverage of all runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use whitewater_checker::internal::health::Sign;
 use whitewater_checker::store::run_folder::Figures;
-use whitewater_checker::store::statistics::NAMED_SITUATIONS;
+use whitewater_checker::store::statistics::{NAMED_SITUATIONS, percentile};
 use whitewater_history::internal::SharedSort;
 
 use super::calendar::{Column, Mark};
@@ -25,25 +26,29 @@ const POINTS_MAX: usize = 60;
 const SCENARIOS_MAX: usize = 30;
 
 /// A chart's title, a function that extracts its value, and one that formats the value.
-type Chart = (&'static str, fn(&Figures) -> Option<f64>, fn(f64) -> String);
+type Chart = (&'static str, fn(&Entry) -> Option<u64>, fn(u64) -> String);
 
-const CHARTS: [Chart; 4] = [
-    (
-        "median failover",
-        |figures| figures.failover_p50_ns.map(|ns| ns as f64),
-        |ns| duration(ns as u64),
-    ),
+const CHARTS: [Chart; 8] = [
+    ("median failover", |it| it.line.figures.failover_p50_ns, duration),
     (
         "p99 latency without faults",
-        |figures| Some(figures.latency_p99_without_fault_ns as f64).filter(|ns| *ns > 0.0),
-        |ns| duration(ns as u64),
+        |it| Some(it.line.figures.latency_p99_without_fault_ns).filter(|ns| *ns > 0),
+        duration,
     ),
-    ("availability", |figures| figures.availability, |it| format!("{:.1} %", it * 100.0)),
-    ("ok operations (amount tested)", |figures| Some(figures.ok as f64), in_thousands),
+    (
+        "availability",
+        |it| Some((it.line.figures.availability? * 1e4).round() as u64),
+        |it| format!("{:.1} %", it as f64 / 100.0),
+    ),
+    ("ok operations (amount tested)", |it| Some(it.line.figures.ok), thousands),
+    ("peak descriptors", |it| it.peaks.get(&Sign::Descriptors).copied(), thousands),
+    ("peak threads", |it| it.peaks.get(&Sign::Threads).copied(), thousands),
+    ("peak memory", |it| it.peaks.get(&Sign::Memory).copied(), in_bytes),
+    ("peak data on disk", |it| it.peaks.get(&Sign::Data).copied(), in_bytes),
 ];
 
-fn in_thousands(count: f64) -> String {
-    thousands(count as u64)
+fn in_bytes(count: u64) -> String {
+    Sign::Data.format(count as f64)
 }
 
 /// A row of charts for each scenario, with one point per column. Only passing runs of the same length
@@ -66,9 +71,9 @@ pub(super) fn trend_charts(columns: &[Column<'_>], unit: &str) -> Html {
     let mut trends = Vec::new();
     for (number, (name, runs)) in scenarios.into_iter().enumerate() {
         let length_ms = runs.iter().max_by_key(|(at, _)| *at).map(|(_, run)| run.line.time_ms);
-        let mut points: BTreeMap<usize, Vec<&Figures>> = BTreeMap::new();
+        let mut points: BTreeMap<usize, Vec<&Entry>> = BTreeMap::new();
         for (at, entry) in runs.into_iter().filter(|(_, run)| Some(run.line.time_ms) == length_ms) {
-            points.entry(at).or_default().push(&entry.line.figures);
+            points.entry(at).or_default().push(entry);
         }
         let points: Vec<_> = points.into_values().collect();
         let points = &points[points.len().saturating_sub(POINTS_MAX)..];
@@ -87,19 +92,18 @@ pub(super) fn trend_charts(columns: &[Column<'_>], unit: &str) -> Html {
 
 /// The median of a point's runs. For an even count it is the lower middle value, so it is always a
 /// measured one.
-fn median(point: &[&Figures], value: fn(&Figures) -> Option<f64>) -> Option<f64> {
-    let mut values: Vec<f64> = point.iter().filter_map(|figures| value(figures)).collect();
-    values.order_by(f64::total_cmp);
-    values.get(values.len().saturating_sub(1) / 2).copied()
+fn median(point: &[&Entry], value: fn(&Entry) -> Option<u64>) -> Option<f64> {
+    percentile(&mut Vec::from_iter(point.iter().filter_map(|it| value(it))), 50).map(|it| it as f64)
 }
 
 /// Draws a line chart. `None` if there are fewer than two points.
 fn draw(
-    (title, words): (&str, fn(f64) -> String),
+    (title, words): (&str, fn(u64) -> String),
     id: &str,
     unit: &str,
     values: &[f64],
 ) -> Option<Html> {
+    let words = |value: f64| words(value as u64);
     let newest = words(*values.last().filter(|_| values.len() >= 2)?);
     let low = values.iter().copied().fold(f64::INFINITY, f64::min);
     let high = values.iter().copied().fold(0.0, f64::max);
@@ -159,7 +163,7 @@ pub(super) fn coverage(entries: &[Entry], newest: &BTreeSet<&str>) -> Html {
     let values: Vec<f64> = totals.iter().map(|total| *total as f64).collect();
     let values = &values[values.len().saturating_sub(POINTS_MAX)..];
     let title = "distinct cluster states so far";
-    let chart = draw((title, in_thousands), "situations", "run", values);
+    let chart = draw((title, thousands), "situations", "run", values);
     let chart = chart.map(|chart| tag("div.trend-of", [tag("h3", "all runs"), chart]));
     let lines = lines.into_iter().map(|line| tag("p", crate::format::html::prose(&line)));
     let inside = each("div.card", lines.chain(chart));
@@ -226,9 +230,8 @@ mod tests {
     #[test]
     fn a_point_is_the_median_of_its_runs() {
         let of = |counts: &[u64]| {
-            let figures: Vec<Figures> =
-                counts.iter().map(|ok| Figures { ok: *ok, ..Figures::default() }).collect();
-            median(&figures.iter().collect::<Vec<_>>(), CHARTS[3].1)
+            let runs = Vec::from_iter(counts.iter().map(|ok| run("register", 20_000, *ok)));
+            median(&Vec::from_iter(&runs), CHARTS[3].1)
         };
         assert_eq!(of(&[9, 1, 5]), Some(5.0));
         assert_eq!(of(&[9, 1]), Some(1.0));

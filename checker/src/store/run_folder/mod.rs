@@ -25,6 +25,7 @@ pub(crate) mod coverage;
 pub(crate) mod exact;
 pub(crate) mod lines;
 pub mod night;
+pub(crate) mod peaks;
 pub mod plan;
 mod record;
 pub(crate) mod shrinking;

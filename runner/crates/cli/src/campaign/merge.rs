@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use tempfile::NamedTempFile;
+use whitewater_checker::internal::health::RunPeaks;
 use whitewater_checker::store::run_folder::night::{Campaign, ShardRecord};
 use whitewater_checker::store::run_folder::{
     LINKS, NIGHTS, RUN, RUN_LINES, RunLine, RunRecord, is_run,
@@ -35,7 +36,7 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
     fs::create_dir_all(into).with_context(|| format!("create {}", into.display()))?;
     let mut merged = Merged::default();
     let mut lines: BTreeMap<String, RunLine> = BTreeMap::new();
-    let mut runs = BTreeSet::new();
+    let (mut runs, mut peaks) = (BTreeSet::new(), RunPeaks::default());
     let own = into.canonicalize().with_context(|| format!("resolve {}", into.display()))?;
     for folder in folders.iter().map(PathBuf::as_path).chain([into]) {
         let is_own = folder.canonicalize().ok().as_ref() == Some(&own);
@@ -52,6 +53,7 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
             merged.missing.push(format!("{} contains no runs", folder.display()));
         }
         let mut remarks = Vec::new();
+        peaks.add_index(folder);
         for line in RunLine::read_all(folder, &mut remarks)? {
             // If a run has two index lines, keep the one made from newer files.
             let is_later = |old: &RunLine| old.changed_ms < line.changed_ms;
@@ -74,7 +76,7 @@ pub(crate) fn merge(folders: &[PathBuf], into: &Path) -> anyhow::Result<Merged> 
     merged.runs = runs.len();
     let path = RUN_LINES.path(into);
     let context = || format!("write {}", path.display());
-    RUN_LINES.write(into, lines.values()).with_context(context)?;
+    peaks.write_index(into, lines.values()).with_context(context)?;
     Ok(merged)
 }
 
