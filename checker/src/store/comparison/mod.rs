@@ -12,6 +12,8 @@
 //! Identical builds must rarely appear to differ. The 5% error rate is therefore divided among the
 //! measures and among the points at which the comparison may stop ([`may_end_at`]).
 
+pub(crate) mod costs;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use statrs::distribution::{
@@ -27,6 +29,7 @@ use crate::store::run_folder::comparison::{
     MeasureResult, Measured, Side,
 };
 use crate::store::statistics::Statistics;
+use costs::ComparedCosts;
 
 /// The false-positive rate of a whole comparison.
 const ERROR: f64 = 0.05;
@@ -79,6 +82,12 @@ pub fn may_end_at(pairs_wanted: u32) -> Option<u32> {
 
 /// Evaluates a comparison from the runs recorded so far.
 pub fn evaluate(record: &ComparisonRecord) -> Conclusion {
+    evaluate_with(record, None)
+}
+
+/// Like [`evaluate`], with the costs of a deterministic comparison.
+#[doc(hidden)]
+pub fn evaluate_with(record: &ComparisonRecord, costs: Option<&ComparedCosts>) -> Conclusion {
     let looks = if may_end_at(record.pairs_wanted).is_some() { 2.0 } else { 1.0 };
     let mut left_out = Vec::new();
     let mut paired = Vec::new();
@@ -95,17 +104,21 @@ pub fn evaluate(record: &ComparisonRecord) -> Conclusion {
     let violations_p = p_value(violations_a, violations_b);
     let is_one_build = [Side::A, Side::B].iter().all(|side| builds(record, *side) <= 1);
     let are_broken = [Side::A, Side::B].map(|side| broken(record, side).next().is_some());
+    let of_costs = costs.iter().flat_map(|it| &it.compared).map(|it| it.word);
+    let words = Vec::from_iter(measures.iter().map(|it| it.word).chain(of_costs));
+    // Whoever asks for fewer pairs than a cost needs asks only about violations.
+    let is_about_violations =
+        record.measures.is_empty() && (costs.is_none() || record.pairs_wanted < PAIRS_MIN);
     Conclusion {
-        outcome: match outcome(are_broken, is_enough(record), violations_p, &measures) {
+        outcome: match outcome(are_broken, is_enough(record), violations_p, &words) {
             // The program changed during the comparison, so the measurements mix builds.
             ComparisonOutcome::Same | ComparisonOutcome::Better | ComparisonOutcome::Worse
                 if !is_one_build =>
             {
                 ComparisonOutcome::Undecided
             }
-            // A deterministic comparison has no measures, so only violations could differ.
             ComparisonOutcome::Undecided
-                if record.measures.is_empty() && is_enough(record) && is_one_build =>
+                if is_about_violations && is_enough(record) && is_one_build =>
             {
                 ComparisonOutcome::Same
             }
@@ -235,16 +248,16 @@ fn outcome(
     are_broken: [bool; 2],
     is_enough: bool,
     p: f64,
-    measures: &[ComparedMeasure],
+    words: &[MeasureResult],
 ) -> ComparisonOutcome {
-    let any = |word: MeasureResult| measures.iter().any(|measure| measure.word == word);
+    let any = |word: MeasureResult| words.contains(&word);
     match are_broken {
         [false, true] => ComparisonOutcome::BBroken,
         [true, true] => ComparisonOutcome::BothBroken,
         _ if any(MeasureResult::Worse) => ComparisonOutcome::Worse,
         [true, false] if p < ERROR && is_enough => ComparisonOutcome::Better,
         [true, false] => ComparisonOutcome::ABroken,
-        _ if !is_enough || measures.is_empty() => ComparisonOutcome::Undecided,
+        _ if !is_enough || words.is_empty() => ComparisonOutcome::Undecided,
         _ if any(MeasureResult::CantTell) => ComparisonOutcome::Undecided,
         _ if any(MeasureResult::Better) => ComparisonOutcome::Better,
         _ => ComparisonOutcome::Same,

@@ -49,6 +49,8 @@ use crate::recording::stored_fault::StoredFault;
 use crate::run::conformance::JournalReplay;
 
 pub use plan::PlanOutline;
+#[cfg(feature = "campaigns")]
+pub(crate) use record::read_json;
 pub(crate) use record::recorded;
 pub use record::{
     CheckedBy, Environment, Figures, FinalStatus, Part, PowerRun, RunLine, RunRecord, Settings,

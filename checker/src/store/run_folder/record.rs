@@ -399,7 +399,7 @@ pub fn replays(folder: &Path) -> Option<Rate> {
 }
 
 /// Ignores errors, because these files only add detail to a report.
-pub(super) fn read_json<T: DeserializeOwned>(folder: &Path, name: &str) -> Option<T> {
+pub(crate) fn read_json<T: DeserializeOwned>(folder: &Path, name: &str) -> Option<T> {
     serde_json::from_slice(&std::fs::read(folder.join(name)).ok()?).ok()
 }
 

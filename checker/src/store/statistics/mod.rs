@@ -6,6 +6,8 @@
 
 mod calls;
 pub(crate) mod client_errors;
+#[cfg(feature = "campaigns")]
+pub(crate) mod costs;
 mod coverage;
 pub(crate) mod key_times;
 mod reader;
@@ -180,7 +182,7 @@ impl Statistics {
             availability: ok_times.availability(),
             longest_outage: ok_times.longest_outage(&recording.faults),
             elections: elections(recording, &reigns),
-            failovers_ns: failovers(recording, &reigns),
+            failovers_ns: failovers(recording, &reigns).iter().map(|it| it.1 - it.0).collect(),
             situations: StateCoverage::from_roles(&nodes, &faults),
             faults,
             nodes,
@@ -452,13 +454,14 @@ fn elections(recording: &Recording, reigns: &[Reign]) -> Elections {
     }
 }
 
-fn failovers(recording: &Recording, reigns: &[Reign]) -> Vec<u64> {
+/// When each leader was lost, and when the next one was elected.
+fn failovers(recording: &Recording, reigns: &[Reign]) -> Vec<(u64, u64)> {
     let pairs = reigns.windows(2).map(|pair| (&pair[0], &pair[1]));
     pairs
         .filter(|(old, next)| old.term < next.term && old.start_ns < next.start_ns)
-        .filter_map(|(old, next)| Some(next.start_ns - lost_at_ns(recording, old, next.start_ns)?))
+        .filter_map(|(old, next)| Some((lost_at_ns(recording, old, next.start_ns)?, next.start_ns)))
         // A node that is elected again between two polls was never seen to be lost.
-        .filter(|it| *it > 0)
+        .filter(|it| it.0 < it.1)
         .collect()
 }
 
@@ -634,7 +637,7 @@ mod tests {
         let recording = Recording { faults, last_ns: 20 * S, ..Recording::default() };
         // The old leader learns of the new term only at 16 s.
         let reigns = [reign("n1", 1, &[(1, 16)]), reign("n2", 2, &[(12, 20)])];
-        assert_eq!(failovers(&recording, &reigns), [2 * S]);
+        assert_eq!(failovers(&recording, &reigns), [(10 * S, 12 * S)]);
     }
 
     #[test]
@@ -642,7 +645,7 @@ mod tests {
         let faults = vec![fault(1, "link", "n1", 2, 10), fault(2, "partition", "n1", 10, 15)];
         let recording = Recording { faults, last_ns: 20 * S, ..Recording::default() };
         let reigns = [reign("n1", 1, &[(1, 16)]), reign("n2", 2, &[(11, 20)])];
-        assert_eq!(failovers(&recording, &reigns), [S]);
+        assert_eq!(failovers(&recording, &reigns), [(10 * S, 11 * S)]);
     }
 
     #[test]
@@ -662,7 +665,7 @@ mod tests {
     #[test]
     fn a_quiet_loss_starts_at_the_step_down() {
         let reigns = [reign("n1", 1, &[(1, 4)]), reign("n2", 2, &[(5, 9)])];
-        assert_eq!(failovers(&Recording::default(), &reigns), [S]);
+        assert_eq!(failovers(&Recording::default(), &reigns), [(4 * S, 5 * S)]);
     }
 
     #[test]
@@ -670,6 +673,10 @@ mod tests {
         let faults = vec![fault(1, "kill", "n1", 4, 5), fault(2, "kill", "n1", 30, 32)];
         let recording = Recording { faults, last_ns: 40 * S, ..Recording::default() };
         let reigns = [reign("n1", 1, &[(1, 4), (6, 30)]), reign("n2", 2, &[(31, 40)])];
-        assert_eq!(failovers(&recording, &reigns), [S], "the restart at 6 s is not a failover");
+        assert_eq!(
+            failovers(&recording, &reigns),
+            [(30 * S, 31 * S)],
+            "the restart at 6 s is not a failover"
+        );
     }
 }
