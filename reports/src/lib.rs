@@ -63,7 +63,7 @@ pub use text_output::terminal::terminal;
 #[doc(hidden)]
 pub mod internal {
     #[cfg(feature = "campaigns")]
-    pub use crate::comparison::comparison_text_with;
+    pub use crate::comparison::{Details, comparison_headline_with, comparison_text_with};
     pub use crate::index::line_coverage_summary;
     #[cfg(feature = "campaigns")]
     pub use crate::lines::changed::{Unreached, unreached_ranges};

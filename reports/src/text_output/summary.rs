@@ -197,12 +197,12 @@ fn faults(run: &Run) -> String {
     text
 }
 
-fn row<const N: usize>(cells: [&str; N]) -> String {
+pub(crate) fn row<const N: usize>(cells: [&str; N]) -> String {
     format!("| {} |\n", cells.map(plain).join(" | "))
 }
 
 /// A Markdown table. Empty if there are no rows.
-fn table(head: &str, rows: impl Iterator<Item = String>) -> String {
+pub(crate) fn table(head: &str, rows: impl Iterator<Item = String>) -> String {
     let rows: String = rows.collect();
     if rows.is_empty() { rows } else { format!("\n{head}\n{rows}") }
 }

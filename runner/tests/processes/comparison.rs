@@ -1,4 +1,4 @@
-//! Interrupting `whitewater compare` and a target's build command.
+//! The verdict of `whitewater compare` on costs, and interrupting it and a target's build command.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,7 +6,39 @@ use std::path::PathBuf;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::harness::{Bench, WHITEWATER, finish, one_core, signal, until};
+use crate::harness::{Bench, WHITEWATER, call_inside, finish, one_core, shell, signal, until};
+use crate::line_coverage::{self, BRIEF, NODE};
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_slower_restart_is_worse_and_a_reworded_warning_is_the_same() {
+    let Some(bench) = line_coverage::bench() else { return };
+    let builds = [
+        ("base", "puts(\"WARN restarted\")"),
+        ("reworded", "puts(\"WARN back again\")"),
+        ("slow", "sleep(2)"),
+    ];
+    for (name, restart) in builds {
+        fs::write(bench.path("node.c"), NODE.replace("puts(\"restarted\")", restart)).unwrap();
+        shell(&bench, &format!("cc -o {name} node.c"));
+    }
+    let compare =
+        |more: &str| call_inside(&bench, &format!("compare {BRIEF} --jobs 1 --a ./base {more}"));
+    let result = compare("--b ./slow --json").expect(5).json();
+    assert_eq!(result["ended_early"], "a regression is already confirmed");
+    let summary = format!("runs/comparisons/{}/summary.md", result["name"].as_str().unwrap());
+    let summary = fs::read_to_string(bench.path(&summary)).unwrap();
+    assert!(
+        summary.contains("**B is worse in ") && summary.contains("| restart time |"),
+        "{summary}"
+    );
+    assert!(
+        summary.contains("of the rise in restart time came during or after “kill"),
+        "{summary}"
+    );
+    let stdout = compare("--b ./reworded --runs 5").expect(0).stdout;
+    assert!(stdout.contains("no change beyond the margin in 5 pairs"), "{stdout}");
+}
 
 #[test]
 #[ignore = "in .ci/run"]

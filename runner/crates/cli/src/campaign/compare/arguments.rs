@@ -47,14 +47,15 @@ pub(crate) struct CompareArguments {
     /// Length of each run's fault phase. Runs start with an extra 5 s without faults
     #[arg(long, default_value = "20s", value_parser = duration, value_name = "DURATION", help_heading = "Faults")]
     pub(super) time: Duration,
-    /// Number of pairs of runs. Both builds execute each plan
+    /// Number of pairs of runs. Both builds execute each plan. Without this flag, a deterministic comparison runs up to 50,
+    /// and stops when it knows
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000), value_name = "N", help_heading = "Comparison")]
     pub(super) runs: u32,
     /// Do not start a run that would end after this time. Build time does not count
     #[arg(long, default_value = "30m", value_parser = duration, value_name = "DURATION", help_heading = "Comparison")]
     pub(super) time_budget: Duration,
     /// Tolerated change in throughput, median latency and availability. For p99 latency and
-    /// failover time, the margin is three times as large
+    /// failover time, the margin is three times as large. The margins of --deterministic are multiples of it
     #[arg(long, default_value = "10%", value_parser = percent, value_name = "PERCENT", help_heading = "Comparison")]
     pub(super) margin: f64,
     /// Test a rolling upgrade from A to B and back. Each run starts on A and restarts the nodes one
@@ -62,9 +63,9 @@ pub(crate) struct CompareArguments {
     /// version
     #[arg(long, conflicts_with_all = ["a_server_arg", "b_server_arg"], help_heading = "Builds")]
     pub(super) rolling: bool,
-    /// Use deterministic runs. They measure no speed, but show which changed lines were reached, aim at those, and try
-    /// the stored failures in --runs-dir first
-    #[arg(long, conflicts_with_all = ["measures", "margin", "rolling"], help_heading = "Comparison")]
+    /// Use deterministic runs, which suit a busy machine. They compare counts and virtual times, show which changed lines were
+    /// reached, aim at those, and try the stored failures in --runs-dir first
+    #[arg(long, conflicts_with_all = ["measures", "rolling"], help_heading = "Comparison")]
     pub(super) deterministic: bool,
     /// The change from A to B as a unified diff, if they are not git revisions
     #[arg(long, value_name = "FILE", requires = "deterministic", help_heading = "Comparison")]
@@ -156,7 +157,7 @@ Examples:
   whitewater compare --a main --b HEAD
   # Two executables, including their maximum throughput
   whitewater compare --a old/server --b new/server --rate 0
-  # A pull request: which changed lines does no run reach?
+  # A pull request: what became worse, and which changed lines does no run reach?
   whitewater compare --target store.toml --a main --b HEAD --deterministic
   # Two releases of etcd
   whitewater compare --target etcd --a PATH/etcd --b etcd

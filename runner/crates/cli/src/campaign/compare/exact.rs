@@ -29,6 +29,8 @@ const STORED_MAX: usize = 5;
 
 pub(super) struct Change {
     pub(super) lines: ChangedLines,
+    /// Whether there is a diff. Without one, recording the lines would only take time.
+    pub(super) is_known: bool,
     files: KnownFiles,
     /// What has reached changed lines under faults, and has not been repeated yet.
     focuses: Vec<Focus>,
@@ -53,7 +55,7 @@ impl Change {
             }
         }
         files.paths.extend(lines.files.keys().chain(lines.removals.keys()).cloned());
-        Ok(Self { lines, files, focuses: Vec::new() })
+        Ok(Self { is_known: lines.missing.is_none(), lines, files, focuses: Vec::new() })
     }
 
     pub(super) fn add_run(&mut self, ended: &RunResult) {

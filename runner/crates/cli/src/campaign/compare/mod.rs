@@ -5,10 +5,12 @@
 
 mod arguments;
 mod change;
+mod costs;
 mod diff;
 mod exact;
 mod failure;
 mod focus;
+mod plans;
 mod relocation;
 #[cfg(test)]
 mod revision_tests;
@@ -24,9 +26,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use whitewater_checker::internal::ChangedLines;
+use whitewater_checker::internal::costs::{ComparedCosts, evaluate_with};
 use whitewater_checker::internal::secrets::redact;
 use whitewater_checker::recording::target::BUNDLED;
-use whitewater_checker::store::comparison::{broken, evaluate, may_end_at};
+use whitewater_checker::store::comparison::{broken, may_end_at};
 use whitewater_checker::store::run_folder::comparison::{
     self, ComparedBuild, ComparedRun, ComparisonOutcome, ComparisonRecord, Measure, Measured,
     SCHEMA_VERSION, Side,
@@ -35,33 +38,33 @@ use whitewater_checker::store::run_folder::{PLAN, Part, REPORT, SHRUNK_PLAN, Shr
 use whitewater_checker::store::statistics::Statistics;
 use whitewater_engine::run::relative_to_cwd;
 use whitewater_processes::Spawner;
-use whitewater_reports::internal::{comparison_text_with, unreached_ranges};
-use whitewater_reports::{TerminalStyle, comparison_headline, comparison_line, write_comparison};
-use whitewater_schedule::plan::{Elections, Plan};
+use whitewater_reports::internal::{
+    Details, comparison_headline_with, comparison_text_with, unreached_ranges,
+};
+use whitewater_reports::{comparison_line, write_comparison};
+use whitewater_schedule::plan::Plan;
 
 use crate::campaign::child_run::{FollowUp, RunRequest, RunResult};
 use crate::campaign::executor::{Executor, FAILED_MAX, Job, Origin, Strategy};
 use crate::console::ci::Github;
 use crate::console::exit::{Exit, SetupError, usage};
-use crate::console::flags::{self, ExplicitFlags, Flag, PLAN_FLAGS};
+use crate::console::flags::{self, Flag};
 use crate::console::invocation::{command, program};
 use crate::console::plan_file::read_plan;
 use crate::console::progress::{Verbosity, print, print_error, print_json};
 use crate::console::terminal;
 
 use crate::campaign::shrink;
-use crate::console::run_options::{format_duration, target_and_plan, unbuilt_target};
+use crate::console::run_options::{format_duration, unbuilt_target};
 pub(crate) use arguments::CompareArguments;
 use arguments::SETUP;
+use costs::Costs;
 use exact::Change;
-use focus::Focus;
+use plans::Plans;
 
 /// Shrinking uses the remaining budget, up to this limit. It is not begun with less than the minimum.
 const SHRINK_MAX: Duration = Duration::from_secs(600);
 const SHRINK_MIN: Duration = Duration::from_secs(10);
-/// The fault-free period at the start of a generated plan. The gaps between faults are too short
-/// for measurements.
-const CALM_MS: u64 = 5_000;
 const OUT_OF_TIME: &str = "the time budget ran out";
 
 struct Comparison {
@@ -78,63 +81,10 @@ struct Comparison {
     longest: Duration,
     /// Set for a deterministic comparison.
     change: Option<Change>,
+    /// Set for a deterministic comparison.
+    costs: Option<Costs>,
     /// Set if a build cannot be run.
     has_given_up: bool,
-}
-
-enum Plans {
-    /// With the distance between the seeds of its pairs. One seed would give deterministic pairs the same runs.
-    One(Box<Plan>, u64),
-    /// One plan per pair, with consecutive seeds starting at `seed`.
-    Generated { from: ExplicitFlags, seed: u64, server: PathBuf },
-}
-
-impl Plans {
-    fn for_pair(&self, pair: u32, swaps: u32, focus: Option<Focus>) -> anyhow::Result<Plan> {
-        let rolled = |plan: Plan| if swaps > 0 { plan.rolling(swaps) } else { plan };
-        match self {
-            Plans::One(plan, step) => {
-                let seed = plan.seed.wrapping_add(step * u64::from(pair - 1));
-                Ok(rolled(Plan { seed, ..(**plan).clone() }))
-            }
-            Plans::Generated { from, seed, server } => {
-                let mut from = from.clone();
-                from.set("seed", seed.wrapping_add(u64::from(pair) - 1));
-                let Some(focus) = focus else {
-                    let is_measured = from.get("deterministic").is_none();
-                    let plan = rolled(plan_of(from, server)?);
-                    return Ok(if is_measured { plan.with_quiet_start(CALM_MS) } else { plan });
-                };
-                from.set("nodes", focus.nodes);
-                let choices: Vec<_> =
-                    focus.choices.iter().map(|(name, value)| format!("{name}={value}")).collect();
-                from.add("choice", choices.iter());
-                Ok(focus.weave_into(plan_of(from, server)?))
-            }
-        }
-    }
-}
-
-/// The plan that `run` would use for the same flags.
-fn plan_of(mut given: ExplicitFlags, server: &Path) -> anyhow::Result<Plan> {
-    given.set("server", server.display());
-    let is_forwarded = |key: &str| {
-        SETUP.contains(&key)
-            || PLAN_FLAGS.contains(&key)
-            || ["plan", "server", "deterministic"].contains(&key)
-    };
-    let run = flags::arguments(&given.to_args(&flags::RUN, is_forwarded));
-    let run = run.map_err(|error| SetupError::Usage(error.to_string()))?;
-    let mut plan = target_and_plan(&run)?.1;
-    // An older build ignores the election settings, which would make it look faster.
-    if let Some(drawn) =
-        plan.server_settings.as_mut().filter(|_| run.plan.is_none() && !run.deterministic)
-    {
-        drawn.elections = Elections::default();
-        let usual = whitewater_target::promises(&run.target, plan.nodes);
-        plan.bounds = usual.map(|usual| plan.adjust_bounds(usual));
-    }
-    Ok(plan)
 }
 
 pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
@@ -171,13 +121,14 @@ pub(crate) fn run(arguments: CompareArguments) -> anyhow::Result<Exit> {
     }
     if comparison.arguments.json {
         let mut result = serde_json::to_value(&comparison.record)?;
-        if let Some(changed) = comparison.changed() {
+        if let Details { changed: Some(changed), costs } = comparison.details() {
             result["changed_lines"] = serde_json::to_value(changed)?;
+            result["costs"] = serde_json::to_value(costs)?;
         }
         print_json(&result);
     } else {
         let text =
-            comparison_text_with(&comparison.record, comparison.changed(), terminal::style(false));
+            comparison_text_with(&comparison.record, comparison.details(), terminal::style(false));
         print(&format!("{text}{}", comparison.links()));
     }
     comparison.report_to_ci();
@@ -206,13 +157,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> 
     let (a, described_a) = build(a, &name_a, &arguments.a_server_arg)?;
     let (b, described_b) = build(b, &name_b, &arguments.b_server_arg)?;
     let (executor, Origin { name, seed }) = arguments.executor()?;
-    let server = a.program.clone();
-    let plans = match &arguments.plan {
-        Some(_) => {
-            Plans::One(Box::new(plan_of(given.clone(), &server)?), arguments.deterministic.into())
-        }
-        None => Plans::Generated { from: arguments.drawn_from(), seed, server },
-    };
+    let plans = Plans::new(&arguments, seed, &a.program)?;
     let swaps = if arguments.rolling { cache.swaps(&a.program, &b.program)? } else { 0 };
     // Report invalid flags before anything runs.
     let first = plans.for_pair(1, swaps, None)?;
@@ -225,6 +170,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> 
     } else {
         measures(&arguments.measures, first.workload.rate)?
     };
+    let costs = arguments.deterministic.then(|| Costs::new(given.get("runs").is_none()));
     let started = jiff::Timestamp::now();
     let record = ComparisonRecord {
         schema_version: SCHEMA_VERSION,
@@ -234,13 +180,17 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> 
         a,
         b,
         is_rolling: arguments.rolling,
-        pairs_wanted: *runs,
+        pairs_wanted: costs.as_ref().map_or(*runs, |it| it.pairs_wanted(*runs)),
         margin: *margin,
         rate: first.workload.rate,
         measures,
         ..ComparisonRecord::default()
     };
-    let time = Duration::from_millis(first.time_ms);
+    let time = Duration::from_millis(first.time_ms).max(if change.is_some() {
+        arguments.time
+    } else {
+        Duration::ZERO
+    });
     let comparison = Comparison {
         record,
         runs_dir,
@@ -252,6 +202,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> 
         start: Instant::now(),
         longest: if change.is_some() { Duration::ZERO } else { time },
         change,
+        costs,
         has_given_up: false,
     };
     Ok((comparison, executor))
@@ -278,12 +229,11 @@ fn command_line(arguments: &CompareArguments, seed: u64, builds: [&ComparedBuild
     let [a, b] = builds.map(|build| build.revision.as_ref().unwrap_or(&build.name));
     given.set("a", a);
     given.set("b", b);
-    given.fill_defaults(
-        &flags,
-        &["runs", "time_budget", "margin"][..3 - usize::from(arguments.deterministic)],
-    );
+    // A deterministic comparison is briefer without `--runs` and `--time`.
+    let defaults = ["runs", "time_budget", "margin"];
+    given.fill_defaults(&flags, &defaults[usize::from(arguments.deterministic)..]);
     if arguments.plan.is_none() {
-        given.fill_defaults(&flags, &["time"]);
+        given.fill_defaults(&flags, &["time"][usize::from(arguments.deterministic)..]);
         given.set("seed", seed);
     }
     let line =
@@ -300,7 +250,8 @@ impl Strategy for Comparison {
     fn next(&mut self, pending: &[&ComparedRun]) -> anyhow::Result<Option<(ComparedRun, Job)>> {
         let mut record = self.record.clone();
         record.runs.extend(pending.iter().copied().cloned());
-        let step = next(&record, |runs| self.has_time(runs));
+        let is_known = |made| self.costs.as_ref()?.reason_to_end(&record, made);
+        let step = next(&record, |runs| self.has_time(runs), is_known);
         // Only the runs of one plan share the machine, because the next plan depends on their results.
         let is_like = |it: &&ComparedRun| matches!(step, Next::Run { pair, again, .. } if (pair, again) == (it.pair, it.again));
         match step.clone() {
@@ -327,7 +278,10 @@ impl Strategy for Comparison {
             return Err(usage(format!("could not run {side}: {why}")));
         }
         self.longest = self.longest.max(ended.took);
-        self.change.iter_mut().for_each(|it| it.add_run(&ended));
+        self.change.iter_mut().filter(|_| side == Side::B).for_each(|it| it.add_run(&ended));
+        if let Some(costs) = self.costs.as_mut().filter(|_| !again) {
+            costs.add_run(pair, side, &ended, self.record.margin)?;
+        }
         self.take(ComparedRun { pair, again, ..compared_run(ended, side) })
     }
 }
@@ -355,8 +309,9 @@ impl Comparison {
         .map(|()| other)
     }
 
-    fn changed(&self) -> Option<&ChangedLines> {
-        self.change.as_ref().map(|it| &it.lines)
+    fn details(&self) -> Details<'_> {
+        let costs = self.costs.as_ref().map(|it| &it.compared);
+        Details { changed: self.change.as_ref().map(|it| &it.lines), costs }
     }
 
     fn run_request(&self, file: &Path, side: Side, again: bool) -> RunRequest {
@@ -374,8 +329,8 @@ impl Comparison {
         let described = self.target_files[described].as_ref();
         let mut given = self.arguments.given.clone();
         described.iter().for_each(|path| given.set("target", path.display()));
-        // Only B has the changed lines.
-        let is_covered = self.change.is_some() && side == Side::B;
+        // Only B has the changed lines, but the breakpoints take memory, so A gets them too.
+        let is_covered = self.change.as_ref().is_some_and(|it| it.is_known);
         let setup = given.to_args(&flags::RUN, |key| {
             SETUP.contains(&key) && (is_covered || key != "line_coverage_path")
         });
@@ -404,7 +359,7 @@ impl Comparison {
             run.measured = Measured::default();
         }
         self.record.runs.push(run);
-        self.record.judgement = evaluate(&self.record);
+        self.record.judgement = evaluate_with(&self.record, self.details().costs);
         self.write()?;
         if let Some(line) = comparison_line(&self.record) {
             self.report_line(&line);
@@ -414,15 +369,18 @@ impl Comparison {
 
     fn end(&mut self) -> anyhow::Result<()> {
         self.record.ended_at = Some(jiff::Timestamp::now().to_string());
-        self.record.judgement = evaluate(&self.record);
+        self.record.judgement = evaluate_with(&self.record, self.details().costs);
         self.write()
     }
 
     fn write(&self) -> anyhow::Result<()> {
         let folder = comparison::folder(&self.runs_dir, &self.record.name);
         self.record.write(&self.runs_dir).with_context(|| format!("write {}", folder.display()))?;
-        let changed = self.changed().map(|it| write_json(&folder.join(ChangedLines::FILE), it));
-        changed.transpose().with_context(|| format!("write {}", folder.display()))?;
+        if let Details { changed: Some(changed), costs: Some(costs) } = self.details() {
+            write_json(&folder.join(ChangedLines::FILE), changed)
+                .and_then(|()| write_json(&folder.join(ComparedCosts::FILE), costs))
+                .with_context(|| format!("write {}", folder.display()))?;
+        }
         Ok(write_comparison(&self.runs_dir, &self.record)?)
     }
 
@@ -481,19 +439,22 @@ impl Comparison {
 
     fn report_to_ci(&self) {
         let github = Github::from_environment();
-        let plain = TerminalStyle { color: false, unicode: true, width: 110 };
-        let text = comparison_text_with(&self.record, self.changed(), plain);
-        if let Err(error) = github.add(&format!("```\n{text}```\n")) {
+        if let Err(error) = github.summarise(&comparison::folder(&self.runs_dir, &self.record.name))
+        {
             print_error(&format!("warning: could not write the step summary: {error}"));
         }
         let exit = exit_of(&self.record);
         let is_error = matches!(exit, Exit::Violation | Exit::Objective);
-        let mark = (is_error, "compare".to_owned(), comparison_headline(&self.record));
+        let mark = (
+            is_error,
+            "compare".to_owned(),
+            comparison_headline_with(&self.record, self.details()),
+        );
         let annotation = github.annotations(&[mark]);
         if exit != Exit::Pass && !annotation.is_empty() {
             anstream::eprint!("{annotation}");
         }
-        for range in self.changed().into_iter().flat_map(unreached_ranges) {
+        for range in self.details().changed.into_iter().flat_map(unreached_ranges) {
             anstream::eprint!(
                 "{}",
                 github.warning_at(range.file, range.lines, "No run reached these changed lines.")
@@ -571,8 +532,12 @@ enum Next {
 }
 
 /// Decides from the record which run comes next, or whether to stop. `has_time` says whether a
-/// number of runs still fits in the budget.
-fn next(record: &ComparisonRecord, has_time: impl Fn(u32) -> bool) -> Next {
+/// number of runs still fits in the budget, and `is_known` why the costs need no more than a number of pairs.
+fn next(
+    record: &ComparisonRecord,
+    has_time: impl Fn(u32) -> bool,
+    is_known: impl Fn(u32) -> Option<&'static str>,
+) -> Next {
     if let Some(why) = give_up_reason(record) {
         return match record.judgement.outcome {
             // The violation is proven, and later errors do not change that.
@@ -599,6 +564,7 @@ fn next(record: &ComparisonRecord, has_time: impl Fn(u32) -> bool) -> Next {
     }
     match made {
         made if made >= record.pairs_wanted => Next::End(None),
+        made if let Some(why) = is_known(made) => Next::End(Some(why.into())),
         // The first pair always runs, so that there is something to compare.
         1.. if !has_time(2) => out_of_time(),
         _ => Next::Run { pair: made + 1, side: turn(made as usize * 2), again: false },

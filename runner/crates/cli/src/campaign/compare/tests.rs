@@ -4,7 +4,9 @@ use std::os::unix::fs::PermissionsExt;
 
 use clap::Parser;
 use whitewater_checker::Verdict;
+use whitewater_checker::store::comparison::evaluate;
 
+use super::plans::{CALM_MS, plan_of};
 use super::side::{BuildCache, BuildSource};
 use super::*;
 
@@ -29,7 +31,7 @@ fn played(
     let mut record = ComparisonRecord { pairs_wanted, margin: 0.1, ..ComparisonRecord::default() };
     let mut made = Vec::new();
     loop {
-        let (pair, side, again) = match next(&record, |runs| has_time(made.len(), runs)) {
+        let (pair, side, again) = match next(&record, |runs| has_time(made.len(), runs), |_| None) {
             Next::Run { pair, side, again } => (pair, side, again),
             end => return (made.join(" "), end),
         };
@@ -86,9 +88,11 @@ fn a_build_that_cannot_be_run_ends_the_comparison() {
     let mut record = ComparisonRecord { pairs_wanted: 9, ..ComparisonRecord::default() };
     record.b.name = "new".into();
     record.runs = vec![ComparedRun { pair: 1, ..compared_run(RunResult::default(), Side::A) }];
-    assert!(matches!(next(&record, |_| true), Next::Run { side: Side::B, .. }));
+    assert!(matches!(next(&record, |_| true, |_| None), Next::Run { side: Side::B, .. }));
     record.runs.push(ComparedRun { pair: 1, ..compared_run(failed, Side::B) });
-    let Next::GiveUp(why) = next(&record, |_| true) else { panic!("the comparison continued") };
+    let Next::GiveUp(why) = next(&record, |_| true, |_| None) else {
+        panic!("the comparison continued")
+    };
     assert_eq!(why, "cannot run B (new): exit code 4: no room");
 }
 
@@ -139,12 +143,21 @@ fn plans_do_not_rely_on_settings_that_a_side_overrides() {
 fn generated_plans_start_with_a_fault_free_period() {
     let arguments = parse("--rate 500").unwrap();
     let (drawn, server) = (plan_of_7(&arguments), PathBuf::from("/bin/true"));
-    let plans = Plans::Generated { from: arguments.drawn_from(), seed: 7, server };
+    let plans =
+        Plans::Generated { from: arguments.drawn_from(), seed: 7, server, has_brief: false };
     let plan = plans.for_pair(1, 0, None).unwrap();
     assert_eq!(plan.time_ms, drawn.time_ms + CALM_MS);
     let begin = |plan: &Plan| plan.faults.iter().map(|it| it.at_ms).collect::<Vec<_>>();
     let later: Vec<u64> = begin(&drawn).iter().map(|at_ms| at_ms + CALM_MS).collect();
     assert!(!later.is_empty() && begin(&plan) == later);
+}
+
+#[test]
+fn eight_of_ten_deterministic_plans_are_brief_and_all_are_examined() {
+    let plans = Plans::new(&parse("--deterministic").unwrap(), 7, Path::new("/bin/true")).unwrap();
+    let plans = [1, 8, 9, 10, 11].map(|pair| plans.for_pair(pair, 0, None).unwrap());
+    assert!(plans.iter().all(|it| it.is_examined && it.is_lean == (it.time_ms == 10_000)));
+    assert_eq!(plans.map(|it| it.is_lean), [true, true, false, false, true]);
 }
 
 #[test]

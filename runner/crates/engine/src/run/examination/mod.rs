@@ -115,7 +115,7 @@ impl Examiner {
             are_nodes_alike: plan.choices.keys().all(|name| split_node(name).1.is_none()),
             follows_slight_growth: plan.seed.is_multiple_of(4)
                 || !plan.source.is_empty()
-                || plan.time_ms < EXAMINE_EVERY_MS,
+                || plan.time_ms < EXAMINE_EVERY_MS && !plan.is_lean,
             is_examining: AtomicBool::new(false),
             state: Mutex::default(),
         };

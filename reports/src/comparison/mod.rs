@@ -4,19 +4,22 @@
 //! The checker has already decided which measures are worse, better or the same. This module only
 //! presents the record.
 
+mod costs;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use anstyle::Style;
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::ChangedLines;
+use whitewater_checker::internal::costs::ComparedCosts;
 use whitewater_checker::store::comparison::broken;
 use whitewater_checker::store::rate::Rate;
-use whitewater_checker::store::run_folder::REPORT;
 use whitewater_checker::store::run_folder::comparison::{
     self, ComparedBuild, ComparedMeasure, ComparedRun, ComparisonOutcome, ComparisonRecord,
     Conclusion, Measure, MeasureResult, Side,
 };
+use whitewater_checker::store::run_folder::{REPORT, SUMMARY};
 
 use crate::format::html::{
     Html, Page, code, command, facts, link, num, section, some, table, tag, td, text, tr, verdict,
@@ -26,17 +29,70 @@ use crate::format::words::{
     clean, counted, duration, group_by_key, listed, plain, thousands, wrapped,
 };
 use crate::lines::changed;
+use crate::text_output::summary;
 use crate::text_output::terminal::{indented, ink, painted};
 use crate::{ReportError, TerminalStyle};
 
-/// Writes a comparison's page into its folder under the runs directory.
-pub fn write_comparison(runs_dir: &Path, record: &ComparisonRecord) -> Result<(), ReportError> {
-    let changed = ChangedLines::read(&comparison::folder(runs_dir, &record.name));
-    crate::write(&comparison::page(runs_dir, &record.name), &page(record, changed.as_ref()))
+/// What only a deterministic comparison has.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Details<'a> {
+    /// The lines that differ between the builds.
+    pub changed: Option<&'a ChangedLines>,
+    /// The costs of both builds.
+    pub costs: Option<&'a ComparedCosts>,
 }
 
-fn page(record: &ComparisonRecord, changed: Option<&ChangedLines>) -> String {
-    let judgement = &record.judgement;
+/// Writes a comparison's page and its summary into its folder under the runs directory.
+pub fn write_comparison(runs_dir: &Path, record: &ComparisonRecord) -> Result<(), ReportError> {
+    let folder = comparison::folder(runs_dir, &record.name);
+    let (changed, costs) = (ChangedLines::read(&folder), ComparedCosts::read(&folder));
+    let details = Details { changed: changed.as_ref(), costs: costs.as_ref() };
+    crate::write(&folder.join(SUMMARY), &markdown(record, details))?;
+    crate::write(&comparison::page(runs_dir, &record.name), &page(record, details))
+}
+
+/// The result as a comment on a pull request.
+fn markdown(record: &ComparisonRecord, details: Details<'_>) -> String {
+    let Words { badge, headline, explanation, .. } = Words::of(record, details);
+    let [headline, explanation] = [headline, explanation].map(|it| summary::plain(&it));
+    let rows = rows(&record.judgement, details).into_iter();
+    let rows = rows.map(|it| summary::row(it.each_ref().map(String::as_str)));
+    let rows = summary::table("| | A | B | Change | |\n|---|--:|--:|--:|---|", rows);
+    let notes = notes(&record.judgement, details).concat();
+    let notes = String::from_iter(notes.iter().map(|it| format!("- {}\n", summary::plain(it))));
+    let command = summary::fenced(&record.command, "sh");
+    summary::limited(format!(
+        "## {badge}\n\n**{headline}**\n\n{explanation}\n{rows}\n{notes}\n{command}"
+    ))
+}
+
+/// The name, both values, the change and the result of each measure, and of each cost that is not the same.
+fn rows(judgement: &Conclusion, details: Details<'_>) -> Vec<[String; 5]> {
+    let measures = judgement.measures.iter().map(|it| {
+        let (a, b) = (value(it.measure, it.a), value(it.measure, it.b));
+        let seen = it.seen_from.map(|it| format!("detectable {}", percent(it))).unwrap_or_default();
+        [
+            measure_name(it.measure).into(),
+            a,
+            b,
+            change(it),
+            format!("{:<13} {seen}", word_of(it.word).1),
+        ]
+    });
+    measures.chain(details.costs.into_iter().flat_map(costs::notable).map(costs::cells)).collect()
+}
+
+/// Groups of sentences: on the costs, on the changed lines, and on the limits of the result.
+fn notes(judgement: &Conclusion, details: Details<'_>) -> [Vec<String>; 3] {
+    [
+        details.costs.map(costs::sentences).unwrap_or_default(),
+        details.changed.map(changed::summary).unwrap_or_default(),
+        [power(judgement), left_out(judgement), judgement.warnings.clone()].concat(),
+    ]
+}
+
+fn page(record: &ComparisonRecord, details: Details<'_>) -> String {
+    let (judgement, changed) = (&record.judgement, details.changed);
     let warnings = judgement.warnings.iter().map(|warning| tag("li", warning));
     let warnings = some("div.card.warnings", some("ul", warnings.collect::<Html>()));
     let power = power(judgement).into_iter().map(|sentence| tag("p.muted.note", sentence));
@@ -44,8 +100,9 @@ fn page(record: &ComparisonRecord, changed: Option<&ChangedLines>) -> String {
     let violations = violations.map(|(side, rate)| (side, rate.to_string().into()));
     let builds = [Side::A, Side::B].map(|side| build(record, side));
     let main = [
-        top(record, changed),
+        top(record, details),
         warnings,
+        details.costs.map(costs::page_section).into(),
         changed.map(changed::section).into(),
         section(
             "violations",
@@ -71,9 +128,9 @@ fn page(record: &ComparisonRecord, changed: Option<&ChangedLines>) -> String {
         ),
     ];
     let page = Page {
-        title: format!("{} · whitewater compare", Words::of(record).badge),
+        title: format!("{} · whitewater compare", Words::of(record, details).badge),
         breadcrumb: text(format!("compare / {}", record.name)),
-        style: include_str!("../templates/compare.css"),
+        style: include_str!("../../templates/compare.css"),
         main: main.into(),
         footer: "One file, no network requests. Links point to the run folders next to it; the data \
              is in compare.json.",
@@ -82,8 +139,8 @@ fn page(record: &ComparisonRecord, changed: Option<&ChangedLines>) -> String {
     page.render()
 }
 
-fn top(record: &ComparisonRecord, changed: Option<&ChangedLines>) -> Html {
-    let words = Words::of(record);
+fn top(record: &ComparisonRecord, details: Details<'_>) -> Html {
+    let (words, changed) = (Words::of(record, details), details.changed);
     let pairs = record.runs.iter().filter(|run| !run.again).map(|run| run.pair).max().unwrap_or(0);
     let note = format!(
         "A = {} · B = {} · {} of alternating runs with the same plans{}",
@@ -131,7 +188,7 @@ fn measures(judgement: &Conclusion) -> Html {
             tag("td.nowrap", tag(&format!("b.mark.{class}"), word)),
         ])
     };
-    let legend = include_str!("../templates/measures.html");
+    let legend = include_str!("../../templates/measures.html");
     let rows = table("table.measures", HEADS, judgement.measures.iter().map(row));
     [rows, Html::drawn(legend.to_owned()), left_out].into()
 }
@@ -253,23 +310,28 @@ fn result_of(run: &ComparedRun) -> String {
 
 /// The result in one line, such as `B IS BROKEN: B has a violation in 1 of 1 run, A in none of 1`.
 pub fn comparison_headline(record: &ComparisonRecord) -> String {
-    let Words { badge, headline, .. } = Words::of(record);
+    comparison_headline_with(record, Details::default())
+}
+
+/// Like [`comparison_headline`], for a deterministic comparison.
+pub fn comparison_headline_with(record: &ComparisonRecord, details: Details<'_>) -> String {
+    let Words { badge, headline, .. } = Words::of(record, details);
     format!("{}: {headline}", badge.trim_start_matches(|c: char| !c.is_alphabetic()))
 }
 
 /// Renders the result for a terminal.
 pub fn comparison_text(record: &ComparisonRecord, style: TerminalStyle) -> String {
-    comparison_text_with(record, None, style)
+    comparison_text_with(record, Details::default(), style)
 }
 
-/// Like [`comparison_text`], with the changed lines of a deterministic comparison.
+/// Like [`comparison_text`], for a deterministic comparison.
 pub fn comparison_text_with(
     record: &ComparisonRecord,
-    changed: Option<&ChangedLines>,
+    details: Details<'_>,
     style: TerminalStyle,
 ) -> String {
     let style = TerminalStyle { width: style.width.clamp(40, 110), ..style };
-    let (judgement, words) = (&record.judgement, Words::of(record));
+    let (judgement, words) = (&record.judgement, Words::of(record, details));
     let paragraph = |text: &String| wrapped(&plain(text, style.unicode), style.width - 2);
     let badge = plain(words.badge.trim_start_matches(|c: char| !c.is_alphabetic()), style.unicode);
     let badge = painted(&badge, ink(words.verdict), style);
@@ -277,22 +339,20 @@ pub fn comparison_text_with(
     let sides = plain(&format!("A {a} · B {b}{}", rolling(record)), style.unicode);
     let bold = |line: String| painted(&line, Style::new().bold(), style);
     let headline = paragraph(&words.headline).into_iter().map(bold);
-    let measures = judgement.measures.iter().map(|it| {
-        let (a, b) = (value(it.measure, it.a), value(it.measure, it.b));
-        let (name, change, (_, word)) = (measure_name(it.measure), change(it), word_of(it.word));
-        let seen = it.seen_from.map(|it| format!("detectable {}", percent(it))).unwrap_or_default();
-        let line = format!("{name:<12} {a:>9} {b:>9}  {change:<26} {word:<13} {seen}");
-        plain(line.trim_end(), style.unicode)
+    let rows = rows(judgement, details);
+    let [names, changes] =
+        [0, 3].map(|at| rows.iter().map(|it| it[at].chars().count()).max().unwrap_or(0));
+    let rows = rows.iter().map(|[name, a, b, change, word]| {
+        plain(
+            format!("{name:<names$} {a:>9} {b:>9}  {change:<changes$}  {word}").trim_end(),
+            style.unicode,
+        )
     });
-    let more = [power(judgement), left_out(judgement), judgement.warnings.clone()].concat();
-    let blocks = [
-        Some(headline.chain(paragraph(&words.explanation)).collect()),
-        Some(measures.collect()).filter(|measures: &Vec<String>| !measures.is_empty()),
-        changed.map(|it| changed::summary(it).iter().flat_map(paragraph).collect()),
-        Some(more.iter().flat_map(paragraph).collect()),
-    ];
+    let notes = notes(judgement, details).map(|it| it.iter().flat_map(paragraph).collect());
+    let blocks = [headline.chain(paragraph(&words.explanation)).collect(), rows.collect()];
+    let blocks = blocks.into_iter().chain(notes).filter(|it: &Vec<String>| !it.is_empty());
     let lines = std::iter::once(format!("{badge}  {sides}"));
-    lines.chain(indented(blocks.into_iter().flatten())).map(|line| line + "\n").collect()
+    lines.chain(indented(blocks)).map(|line| line + "\n").collect()
 }
 
 struct Words {
@@ -304,7 +364,7 @@ struct Words {
 }
 
 impl Words {
-    fn of(record: &ComparisonRecord) -> Words {
+    fn of(record: &ComparisonRecord, details: Details<'_>) -> Words {
         let judgement = &record.judgement;
         let (verdict, badge) = match judgement.outcome {
             ComparisonOutcome::BBroken => (Verdict::Violation, "✕ B IS BROKEN"),
@@ -338,7 +398,12 @@ impl Words {
         } else if record.ended_at.is_none() {
             sentences.push("The comparison has not finished.".to_owned());
         }
-        Words { verdict, badge, headline: headline(judgement), explanation: sentences.join(" ") }
+        Words {
+            verdict,
+            badge,
+            headline: headline(judgement, details.costs),
+            explanation: sentences.join(" "),
+        }
     }
 }
 
@@ -349,14 +414,17 @@ fn rolling(record: &ComparisonRecord) -> &'static str {
     if record.is_rolling { NOTE } else { "" }
 }
 
-fn headline(judgement: &Conclusion) -> String {
+fn headline(judgement: &Conclusion, costs: Option<&ComparedCosts>) -> String {
     let (a, b) = (judgement.violations_a, judgement.violations_b);
     let runs = |rate: Rate| match rate.hits {
         0 => format!("in none of {}", rate.runs),
         hits => format!("in {hits} of {}", counted(rate.runs, "run")),
     };
-    let stated =
-        |word| sentence(judgement, word).unwrap_or_default().trim_end_matches('.').to_owned();
+    let stated = |word| {
+        let stated = sentence(judgement, word).or_else(|| costs::headline(costs?, word));
+        stated.as_deref().unwrap_or("A cost has changed").trim_end_matches('.').to_owned()
+    };
+    let has_costs = costs.is_some_and(|it| !it.compared.is_empty());
     match judgement.outcome {
         ComparisonOutcome::BBroken => format!("B has a violation {}, A {}", runs(b), runs(a)),
         // Rates exclude reruns, so A may have failed only when B's failing plan was rerun.
@@ -374,7 +442,7 @@ fn headline(judgement: &Conclusion) -> String {
         }
         ComparisonOutcome::Worse => stated(MeasureResult::Worse),
         ComparisonOutcome::Better => stated(MeasureResult::Better),
-        ComparisonOutcome::Same if judgement.measures.is_empty() => {
+        ComparisonOutcome::Same if judgement.measures.is_empty() && !has_costs => {
             format!("No violation in {}", counted(a.runs.min(b.runs), "pair"))
         }
         ComparisonOutcome::Same => {
