@@ -1,7 +1,7 @@
-# .github/workflows/chaos-compare.yml: compares each pull request with its base for ten minutes.
+# .github/workflows/chaos-compare.yml: compares each pull request with its base, and comments on it.
 name: chaos compare
 on: pull_request
-permissions: { contents: read }
+permissions: { contents: read, pull-requests: write }
 concurrency: { group: "chaos-compare-${{ github.ref }}", cancel-in-progress: true }
 env:
   WHITEWATER_GIT: https://git.example.com/whitewater.git # the Whitewater repository
@@ -13,7 +13,7 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v7
-        with: { fetch-depth: 0, ref: "${{ github.event.pull_request.head.sha }}" }
+        with: { fetch-depth: 0, persist-credentials: false, ref: "${{ github.event.pull_request.head.sha }}" }
       - id: tool
         uses: actions/cache/restore@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
@@ -22,9 +22,9 @@ jobs:
       - if: steps.tool.outputs.cache-hit != 'true' # save now, because a failed job does not save its cache
         uses: actions/cache/save@v6
         with: { path: ~/.cargo/bin/whitewater, key: "whitewater-${{ runner.os }}-${{ env.WHITEWATER_REV }}" }
-      # Power losses need FUSE in a user namespace, which Ubuntu 24.04 restricts. A run that cannot inject them
-      # only lists them as not tested, so this step fails instead.
-      - name: Enable power losses
+      # Deterministic runs and power losses need a user namespace, which Ubuntu 24.04 restricts. A run that cannot
+      # inject power losses only lists them as not tested, so this step fails instead.
+      - name: Enable deterministic runs and power losses
         shell: bash
         run: |
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
@@ -34,12 +34,17 @@ jobs:
             echo "::error::This runner cannot inject power losses. See 'fault power' above."
             exit 1
           fi
-      # Exit code 3 means undecided, or that the base fails too. It is allowed here, because ten minutes on a shared
-      # runner are often not enough to decide.
-      - run: whitewater compare --a "$BASE" --b "$HEAD" --target my-server.toml --time-budget 10m || [ $? = 3 ]
+      # This also fails if the comparison is undecided, or if the base has a violation (exit code 3).
+      - run: whitewater compare --a "$BASE" --b "$HEAD" --target my-server.toml --deterministic --time-budget 15m
         env:
           BASE: ${{ github.event.pull_request.base.sha }}
           HEAD: ${{ github.event.pull_request.head.sha }}
+      - if: ${{ !cancelled() && hashFiles('runs/comparisons/*/summary.md') != '' }}
+        continue-on-error: true # a pull request from a fork may not comment; the job's summary has the same text
+        run: gh pr comment "$NUMBER" --edit-last --create-if-none --body-file runs/comparisons/*/summary.md
+        env:
+          GH_TOKEN: ${{ github.token }}
+          NUMBER: ${{ github.event.pull_request.number }}
       - if: always()
         uses: actions/upload-artifact@v7
         with: { name: compare, path: runs/, retention-days: 14 }
