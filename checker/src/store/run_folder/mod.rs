@@ -166,7 +166,8 @@ pub const LAST_FAILED: &str = "last-failed";
 /// In the runs directory: the HTML index of all runs.
 pub const INDEX: &str = "index.html";
 /// In the runs directory: one line for each finished run, kept even after its folder is deleted.
-pub const RUN_LINES: Stream<RunLine> = Stream::named("index.jsonl");
+pub const RUN_LINES: Stream<RunLine> = Stream::named(RUN_LINES_NAME);
+const RUN_LINES_NAME: &str = "index.jsonl";
 /// In the runs directory: one line for each run that measured the power to detect a bug.
 pub const POWER: Stream<PowerRun> = Stream::named("power.jsonl");
 /// In the runs directory: the report of the latest such measurement.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::{RUN_LINES, RunLine, Stream, VITALS};
+use super::{RUN_LINES, RUN_LINES_NAME, RunLine, Stream, VITALS};
 use crate::recording::vitals::Sign;
 
 /// The most that any node has held.
@@ -60,6 +60,6 @@ impl RunPeaks {
             line: it.clone(),
             peaks: self.0.get(&it.id).cloned().unwrap_or_default(),
         };
-        Stream::named("index.jsonl").write(runs_dir, &Vec::from_iter(lines.into_iter().map(line)))
+        Stream::named(RUN_LINES_NAME).write(runs_dir, &Vec::from_iter(lines.into_iter().map(line)))
     }
 }

@@ -19,7 +19,7 @@ use crate::recording::spans::Span;
 use crate::recording::vitals::{Sign, Vitals};
 use crate::store::run_folder::{HISTORY, VITALS, log};
 
-/// The kinds of warning that are told apart in one run. Any others are counted together.
+/// The kinds of warning that are counted separately in one run. Any others are counted together.
 const KINDS_MAX: usize = 500;
 
 /// What the value of a cost counts.

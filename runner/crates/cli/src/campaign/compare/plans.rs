@@ -103,7 +103,7 @@ pub(super) fn plan_of(mut given: ExplicitFlags, server: &Path) -> anyhow::Result
     Ok(plan)
 }
 
-/// The flags of a brief pair, which takes a quarter of the CPU. It is the number of pairs that rules out chance, not their
+/// The flags of a brief pair, which takes about a third of the CPU. It is the number of pairs that rules out chance, not their
 /// length. `None` for the last two of every ten, which have the full load.
 fn brief(usual: &ExplicitFlags, pair: u32) -> Option<ExplicitFlags> {
     let mut flags = usual.clone();
