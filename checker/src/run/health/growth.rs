@@ -22,6 +22,8 @@ const INCREASES: usize = 8;
 pub const REPETITIONS_MAX: usize = 2 * INCREASES;
 /// The repetitions end once this many in a row have added nothing.
 const PATIENCE: usize = 2;
+/// Growth this soon after a fault is attributed to it, because a reconnection or a snapshot may leak too.
+const RECOVERY_NS: u64 = 5_000_000_000;
 /// Below this many times the least suspected growth, most suspicions are refuted.
 const SLIGHT_TIMES: i64 = 10;
 /// How long the cluster is idle before growth counts as lasting. Go closes idle connections after 90 s, and Java's pools
@@ -68,14 +70,16 @@ pub struct Suspect {
     pub sign: Sign,
     /// The fault's id.
     pub fault: u32,
+    /// How long the growth went on after the fault.
+    pub delay_ns: u64,
     /// Whether the growth was no more than pools of connections usually show.
     pub is_slight: bool,
 }
 
 /// For each family of faults in which processes have outgrown the `reference`, its worst fault. The worst family comes first.
 pub fn suspects(series: &[Vitals], reference: &[Vitals], faults: &[&FaultRecord]) -> Vec<Suspect> {
-    // For each family and sign: the sum of the growth, the largest single one, and its fault.
-    let mut families = BTreeMap::<_, (i64, (i64, u32))>::new();
+    // For each family and sign: the sum of the growth, the largest single one, its fault and its delay.
+    let mut families = BTreeMap::<_, (i64, (i64, u32, u64))>::new();
     for process in by_process(series) {
         for (at, Limits { sign, .. }) in LIMITS.iter().enumerate() {
             let usual = reference.iter().filter_map(|it| held(*sign, it, it.clients.unwrap_or(0)));
@@ -91,27 +95,45 @@ pub fn suspects(series: &[Vitals], reference: &[Vitals], faults: &[&FaultRecord]
                 *level = floor.max(usual);
             }
             for fault in faults {
-                let Some(step @ 1..) = step_during(fault, &measured, &floors) else { continue };
+                let Some((step @ 1.., delay_ns)) = step_during(fault, faults, &measured, &floors)
+                else {
+                    continue;
+                };
                 let (sum, worst) = families.entry((&fault.kind, at)).or_default();
-                (*sum, *worst) = (*sum + step, (step, fault.id).max(*worst));
+                (*sum, *worst) = (*sum + step, (step, fault.id, delay_ns).max(*worst));
             }
         }
     }
-    let mut all = Vec::from_iter(families.into_iter().map(|((_, at), (sum, (_, fault)))| {
-        let times = sum / LIMITS[at].suspected;
-        (times, Suspect { sign: LIMITS[at].sign, fault, is_slight: times < SLIGHT_TIMES })
-    }));
+    let mut all =
+        Vec::from_iter(families.into_iter().map(|((_, at), (sum, (_, fault, delay_ns)))| {
+            let times = sum / LIMITS[at].suspected;
+            (
+                times,
+                Suspect { sign: LIMITS[at].sign, fault, delay_ns, is_slight: times < SLIGHT_TIMES },
+            )
+        }));
     all.retain(|it| it.0 > 0);
     all.sort_by_key(|it| (it.1.sign, -it.0));
     all.into_iter().map(|it| it.1).collect()
 }
 
-/// How far the floor rose during a fault. The process must have had two more samples, to give something back.
-fn step_during(fault: &FaultRecord, samples: &[&Vitals], floors: &[i64]) -> Option<i64> {
+/// How far the floor rose during a fault and the recovery from it, and how long after the fault it got there. The process
+/// must have had two more samples, to give something back.
+fn step_during(
+    fault: &FaultRecord,
+    all: &[&FaultRecord],
+    samples: &[&Vitals],
+    floors: &[i64],
+) -> Option<(i64, u64)> {
     let count_before = |time_ns| samples.partition_point(|it| it.time_ns < time_ns);
-    let before = count_before(fault.started_at_ns?).checked_sub(1)?;
-    let after = Some(count_before(fault.healed_at_ns?)).filter(|it| it + 1 < floors.len())?;
-    Some(floors[after] - floors[before])
+    let (before, healed_ns) =
+        (count_before(fault.started_at_ns?).checked_sub(1)?, fault.healed_at_ns?);
+    let first = Some(count_before(healed_ns)).filter(|it| it + 1 < floors.len())?;
+    let starts = all.iter().filter_map(|it| it.started_at_ns).filter(|it| *it >= healed_ns);
+    let end = count_before(starts.fold(healed_ns + RECOVERY_NS, u64::min)).min(floors.len() - 1);
+    let floor = floors[end.saturating_sub(1).max(first)];
+    let reached = samples[floors.partition_point(|it| *it < floor)];
+    Some((floor - floors[before], reached.time_ns.saturating_sub(healed_ns)))
 }
 
 /// One process over the repetitions of a fault.

@@ -155,9 +155,10 @@ fn a_fault_is_suspected_of_what_a_process_gains_during_it_and_keeps() {
         let series = Vec::from_iter((0..).zip(descriptors).map(|(at, it)| sample(at, it)));
         suspects(&series, &[sample(0, 10)], &Vec::from_iter(&faults))
     };
-    let kill = Suspect { sign: Sign::Descriptors, fault: 2, is_slight: true };
+    let kill = Suspect { sign: Sign::Descriptors, fault: 2, delay_ns: 0, is_slight: true };
     assert_eq!(suspected([10, 30, 30, 10, 14, 20, 20, 20]), [kill]);
     assert_eq!(suspected([10, 10, 10, 10, 14, 20, 20, 12]), []);
+    assert_eq!(suspected([10, 10, 10, 10, 10, 10, 20, 20]), [Suspect { delay_ns: S, ..kill }]);
     // A new process opens its usual files.
     assert_eq!(suspected([3, 5, 10, 10, 10, 10, 10, 10]), []);
 }

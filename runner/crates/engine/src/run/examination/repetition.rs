@@ -52,7 +52,7 @@ impl Examiner {
     /// Returns whether something has kept growing.
     async fn repeat_suspect(
         &self,
-        Suspect { sign, fault, .. }: Suspect,
+        Suspect { sign, fault, delay_ns, .. }: Suspect,
         injector: &impl Injector,
         interpreter: &mut Interpreter,
     ) -> Option<bool> {
@@ -69,6 +69,12 @@ impl Examiner {
                 self.inform(&format!("a node's {} grew during fault {fault}; repeating it to see whether that goes on", sign.words()));
             }
             self.repeat(statement.clone(), injector, interpreter).await?;
+            // Without a status, the end of a recovery cannot be seen. The next repetition must not cut it short.
+            let healed_ns = interpreter.outcomes.last()?.healed_at_ns?;
+            tokio::time::sleep(Duration::from_nanos(
+                (healed_ns + delay_ns + DRAIN.as_nanos() as u64).saturating_sub(monotonic_ns()),
+            ))
+            .await;
             samples_ns.push(self.vitals.sample());
         }
         let is_suspicious = has(&samples_ns, |it| it.is_suspicious());
