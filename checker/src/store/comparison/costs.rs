@@ -12,14 +12,14 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 use whitewater_history::internal::SharedSort;
 
-use super::{Change, ERROR, UP};
+use super::{Change, UP};
 use crate::store::run_folder::comparison::MeasureResult;
 use crate::store::run_folder::read_json;
 use crate::store::statistics::costs::{Cost, RunCosts, Scale, Unit};
 
-/// A comparison may stop after any pair. Each look shares most of its data with the last one, so 50 looks err only about
-/// ten times as often as one (Pocock 1977, <https://doi.org/10.1093/biomet/64.2.191>).
-const LOOKS: f64 = 10.0;
+/// The error rate of one interval. There are over 30 costs, and a look after every pair. But they are strongly correlated,
+/// and a false alarm must exceed its margin too. In resampled pairs of harmless edits, at most 2% of the comparisons had one.
+const ERROR: f64 = 0.001;
 
 /// The costs of both builds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -96,9 +96,9 @@ impl ComparedCosts {
         }
         let mut all = Self { new_warnings: Vec::from_iter(new_warnings), ..Self::default() };
         all.new_warnings.order_by_key(|it| std::cmp::Reverse(it.1));
-        let (error, mut found) = (ERROR / LOOKS / by_cost.len() as f64, Vec::new());
+        let mut found = Vec::new();
         for costs in &by_cost {
-            match compared(costs, margin, error) {
+            match compared(costs, margin) {
                 Some(it) => found.push(it),
                 None => all.left_out.extend(costs.values().next().map(|it| it[0].name.clone())),
             }
@@ -114,30 +114,26 @@ impl ComparedCosts {
 }
 
 /// Also returns the change, in margins. `None` if too few pairs have measured the cost.
-fn compared(
-    all: &BTreeMap<u32, [Cost; 2]>,
-    margin: f64,
-    error: f64,
-) -> Option<(f64, ComparedCost)> {
+fn compared(all: &BTreeMap<u32, [Cost; 2]>, margin: f64) -> Option<(f64, ComparedCost)> {
     let measured =
         Vec::from_iter(all.iter().filter(|it| it.1.iter().all(|it| !it.parts.is_empty())));
     let Cost { name, scale: Scale(unit, least, times), .. } = &measured.first()?.1[0];
     let value = |it: &Cost| it.parts.values().sum::<f64>();
     let pairs =
         BTreeMap::from_iter(measured.iter().map(|(pair, [a, b])| (**pair, (value(a), value(b)))));
-    // The least amount that matters keeps a ratio of two tiny values, or of zeros, near 1.
+    // Adding a small amount keeps a ratio of two tiny values, or of zeros, near 1.
     let raised = Vec::from_iter(pairs.values().map(|(a, b)| (a + least, b + least)));
-    let Change { mean, spread, .. } = Change::of(&raised, &[], UP, error);
-    let (spread, margin) = (spread?, margin * times);
-    let word = match mean / margin.ln_1p() {
+    let (spread, margin) = (Change::of(&raised, &[], UP, ERROR).spread?, margin * times);
+    let [a, b] = [|it: &(f64, f64)| it.0, |it: &(f64, f64)| it.1].map(|side| {
+        ((raised.iter().map(|it| side(it).ln()).sum::<f64>() / raised.len() as f64).exp() - least)
+            .max(0.0)
+    });
+    let margins = (b - a) / (margin * a.min(b).max(*least));
+    let word = match margins {
         1.0.. if spread.wide.0 > 0.0 => MeasureResult::Worse,
         ..-1.0 if spread.wide.1 < 0.0 => MeasureResult::Better,
         ..1.0 if spread.same.1 <= 2.0 * margin.ln_1p() => MeasureResult::Same,
         _ => MeasureResult::CantTell,
-    };
-    let typical = |side: fn(&(f64, f64)) -> f64| {
-        ((raised.iter().map(|it| side(it).ln()).sum::<f64>() / raised.len() as f64).exp() - least)
-            .max(0.0)
     };
     let mut gains = BTreeMap::<_, f64>::new();
     for (_, [a, b]) in &measured {
@@ -153,10 +149,9 @@ fn compared(
     let most = gains.iter().max_by(|one, other| one.1.total_cmp(other.1));
     let after = most
         .and_then(|(fault, gain)| Some(((*fault).clone()?, gain / gains.values().sum::<f64>())));
-    let (name, a, b) = (name.clone(), typical(|it| it.0), typical(|it| it.1));
     Some((
-        mean / margin.ln_1p(),
-        ComparedCost { name, unit: *unit, a, b, pairs, margin, word, after },
+        margins,
+        ComparedCost { name: name.clone(), unit: *unit, a, b, pairs, margin, word, after },
     ))
 }
 
@@ -214,6 +209,17 @@ mod tests {
         let ComparedCost { word, a, b, after, .. } = costs.compared[0].clone();
         assert_eq!((word, a.round(), b.round()), (MeasureResult::Worse, 30.0, 60.0));
         assert_eq!((after, costs.left_out), (Some(("kill".into(), 1.0)), vec!["cost-1".into()]));
+    }
+
+    #[test]
+    fn the_margin_is_a_fraction_of_a_unless_that_is_tiny() {
+        let word = |values: [f64; 2]| {
+            compare(&vec![values.map(|it| run([vec![(None, it)]])); 5]).compared[0].word
+        };
+        assert_eq!(
+            [[1.0, 1.35], [0.1, 0.35]].map(word),
+            [MeasureResult::Worse, MeasureResult::Same]
+        );
     }
 
     #[test]

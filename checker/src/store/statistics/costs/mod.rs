@@ -13,8 +13,9 @@ use super::client_errors::message_form;
 use super::{Operation, Outcome, Recording, Statistics, failovers, reigns};
 use crate::recording::cluster_fact::ClusterFact;
 use crate::recording::examination::Measurement;
+use crate::recording::fact::Fact;
 use crate::recording::fault::{FaultRecord, Scope};
-use crate::recording::observation::ProcessChange;
+use crate::recording::observation::{ProcessChange, StatusPoll};
 use crate::recording::spans::Span;
 use crate::recording::vitals::{Sign, Vitals};
 use crate::store::run_folder::{HISTORY, VITALS, log};
@@ -33,7 +34,7 @@ pub enum Unit {
     Fraction,
 }
 
-/// A unit, the amount that is too small to matter, and how many times the usual margin applies.
+/// A unit, the least value of which a margin is taken, and how many times the usual margin applies.
 ///
 /// Two builds elect other leaders and meet the faults in other states, so whatever depends on faults gets a wider margin.
 #[derive(Clone, Copy, Debug)]
@@ -82,13 +83,16 @@ impl RunCosts {
         let recording = Recording::read(folder)?;
         // The run's own report has said what is unreadable.
         let (series, mut examined) = (VITALS.read_leniently(folder, &mut Vec::new()), Vec::new());
-        let finder = memchr::memmem::Finder::new(b"\"examined\"");
+        let (finder, mut connections) = (memchr::memmem::Finder::new(b"\"nemesis\""), None);
         HISTORY.each_line(folder, &mut Vec::new(), |line| {
-            let event = finder.find(line).and_then(|_| serde_json::from_slice(line).ok());
-            if let Some(ClusterFact::Examined(it)) =
-                event.as_ref().and_then(ClusterFact::from_event)
-            {
+            let Some(event) = finder.find(line).and_then(|_| serde_json::from_slice(line).ok())
+            else {
+                return true;
+            };
+            if let Some(ClusterFact::Examined(it)) = ClusterFact::from_event(&event) {
                 examined.push((it.from_ns, it.measurement));
+            } else if let Some(Fact::Dials { redirected, .. }) = Fact::from_event(&event) {
+                connections = redirected.into_values().reduce(|sum, it| sum + it);
             }
             true
         });
@@ -102,7 +106,7 @@ impl RunCosts {
                 *warnings.entry(if has_room { kind } else { "others".into() }).or_default() += 1;
             }
         }
-        Ok(RunCosts { all: Run::new(&recording, &series, &examined).costs(), warnings })
+        Ok(RunCosts { all: Run::new(&recording, &series, &examined).costs(connections), warnings })
     }
 }
 
@@ -153,7 +157,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn costs(&self) -> Vec<Cost> {
+    /// `connections` are those between the nodes, in the whole run.
+    fn costs(&self, connections: Option<u64>) -> Vec<Cost> {
         use Unit::{Bytes, Count, Fraction, Nanoseconds};
         let mut all = Vec::new();
         let mut add = |name: &str, scale, samples| all.push(self.mean(name, scale, samples));
@@ -195,10 +200,25 @@ impl<'a> Run<'a> {
                 self.idle.iter().filter_map(rate).collect(),
             );
         }
+        let served =
+            self.recording.operations.iter().filter(|it| it.outcome == Outcome::Ok).count() as f64;
+        add(
+            "peer-connections-per-operation",
+            Scale(Count, 0.2, 5.0),
+            Vec::from_iter(connections.map(|it| (None, it as f64, served))),
+        );
         add("peak-descriptors", Scale(Count, 2.0, 2.0), self.peak(Sign::Descriptors));
         add("peak-threads", Scale(Count, 2.0, 2.0), self.peak(Sign::Threads));
         add("peak-memory", Scale(Bytes, 5e5, 3.0), self.peak(Sign::Memory));
         add("peak-data-on-disk", Scale(Bytes, 5e3, 3.0), self.peak(Sign::Data));
+        all.extend(self.recoveries());
+        all
+    }
+
+    fn recoveries(&self) -> Vec<Cost> {
+        use Unit::{Count, Fraction, Nanoseconds};
+        let mut all = Vec::new();
+        let mut add = |name: &str, scale, samples| all.push(self.mean(name, scale, samples));
         let statistics = Statistics::of_recording(self.recording);
         let outages =
             statistics.faults.iter().filter_map(|it| Some((it.in_force_ns?.0, it.longest_gap_ns?)));
@@ -327,9 +347,11 @@ impl<'a> Run<'a> {
         }))
     }
 
-    /// From the end of a fault until its node has what was committed by then, or until another fault hits it.
+    /// From the end of a fault until its node has applied what any node had by then, or until another fault hits it.
     fn catch_ups(&self) -> Vec<Sample> {
-        let mut all = Vec::new();
+        let (mut all, shows_applied) =
+            (Vec::new(), self.recording.polls.iter().any(|it| it.applied > 0));
+        let index = |it: &StatusPoll| if shows_applied { it.applied } else { it.commit };
         for (fault, (from_ns, healed_ns)) in
             self.faults.iter().filter(|it| it.0.scope() != Scope::Leadership)
         {
@@ -337,20 +359,14 @@ impl<'a> Run<'a> {
             let (before, after) =
                 polls.split_at(polls.partition_point(|it| it.time_ns <= *healed_ns));
             // The indexes of different Raft groups cannot be compared.
-            let goal = before
-                .iter()
-                .filter(|it| it.groups.is_empty())
-                .map(|it| it.commit.max(it.applied))
-                .max();
+            let goal = before.iter().filter(|it| it.groups.is_empty()).map(index).max();
             for node in fault.nodes.iter().filter(|_| goal > Some(0)) {
                 let others = self
                     .faults
                     .iter()
                     .filter(|it| it.1.1 > *healed_ns && it.0.nodes.contains(node));
                 let next_ns = others.map(|it| it.1.0).min().unwrap_or(self.with_faults.1);
-                let reached = after
-                    .iter()
-                    .find(|it| it.node == *node && Some(it.commit.max(it.applied)) >= goal);
+                let reached = after.iter().find(|it| it.node == *node && Some(index(it)) >= goal);
                 let end_ns = reached.map_or(next_ns, |it| it.time_ns.min(next_ns));
                 all.extend((end_ns > *healed_ns).then(|| counted(*from_ns, end_ns - healed_ns)));
             }
@@ -374,7 +390,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// The signs that count work: their names, and the amount for each operation that is too small to matter.
+/// The signs that count work: their names, and the least value for each operation of which a margin is taken.
 const WORK: [(Sign, &str, Unit, f64); 4] = [
     (Sign::Syncs, "syncs", Unit::Count, 0.05),
     (Sign::Written, "bytes-written", Unit::Bytes, 50.0),

@@ -1,7 +1,7 @@
 //! The costs of a run whose numbers can be worked out by hand.
 
 use super::*;
-use crate::recording::observation::{ProcessEvent, StatusPoll};
+use crate::recording::observation::ProcessEvent;
 
 const MS: u64 = 1_000_000;
 
@@ -56,7 +56,7 @@ fn series() -> Vec<Vitals> {
 
 /// The parts of a cost, rounded. The part without a fault has an empty name.
 fn parts(recording: &Recording, examined: &[(u64, Measurement)], name: &str) -> Vec<(String, u64)> {
-    let all = Run::new(recording, &series(), examined).costs();
+    let all = Run::new(recording, &series(), examined).costs(Some(300));
     let parts = all.into_iter().find(|it| it.name == name).unwrap().parts.into_iter();
     parts.map(|(fault, part)| (fault.unwrap_or_default(), part.round() as u64)).collect()
 }
@@ -72,6 +72,7 @@ fn work_and_latency_are_measured_before_the_faults_and_with_them() {
     assert_eq!(parts("syncs-per-operation"), [after("", 1)]);
     assert_eq!(parts("syncs-per-operation-with-faults"), [after("kill", 3)]);
     assert_eq!(parts("bytes-written-per-operation-with-faults"), [after("kill", 100)]);
+    assert_eq!(parts("peer-connections-per-operation"), [after("", 3)]);
     assert_eq!(parts("write-latency"), [after("", 2 * MS)]);
     assert_eq!(parts("write-latency-with-faults"), [after("kill", 6 * MS)]);
     assert_eq!(parts("peak-descriptors"), [after("", 10), after("kill", 15)]);
@@ -98,9 +99,9 @@ fn an_examination_shows_the_idle_cluster_and_its_repetitions_do_not_count() {
 #[test]
 fn recoveries_are_timed_from_the_processes_and_the_polls() {
     let mut recording = recording(fault("kill", Scope::ProcessDown, true));
-    let poll = |(at_ms, node, role, term, commit): (u64, &str, &str, u64, u64)| -> StatusPoll {
+    let poll = |(at_ms, node, role, term, applied): (u64, &str, &str, u64, u64)| -> StatusPoll {
         let time_ns = at_ms * MS;
-        let poll = serde_json::json!({"node": node, "time_ns": time_ns, "role": role, "term": term, "commit": commit, "applied": 0});
+        let poll = serde_json::json!({"node": node, "time_ns": time_ns, "role": role, "term": term, "commit": 99, "applied": applied});
         serde_json::from_value(poll).unwrap()
     };
     let polls = [

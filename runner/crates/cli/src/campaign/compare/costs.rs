@@ -1,6 +1,6 @@
 //! Collects the costs of a deterministic comparison's runs, and says when more pairs are not needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use whitewater_checker::Verdict;
@@ -13,19 +13,26 @@ use crate::campaign::child_run::RunResult;
 
 /// The most pairs, if `--runs` does not say.
 const PAIRS_MAX: u32 = 50;
-/// Equal costs are often known sooner, but each pair also looks for a violation, and for a cost that only some plans show.
-pub(super) const PAIRS_TO_PASS: u32 = 10;
+/// The first pairs are brief, because it is their number that rules out chance, not their length.
+const BRIEF_PAIRS: u32 = 8;
+/// A pass also takes this many pairs with the full load.
+const FULL_PAIRS: usize = 2;
+/// Rates of violations and of undecided runs need this many pairs.
+const PAIRS_FOR_RATES: u32 = 20;
 
+#[derive(Default)]
 pub(super) struct Costs {
     runs: BTreeMap<u32, [Option<RunCosts>; 2]>,
     pub(super) compared: ComparedCosts,
     /// Whether the user has left the number of pairs open.
     is_open_ended: bool,
+    /// The pairs that are not brief.
+    full: BTreeSet<u32>,
 }
 
 impl Costs {
     pub(super) fn new(is_open_ended: bool) -> Self {
-        Self { runs: BTreeMap::new(), compared: ComparedCosts::default(), is_open_ended }
+        Self { is_open_ended, ..Self::default() }
     }
 
     pub(super) fn pairs_wanted(&self, runs: u32) -> u32 {
@@ -59,15 +66,26 @@ impl Costs {
         record: &ComparisonRecord,
         made: u32,
     ) -> Option<&'static str> {
-        let has = |word| self.compared.with(word).next().is_some();
-        let needed = match record.judgement.outcome {
-            _ if has(MeasureResult::Worse) => return Some("a regression is already confirmed"),
-            ComparisonOutcome::Same | ComparisonOutcome::Better => PAIRS_TO_PASS,
-            // Rates of violations and of undecided runs need more.
-            _ => 2 * PAIRS_TO_PASS,
+        let has_enough = match record.judgement.outcome {
+            _ if self.has(MeasureResult::Worse) => {
+                return Some("a regression is already confirmed");
+            }
+            ComparisonOutcome::Same | ComparisonOutcome::Better => self.full.len() >= FULL_PAIRS,
+            _ => made >= PAIRS_FOR_RATES,
         };
-        (self.is_open_ended && made >= needed && !has(MeasureResult::CantTell))
+        (self.is_open_ended && has_enough && !self.has(MeasureResult::CantTell))
             .then_some("no cost is undecided")
+    }
+
+    /// Decides whether this pair, the next one, should be brief.
+    pub(super) fn wants_brief(&mut self, pair: u32) -> bool {
+        self.full
+            .extend((pair > BRIEF_PAIRS && !self.has(MeasureResult::CantTell)).then_some(pair));
+        !self.full.contains(&pair)
+    }
+
+    fn has(&self, word: MeasureResult) -> bool {
+        self.compared.with(word).next().is_some()
     }
 }
 
@@ -81,7 +99,10 @@ mod tests {
         let (mut costs, mut record) = (Costs::new(is_open_ended), ComparisonRecord::default());
         (costs.compared.compared, record.judgement.outcome) =
             (vec![serde_json::from_value(cost).unwrap()], outcome);
-        (5..PAIRS_MAX).find(|it| costs.reason_to_end(&record, *it).is_some())
+        (5..PAIRS_MAX).find(|pair| {
+            assert_eq!(costs.wants_brief(*pair), *pair <= 8 || word == "cant-tell");
+            costs.reason_to_end(&record, *pair).is_some()
+        })
     }
 
     #[test]

@@ -170,7 +170,7 @@ impl Comparison {
         if self.change.is_none() || matches!(self.plans, Plans::One(..)) {
             return Ok(None);
         }
-        let target = self.plans.for_pair(1, self.swaps, None)?.target.map(|it| it.name);
+        let target = self.plans.for_pair(1, self.swaps, None, false)?.target.map(|it| it.name);
         for (signature, file) in stored_failures(&self.runs_dir) {
             let is_ours = |it: &Plan| it.target.as_ref().map(|it| &it.name) == target.as_ref();
             let Some(plan) = read_plan(&file).ok().filter(|it| is_ours(it) && self.has_time(4))

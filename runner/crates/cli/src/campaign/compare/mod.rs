@@ -160,7 +160,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> 
     let plans = Plans::new(&arguments, seed, &a.program)?;
     let swaps = if arguments.rolling { cache.swaps(&a.program, &b.program)? } else { 0 };
     // Report invalid flags before anything runs.
-    let first = plans.for_pair(1, swaps, None)?;
+    let first = plans.for_pair(1, swaps, None, false)?;
     let change = arguments
         .deterministic
         .then(|| Change::new(arguments.diff.as_deref(), &cache.here, [&a, &b]))
@@ -186,11 +186,7 @@ fn begin(arguments: CompareArguments) -> anyhow::Result<(Comparison, Executor)> 
         measures,
         ..ComparisonRecord::default()
     };
-    let time = Duration::from_millis(first.time_ms).max(if change.is_some() {
-        arguments.time
-    } else {
-        Duration::ZERO
-    });
+    let time = Duration::from_millis(first.time_ms);
     let comparison = Comparison {
         record,
         runs_dir,
@@ -290,6 +286,8 @@ impl Comparison {
     /// The file with the plan of the next run.
     fn plan_file(&mut self, pair: u32, repeat: Option<u64>) -> anyhow::Result<PathBuf> {
         let file = comparison::plan(&self.runs_dir, &self.record.name, pair);
+        let is_brief =
+            self.costs.as_mut().is_some_and(|it| repeat.is_none() && it.wants_brief(pair));
         if !file.exists() {
             let focus = self.change.as_mut().and_then(|it| it.focus_for(pair));
             focus.iter().for_each(|_| {
@@ -297,7 +295,7 @@ impl Comparison {
                     "pair {pair} repeats faults and settings that have reached changed lines"
                 ))
             });
-            write_plan(&file, &self.plans.for_pair(pair, self.swaps, focus)?)?;
+            write_plan(&file, &self.plans.for_pair(pair, self.swaps, focus, is_brief)?)?;
         }
         let Some(round) = repeat.filter(|_| self.change.is_some()) else { return Ok(file) };
         // The same seed would only repeat the run. Others show whether A has the bug too.

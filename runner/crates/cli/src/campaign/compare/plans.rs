@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use whitewater_schedule::plan::{Elections, Plan};
 
 use super::arguments::{CompareArguments, SETUP};
-use super::costs::PAIRS_TO_PASS;
 use super::focus::Focus;
 use crate::console::exit::SetupError;
 use crate::console::flags::{self, ExplicitFlags, PLAN_FLAGS};
@@ -18,7 +17,7 @@ pub(super) const CALM_MS: u64 = 5_000;
 pub(super) enum Plans {
     /// With the distance between the seeds of its pairs. One seed would give deterministic pairs the same runs.
     One(Box<Plan>, u64),
-    /// One plan per pair, with consecutive seeds starting at `seed`. With `has_brief`, most are short and lean.
+    /// One plan per pair, with consecutive seeds starting at `seed`. With `has_brief`, a plan may be short and lean.
     Generated { from: ExplicitFlags, seed: u64, server: PathBuf, has_brief: bool },
 }
 
@@ -50,6 +49,7 @@ impl Plans {
         pair: u32,
         swaps: u32,
         focus: Option<Focus>,
+        is_brief: bool,
     ) -> anyhow::Result<Plan> {
         let rolled = |plan: Plan| if swaps > 0 { plan.rolling(swaps) } else { plan };
         match self {
@@ -60,10 +60,13 @@ impl Plans {
             Plans::Generated { from, seed, server, has_brief } => {
                 let mut from = from.clone();
                 from.set("seed", seed.wrapping_add(u64::from(pair) - 1));
-                // A slow server, or the user's choice of faults, may not fit into a brief plan.
-                let brief = brief(&from, pair)
-                    .filter(|it| *has_brief && plan_of(it.clone(), server).is_ok());
-                let mut from = brief.unwrap_or(from);
+                // This takes about a third of the CPU. A slow server, or the user's choice of faults, may not fit into it.
+                let mut brief = from.clone();
+                brief.set("time", "10s");
+                brief.set("lean", true);
+                if is_brief && *has_brief && plan_of(brief.clone(), server).is_ok() {
+                    from = brief;
+                }
                 let Some(focus) = focus else {
                     let is_measured = from.get("deterministic").is_none();
                     let plan = rolled(plan_of(from, server)?);
@@ -101,13 +104,4 @@ pub(super) fn plan_of(mut given: ExplicitFlags, server: &Path) -> anyhow::Result
         plan.bounds = usual.map(|usual| plan.adjust_bounds(usual));
     }
     Ok(plan)
-}
-
-/// The flags of a brief pair, which takes about a third of the CPU. It is the number of pairs that rules out chance, not their
-/// length. `None` for the last two of every ten, which have the full load.
-fn brief(usual: &ExplicitFlags, pair: u32) -> Option<ExplicitFlags> {
-    let mut flags = usual.clone();
-    flags.set("time", "10s");
-    flags.set("lean", true);
-    ((pair - 1) % PAIRS_TO_PASS < PAIRS_TO_PASS - 2).then_some(flags)
 }

@@ -145,7 +145,7 @@ fn generated_plans_start_with_a_fault_free_period() {
     let (drawn, server) = (plan_of_7(&arguments), PathBuf::from("/bin/true"));
     let plans =
         Plans::Generated { from: arguments.drawn_from(), seed: 7, server, has_brief: false };
-    let plan = plans.for_pair(1, 0, None).unwrap();
+    let plan = plans.for_pair(1, 0, None, false).unwrap();
     assert_eq!(plan.time_ms, drawn.time_ms + CALM_MS);
     let begin = |plan: &Plan| plan.faults.iter().map(|it| it.at_ms).collect::<Vec<_>>();
     let later: Vec<u64> = begin(&drawn).iter().map(|at_ms| at_ms + CALM_MS).collect();
@@ -153,11 +153,15 @@ fn generated_plans_start_with_a_fault_free_period() {
 }
 
 #[test]
-fn eight_of_ten_deterministic_plans_are_brief_and_all_are_examined() {
-    let plans = Plans::new(&parse("--deterministic").unwrap(), 7, Path::new("/bin/true")).unwrap();
-    let plans = [1, 8, 9, 10, 11].map(|pair| plans.for_pair(pair, 0, None).unwrap());
-    assert!(plans.iter().all(|it| it.is_examined && it.is_lean == (it.time_ms == 10_000)));
-    assert_eq!(plans.map(|it| it.is_lean), [true, true, false, false, true]);
+fn a_deterministic_plan_is_examined_and_is_brief_only_if_the_user_has_not_set_its_length() {
+    let plan = |line: &str, is_brief| {
+        let plans = Plans::new(&parse(line).unwrap(), 7, Path::new("/bin/true")).unwrap();
+        let plan = plans.for_pair(1, 0, None, is_brief).unwrap();
+        (plan.is_examined, plan.is_lean, plan.time_ms)
+    };
+    assert_eq!(plan("--deterministic", true), (true, true, 10_000));
+    assert_eq!(plan("--deterministic", false), (true, false, 20_000));
+    assert_eq!(plan("--deterministic --runs 9", true), (true, false, 20_000));
 }
 
 #[test]
