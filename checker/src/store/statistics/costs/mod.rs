@@ -196,7 +196,7 @@ impl<'a> Run<'a> {
             };
             add(
                 &format!("{name}-per-idle-second"),
-                Scale(unit, 20.0 * least, 2.0),
+                Scale(unit, 20.0 * least, 5.0),
                 self.idle.iter().filter_map(rate).collect(),
             );
         }
