@@ -35,7 +35,7 @@ use crate::observe::vitals::VitalsMonitor;
 use crate::observe::{Observer, ObserverConfig};
 use crate::proxy::{DialStats, Network, Router};
 use crate::record::Recorder;
-use crate::store::{RunFolder, Store};
+use crate::store::{Lock, RunFolder, Store};
 use whitewater_disk::{Disks, MetadataRules};
 use whitewater_processes::SetupError;
 use whitewater_processes::monotonic_ns;
@@ -71,7 +71,7 @@ pub(super) struct RunContext {
     pub(super) measured: Arc<OnceLock<Measured>>,
     _loopback: JoinSet<()>,
     _reservation: Reservation,
-    _held: Option<File>,
+    _held: Option<Lock>,
 }
 
 /// The result of measuring a server's speed.
@@ -320,7 +320,7 @@ fn journals(config: &RunConfig, folder: &RunFolder) -> anyhow::Result<BTreeMap<u
 pub(super) fn create_folder(
     config: &RunConfig,
     started: jiff::Timestamp,
-) -> anyhow::Result<(Option<File>, RunFolder)> {
+) -> anyhow::Result<(Option<Lock>, RunFolder)> {
     let folder = Store::new(config.options.runs_dir.clone()).create(started, config.plan.nodes)?;
     Ok((folder.lock_running(), folder))
 }

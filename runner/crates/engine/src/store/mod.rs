@@ -4,11 +4,12 @@
 //! the process ends, so other processes can see which runs are in progress. The links `latest` and
 //! `last-failed` point to the newest run and the newest violation.
 
+mod lock;
 pub(crate) mod masking;
 pub mod removal;
 pub mod retention;
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::os::unix::fs::symlink;
@@ -28,6 +29,7 @@ use whitewater_history::internal::SharedSort;
 use whitewater_schedule::cluster::node_name;
 use whitewater_tracer::CpuSplit;
 
+pub use lock::Lock;
 use removal::{MountPoints, remove_tree};
 use whitewater_processes::SetupError;
 
@@ -65,21 +67,20 @@ impl RunFolder {
         self.write_json(RUN, &StoredRecord { record, cpu_ms })
     }
 
-    /// Marks the run as in progress, until the file is dropped or the process ends.
-    pub fn lock_running(&self) -> Option<File> {
-        File::open(&self.path).ok().filter(|folder| folder.lock().is_ok())
+    /// Marks the run as in progress, until the lock is dropped or the process ends.
+    pub fn lock_running(&self) -> Option<Lock> {
+        Lock::exclusive(File::open(&self.path).ok()?)
     }
 
-    /// Protects the run from removal, until the file is dropped or the process ends. It does not
+    /// Protects the run from removal, until the lock is dropped or the process ends. It does not
     /// count as in progress.
-    pub fn lock_in_use(&self) -> Option<File> {
-        File::open(&self.path).ok().filter(|folder| folder.lock_shared().is_ok())
+    pub fn lock_in_use(&self) -> Option<Lock> {
+        Lock::shared(File::open(&self.path).ok()?)
     }
 
     /// Whether any process is executing or using the run.
     pub fn is_in_use(&self) -> bool {
-        File::open(&self.path)
-            .is_ok_and(|folder| matches!(folder.try_lock(), Err(TryLockError::WouldBlock)))
+        File::open(&self.path).is_ok_and(|folder| Lock::try_exclusive(folder).is_none())
     }
 
     /// The start time encoded in the id. Returns `None` if the folder was not named by this tool.
@@ -94,8 +95,7 @@ impl RunFolder {
     pub fn is_running(&self) -> bool {
         // Use a shared lock, so that two observers do not mistake each other for the runner. On a
         // file system without locks, a run in progress is recognizable only by its missing record.
-        File::open(&self.path)
-            .is_ok_and(|folder| matches!(folder.try_lock_shared(), Err(TryLockError::WouldBlock)))
+        File::open(&self.path).is_ok_and(|folder| Lock::try_shared(folder).is_none())
     }
 
     /// Moves the run to `name` beside the runs, in place of an earlier one, and returns its path.
@@ -203,11 +203,9 @@ impl Store {
     /// so a half-removed run is never mistaken for a run.
     pub fn remove(&self, folder: &RunFolder) -> anyhow::Result<bool> {
         let context = || format!("remove {}", folder.path.display());
-        let claimed = File::open(&folder.path).with_context(context)?;
+        let opened = File::open(&folder.path).with_context(context)?;
         // On a file system without locks, the run counts as unused.
-        if matches!(claimed.try_lock(), Err(TryLockError::WouldBlock)) {
-            return Ok(false);
-        }
+        let Some(_claimed) = Lock::try_exclusive(opened) else { return Ok(false) };
         MountPoints::find(&folder.path).and_then(|it| it.ensure_none()).with_context(context)?;
         let gone = self.root.join(format!(".{}{REMOVED}", folder.id));
         let removed = fs::rename(&folder.path, &gone).and_then(|()| remove_tree(&gone));
@@ -306,9 +304,9 @@ impl Store {
 }
 
 /// Waits until no other run is replacing a folder beside `path`, and keeps them waiting until the
-/// file is dropped. On a file system without locks, nothing waits.
-fn lock_parent(path: &Path) -> Option<File> {
-    File::open(path.parent()?).ok().filter(|folder| folder.lock().is_ok())
+/// lock is dropped. On a file system without locks, nothing waits.
+fn lock_parent(path: &Path) -> Option<Lock> {
+    Lock::exclusive(File::open(path.parent()?).ok()?)
 }
 
 /// Whether the run qualifies as `last-failed`. Campaign controls do not, because they are expected

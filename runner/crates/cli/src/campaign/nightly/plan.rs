@@ -7,13 +7,14 @@
 //! shards never overlap and a resumed campaign continues with the same list.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
 use whitewater_checker::Verdict;
 use whitewater_checker::store::run_folder::night::{CampaignRun, KnownFailure, Shard, ShardRecord};
+use whitewater_engine::store::Lock;
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_schedule::nemesis::PARTITION;
 use whitewater_schedule::plan::Plan;
@@ -432,20 +433,19 @@ pub(crate) fn campaign_exit(runs: &[CampaignRun]) -> (Exit, Vec<String>) {
 /// on every write.
 pub(crate) const LOCK: &str = "held";
 
-/// Prevents other processes from running this shard, until the file is dropped.
-pub(crate) fn lock(runs_dir: &Path, campaign: &str, shard: Shard) -> anyhow::Result<File> {
+/// Prevents other processes from running this shard, until the lock is dropped.
+pub(crate) fn lock(runs_dir: &Path, campaign: &str, shard: Shard) -> anyhow::Result<Lock> {
     let path = ShardRecord::path(runs_dir, campaign, shard).with_extension(LOCK);
     let made = fs::create_dir_all(path.parent().unwrap_or(runs_dir))
         .and_then(|()| File::options().create(true).append(true).open(&path));
     let file = made.with_context(|| format!("write {}", path.display()))?;
     // If the file system has no locks, a second process cannot be detected.
-    if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+    Lock::try_exclusive(file).ok_or_else(|| {
         let text = format!(
             "shard {shard} of campaign {campaign} is still running; wait for it or stop it first"
         );
-        return Err(SetupError::Usage(text).into());
-    }
-    Ok(file)
+        SetupError::Usage(text).into()
+    })
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ mod exact;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use whitewater_engine::machine::environment;
 use whitewater_engine::reproducer::rule::{Shown, shown_again};
 use whitewater_engine::run::deterministic::{Execution, StopAt};
 use whitewater_engine::run::relative_to_cwd;
-use whitewater_engine::store::{RunFolder, Store};
+use whitewater_engine::store::{Lock, RunFolder, Store};
 use whitewater_processes::OWN_PROGRAM;
 use whitewater_schedule::plan::Plan;
 use whitewater_server::AnyMutant;
@@ -356,7 +356,7 @@ pub(crate) struct OriginalRun {
     /// Whether its flags have been replaced with those of another build.
     pub(crate) is_other_build: bool,
     /// A lock that protects the run folder from being pruned.
-    _shield: Option<File>,
+    _shield: Option<Lock>,
 }
 
 impl OriginalRun {
