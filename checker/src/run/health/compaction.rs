@@ -34,6 +34,8 @@ pub struct Backlog {
     longest_interval: Option<u64>,
     /// Whether an earlier process of the node, or this one, has taken a snapshot.
     has_compacted: bool,
+    /// Whether the peers mostly took no snapshot between two of this node's.
+    takes_turns: bool,
 }
 
 /// The first sample with each snapshot index of a process. Those without a status are left out.
@@ -57,7 +59,15 @@ impl Backlog {
         let intervals = all.iter().flat_map(|it| it.windows(2));
         let intervals =
             intervals.filter_map(|it| it[1].snapshot_index?.checked_sub(it[0].snapshot_index?));
+        let snapshots = || all.iter().flat_map(|it| it.iter().skip(1));
+        let is_shared = |gap: &&[&Vitals]| {
+            snapshots().any(|it| {
+                it.node != node && (gap[0].time_ns..=gap[1].time_ns).contains(&it.time_ns)
+            })
+        };
+        let gaps = all.iter().flat_map(|it| it.windows(2).skip(1)).filter(|it| it[0].node == node);
         Some(Backlog {
+            takes_turns: 2 * gaps.clone().filter(is_shared).count() < gaps.count(),
             at_ns,
             since_ns: own.time_ns,
             entries: now.commit?.checked_sub(own.commit?)?,
@@ -131,6 +141,9 @@ pub(super) fn no_compaction(
         _ if !last.has_missed_turns(first) => Some("Too few snapshots were due to be sure.".into()),
         _ if !last.has_compacted => {
             Some("This node was never seen to compact, so it may not be meant to.".into())
+        }
+        _ if last.takes_turns => {
+            Some("Its peers had paused while it compacted, so the nodes may take turns.".into())
         }
         _ => None,
     };
