@@ -65,7 +65,7 @@ pub mod health {
     pub use crate::recording::examination::{Examined, Measurement, Repetitions, Speed};
     pub use crate::recording::vitals::{Sign, Vitals, by_process, sampled_at};
     pub use crate::run::health::compaction::{Backlog, overdue_node};
-    pub use crate::run::health::growth::{Growth, REPETITIONS_MAX, REST_NS, Suspect, suspects};
+    pub use crate::run::health::growth::{Growth, REPEAT_NS, REST_NS, Suspect, suspects};
     pub use crate::run::health::{HEALTH, idle::Idle, is_examined, sign_of};
     pub use crate::store::run_folder::peaks::{Peaks, RunPeaks};
 }

@@ -1,8 +1,8 @@
 //! Nothing grows with each repetition of a fault and then stays.
 //!
 //! Caches, pools and garbage collectors grow too, so growth during the schedule is only a suspicion. The runner then
-//! repeats the suspected fault for as long as something grows. A leak must grow again and again, must not grow as fast
-//! without the fault, and must outlast the usual timeouts of idle connections and threads.
+//! repeats the suspected fault for as long as something grows. A leak must grow again and again, beyond the usual
+//! size of a pool. It must not grow as fast without the fault, and must outlast the usual timeouts of idle connections and threads.
 
 use std::collections::BTreeMap;
 
@@ -18,9 +18,9 @@ use crate::recording::vitals::{Sign, Vitals, by_process, sampled_at};
 
 /// A leak has reached a new high in this many repetitions.
 const INCREASES: usize = 8;
-/// A fault on the leader hits each node only now and then, so not every repetition needs to add to the leak.
-pub const REPETITIONS_MAX: usize = 2 * INCREASES;
-/// The repetitions end once this many in a row have added nothing.
+/// How long a fault is repeated while something keeps growing.
+pub const REPEAT_NS: u64 = 300_000_000_000;
+/// The repetitions end once this many in a row have added nothing, and a quarter of all.
 const PATIENCE: usize = 2;
 /// Growth this soon after a fault is attributed to it, because a reconnection or a snapshot may leak too.
 const RECOVERY_NS: u64 = 5_000_000_000;
@@ -31,20 +31,29 @@ const SLIGHT_TIMES: i64 = 10;
 pub const REST_NS: u64 = 120_000_000_000;
 
 /// The amounts that matter for one sign.
+#[derive(Debug)]
 struct Limits {
     sign: Sign,
     /// The growth in all faults of a family that is a suspicion.
     suspected: i64,
     /// The growth in one repetition that counts.
     increase: i64,
+    /// The growth that a pool may have. Some fill up one by one and never shrink, as Python's `ThreadPoolExecutor` does.
+    pool: i64,
     /// The growth in all repetitions that is worth a warning, even if it has stopped.
     large: i64,
 }
 
-const LIMITS: [Limits; 3] = [
-    Limits { sign: Sign::Descriptors, suspected: 4, increase: 1, large: 100 },
-    Limits { sign: Sign::Threads, suspected: 8, increase: 1, large: 100 },
-    Limits { sign: Sign::Memory, suspected: 64 << 20, increase: 1 << 20, large: 256 << 20 },
+static LIMITS: [Limits; 3] = [
+    Limits { sign: Sign::Descriptors, suspected: 4, increase: 1, pool: 64, large: 100 },
+    Limits { sign: Sign::Threads, suspected: 8, increase: 1, pool: 64, large: 100 },
+    Limits {
+        sign: Sign::Memory,
+        suspected: 64 << 20,
+        increase: 1 << 20,
+        pool: 0,
+        large: 256 << 20,
+    },
 ];
 
 /// What a process holds, less what `clients` connections would explain.
@@ -139,57 +148,78 @@ fn step_during(
 /// One process over the repetitions of a fault.
 #[derive(Clone, Debug)]
 pub struct Growth<'a> {
-    sign: Sign,
+    limits: &'static Limits,
     /// The one before the first repetition, and the one after each.
     samples: Vec<&'a Vitals>,
     /// The numbers of the repetitions in which it reached a new high.
     increases: Vec<usize>,
+    /// The last repetition in which any process may have grown, or 0.
+    last_rise: usize,
 }
 
 impl<'a> Growth<'a> {
     /// The process that has grown most often, of those that have lived through all these samples.
     pub fn of(series: &'a [Vitals], sign: Sign, samples_ns: &[u64]) -> Option<Growth<'a>> {
-        let least = LIMITS.iter().find(|it| it.sign == sign)?.increase;
+        let limits = LIMITS.iter().find(|it| it.sign == sign)?;
+        let highs = |levels: Vec<i64>| {
+            let is_high =
+                |at: &usize| levels[..*at].iter().all(|it| levels[*at] >= it + limits.increase);
+            Vec::from_iter((1..levels.len()).filter(is_high))
+        };
         let of_process = |first: &Vitals| {
             let samples = samples_ns.iter().map(|it| same_process(series, first, *it));
             let samples: Vec<_> = samples.collect::<Option<_>>()?;
-            let levels = levels(sign, &samples)?;
-            let is_high = |at: &usize| levels[..*at].iter().all(|it| levels[*at] >= it + least);
-            Some(Growth { sign, samples, increases: (1..levels.len()).filter(is_high).collect() })
+            let increases = highs(levels(sign, &samples)?);
+            // Clients that move to a node can hide its growth. Such a repetition neither proves nor refutes a leak.
+            let with_clients = highs(samples.iter().filter_map(|it| held(sign, it, 0)).collect());
+            let last_rise = increases.last().max(with_clients.last()).copied().unwrap_or(0);
+            Some(Growth { limits, samples, increases, last_rise })
         };
         let all = sampled_at(series, *samples_ns.first()?).iter().filter_map(of_process);
-        all.max_by_key(|it| (it.increases.len(), it.increases.last().copied()))
+        // A fault on the leader hits each node only now and then.
+        let last_rise = all.clone().map(|it| it.last_rise).max()?;
+        let most = all.max_by_key(|it| (it.increases.len(), it.increases.last().copied()))?;
+        Some(Growth { last_rise, ..most })
     }
 
     fn repetitions(&self) -> usize {
         self.samples.len() - 1
     }
 
-    /// Whether it has grown often enough for a leak.
+    fn has_stopped(&self) -> bool {
+        self.repetitions() >= self.last_rise + PATIENCE.max(self.repetitions() / 4)
+    }
+
+    /// Whether it has grown often enough for a leak, and has not stopped.
     fn is_steady(&self) -> bool {
-        self.increases.len() >= INCREASES
+        self.increases.len() >= INCREASES && !self.has_stopped()
+    }
+
+    fn exceeds_pool(&self) -> bool {
+        self.gain() > self.limits.pool
     }
 
     /// Whether it is worth waiting to see if the growth comes back. A fast leak may reach a limit before it is steady.
     pub fn is_suspicious(&self) -> bool {
-        let large = LIMITS.iter().find(|it| it.sign == self.sign).map_or(i64::MAX, |it| it.large);
-        self.is_steady() || self.increases.len() > PATIENCE && self.gain() >= large
+        self.is_steady() || self.increases.len() > PATIENCE && self.gain() >= self.limits.large
     }
 
-    /// Whether more repetitions could make it steady.
+    /// Whether more repetitions could decide between a leak and a pool.
     pub fn needs_more(&self) -> bool {
-        !self.is_steady() && self.repetitions() < self.increases.last().unwrap_or(&0) + PATIENCE
+        let is_late =
+            self.samples[self.repetitions()].time_ns >= self.samples[0].time_ns + REPEAT_NS;
+        !(is_late || self.has_stopped() || self.is_steady() && self.exceeds_pool())
     }
 
     /// How much more the process held in a later sample than before the repetitions. `None` if it has exited.
     fn gain_at(&self, series: &[Vitals], time_ns: u64) -> Option<i64> {
         let later = same_process(series, self.samples[0], time_ns)?;
-        let levels = levels(self.sign, &[&self.samples[..], &[later]].concat())?;
+        let levels = levels(self.limits.sign, &[&self.samples[..], &[later]].concat())?;
         Some(levels.last()? - levels[0])
     }
 
     fn gain(&self) -> i64 {
-        levels(self.sign, &self.samples).map_or(0, |it| it[it.len() - 1] - it[0])
+        levels(self.limits.sign, &self.samples).map_or(0, |it| it[it.len() - 1] - it[0])
     }
 
     /// Whether the process still held half of its growth at the time of this sample.
@@ -228,12 +258,14 @@ pub(super) fn leak(records: &Records<'_>, period: &Period, it: &Repetitions) -> 
     let in_control = growth.gain_at(series, control_ns)? - gain;
     let doubt = if !growth.is_steady() {
         Some(
-            "The growth had stopped by the last repetitions, so it may be a large pool, or a leak that has reached a limit.",
+            "The growth did not go on for long enough, so it may be a large pool, or a leak that has reached a limit.",
         )
     } else if 2.0 * pace(in_control, control_ns.saturating_sub(last.time_ns))
         >= pace(gain, last.time_ns.saturating_sub(first.time_ns))
     {
         Some("It grew without the fault too, so the load may be the cause.")
+    } else if !growth.exceeds_pool() {
+        Some("It was still growing when the repetitions ended, but a pool can have that size.")
     } else if sign == Sign::Memory {
         Some("An allocator or a garbage collector may keep that memory for later.")
     } else {

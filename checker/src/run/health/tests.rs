@@ -1,6 +1,6 @@
 //! The conditions of each rule, on small recordings. The runner's tests show the same rules on real processes.
 
-use super::growth::{REST_NS, Suspect, suspects};
+use super::growth::{Growth, REST_NS, Suspect, suspects};
 use super::*;
 use crate::recording::cluster_fact::Footprint;
 use crate::recording::examination::{Repetitions, Speed};
@@ -115,21 +115,23 @@ fn repeated(descriptors: &[u64], edit: impl Fn(&mut Vitals)) -> Observed {
 
 #[test]
 fn a_leak_grows_again_and_again_only_with_the_fault_and_does_not_come_back() {
-    let growing = |after: [u64; 2]| Vec::from_iter((10..=26).step_by(2).chain(after));
-    let leak = repeated(&growing([26, 26]), |_| ());
+    let growing = |after: [u64; 2]| Vec::from_iter((10..=90).step_by(10).chain(after));
+    let leak = repeated(&growing([90, 90]), |_| ());
     assert_result(&leak, (CheckState::Broken, "descriptor-leak"));
     let words = &health(&leak).unwrap().findings[0].explanation;
     assert!(
-        words.contains("8 repetitions of fault 1") && words.contains("by 2 per repetition"),
+        words.contains("8 repetitions of fault 1") && words.contains("by 10 per repetition"),
         "{words}"
     );
-    assert_result(&repeated(&growing([26, 17]), |_| ()), HOLDS);
+    assert_result(&repeated(&growing([90, 49]), |_| ()), HOLDS);
     assert_result(
-        &repeated(&growing([36, 36]), |_| ()),
+        &repeated(&growing([140, 140]), |_| ()),
         (CheckState::NotExercised, "descriptor-leak"),
     );
-    let pool = [10, 12, 14, 16, 18, 20, 20, 20, 20, 20, 20];
+    let pool = Vec::from_iter((0..19).map(|it| 10 + (3 * it).min(32)));
     assert_result(&repeated(&pool, |_| ()), HOLDS);
+    let slight = Vec::from_iter((10..=26).step_by(2).chain([26, 26]));
+    assert_result(&repeated(&slight, |_| ()), (CheckState::NotExercised, "descriptor-leak"));
     let capped = [10, 60, 110, 160, 160, 160, 160, 160];
     assert_result(&repeated(&capped, |_| ()), (CheckState::NotExercised, "descriptor-leak"));
     let sawtooth = [10, 20, 10, 20, 10, 20, 10, 20, 10, 20, 10, 20, 10, 20, 10, 20, 20, 20];
@@ -138,11 +140,42 @@ fn a_leak_grows_again_and_again_only_with_the_fault_and_does_not_come_back() {
 
 #[test]
 fn neither_the_connections_of_clients_nor_another_process_are_a_leak() {
-    let growing = Vec::from_iter((10..=18).chain([18, 18]));
+    let growing = Vec::from_iter((10..=90).step_by(10).chain([90, 90]));
     assert_result(&repeated(&growing, |it| it.clients = it.descriptors), HOLDS);
     assert_result(&repeated(&growing, |it| it.boot = it.time_ns / (4 * S)), HOLDS);
     let uncounted = repeated(&growing, |it| it.clients = None);
     assert_result(&uncounted, (CheckState::NotExercised, "descriptor-leak"));
+}
+
+/// How often a fault is repeated if it takes `pace_s`, and each of three nodes has these descriptors and clients after each time.
+fn repetitions(pace_s: u64, after: impl Fn(u64, u64) -> (u64, u64)) -> u64 {
+    let (mut series, mut samples_ns) = (Vec::new(), Vec::new());
+    let mut is_over = |count: &u64| {
+        series.extend((0..3).map(|node| {
+            let (descriptors, clients) = after(*count, node);
+            Vitals {
+                node: node as u32,
+                clients: Some(clients),
+                ..sample(count * pace_s, descriptors)
+            }
+        }));
+        samples_ns.push(count * pace_s * S);
+        !Growth::of(&series, Sign::Descriptors, &samples_ns).unwrap().needs_more()
+    };
+    (0..1_000).find(|it| is_over(it)).unwrap()
+}
+
+#[test]
+fn a_fault_is_repeated_until_the_growth_stops_or_exceeds_a_pool() {
+    assert_eq!(repetitions(1, |_, _| (10, 0)), 2);
+    assert_eq!(repetitions(1, |count, _| (20 * count, 0)), 8);
+    assert_eq!(repetitions(1, |count, _| (count, 0)), 65);
+    assert_eq!(repetitions(10, |count, _| (count, 0)), 30);
+    // The pool is full after 11.
+    assert_eq!(repetitions(1, |count, _| ((3 * count).min(32), 0)), 14);
+    // The nodes leak in turn, and at first the clients hide that.
+    let in_turn = |count: u64, node: u64| (2 * ((count + node) / 3), 4 * count.min(3));
+    assert!(repetitions(1, in_turn) > 96);
 }
 
 #[test]
@@ -187,6 +220,8 @@ fn only_a_node_that_has_compacted_and_is_outdone_by_a_peer_has_surely_stopped() 
     assert_result(&compacting([(1, 8), (1, 99)]), (CheckState::Broken, "no-compaction"));
     assert_result(&compacting([(99, 99), (1, 99)]), warning);
     assert_result(&compacting([(1, 8), (1, 8)]), warning);
+    // The nodes take turns.
+    assert_result(&compacting([(1, 8), (9, 99)]), warning);
     assert_result(&compacting([(1, 22), (1, 99)]), HOLDS);
     assert_result(&compacting([(99, 99), (99, 99)]), HOLDS);
 }

@@ -309,5 +309,6 @@ fn limit(config: &RunConfig) -> Duration {
         u64::from(plan.is_examined) * (3 + plan.time_ms / examination::EXAMINE_EVERY_MS);
     let extensions =
         extensions + Duration::from_millis(examinations * 10 * timing.recovers_within_ms());
-    own + extensions + 2 * config.options.check_budget + phases + nodes
+    let growth = examination::GROWTH_MAX * u32::from(plan.is_examined);
+    own + extensions + growth + 2 * config.options.check_budget + phases + nodes
 }

@@ -28,7 +28,7 @@ use whitewater_target::AdminRequest;
 use whitewater_target::choices::split_node;
 use whitewater_workload::phases::Phases;
 
-pub(super) use repetition::Injector;
+pub(super) use repetition::{GROWTH_MAX, Injector};
 
 use super::setup::RunContext;
 use crate::nemesis::RealBackend;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use whitewater_checker::internal::health::{
-    Growth, Measurement, REPETITIONS_MAX, REST_NS, Repetitions, Sign, Suspect, suspects,
+    Growth, Measurement, REPEAT_NS, REST_NS, Repetitions, Sign, Suspect, suspects,
 };
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
 use whitewater_checker::recording::fault::Scope;
@@ -18,6 +18,11 @@ use super::{DRAIN, Examiner, IDLE};
 const SUSPECTS_MAX: usize = 2;
 /// A fault may have lasted much longer while the schedule waited for an outage.
 const DURATION_MAX_MS: u64 = 5_000;
+/// The longest time for which the load goes on without the fault.
+const CONTROL_MAX_NS: u64 = 60_000 * MILLISECOND;
+/// The time that following up on growth can take.
+pub(in crate::run) const GROWTH_MAX: Duration =
+    Duration::from_nanos(SUSPECTS_MAX as u64 * REPEAT_NS + CONTROL_MAX_NS + REST_NS);
 /// The pause between two refused changes.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
@@ -64,7 +69,7 @@ impl Examiner {
             self.vitals
                 .with_series(|it| Growth::of(it, sign, samples_ns).is_some_and(|it| property(&it)))
         };
-        while samples_ns.len() <= REPETITIONS_MAX && has(&samples_ns, |it| it.needs_more()) {
+        while has(&samples_ns, |it| it.needs_more()) {
             if samples_ns.len() == 4 {
                 self.inform(&format!("a node's {} grew during fault {fault}; repeating it to see whether that goes on", sign.words()));
             }
@@ -96,7 +101,8 @@ impl Examiner {
             REST_NS / MILLISECOND / 1_000
         ));
         self.set_load(load);
-        tokio::time::sleep(Duration::from_nanos((monotonic_ns() - samples_ns[0]) / 2)).await;
+        let span_ns = CONTROL_MAX_NS.min((monotonic_ns() - samples_ns[0]) / 2);
+        tokio::time::sleep(Duration::from_nanos(span_ns)).await;
         let control_ns = self.vitals.sample();
         self.set_load(Load::Stopped);
         let remains = |at_ns| {
