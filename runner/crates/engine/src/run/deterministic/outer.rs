@@ -303,6 +303,12 @@ fn follow(
         let message: Message;
         (*now_ns, message) = match tracer.next()? {
             None if tracer.last_event.elapsed() < silence_max => continue,
+            None if answer.cancel.is_some() => {
+                let text = format!(
+                    "the run was asked to stop, and had not after {silence_max:?}. A server that spins can make a deterministic run that slow"
+                );
+                return Err(SetupError::Environment(text).into());
+            }
             None => return Err(refusal(format!("it made no progress for {silence_max:?}"))),
             Some(TracerEvent::Message(text)) => {
                 serde_json::from_str(&text.replace(FOLDER, &quoted[1..quoted.len() - 1]))?
