@@ -231,7 +231,17 @@ fn repeating_flags(arguments: &RunArguments, plan: &Plan) -> ExplicitFlags {
 }
 
 fn is_repeated(key: &str) -> bool {
-    let others = ["plan", "covered", "consistency", "slo", "known", "fail_fast", "expect", "port"];
+    let others = [
+        "plan",
+        "covered",
+        "consistency",
+        "slo",
+        "known",
+        "fail_fast",
+        "expect",
+        "port",
+        "address_block",
+    ];
     PLAN_FLAGS.contains(&key) || SERVER_FLAGS.contains(&key) || others.contains(&key)
 }
 
@@ -241,10 +251,7 @@ fn command_line(arguments: &RunArguments, plan: &Plan) -> String {
 
 /// The same flags in a form that works in any folder, and after the plan file is gone.
 fn recipe(arguments: &RunArguments, plan: &Plan) -> io::Result<Recipe> {
-    let is_kept = |key: &str| {
-        is_repeated(key) && !FILE_FLAGS.contains(&key) && key != "expect"
-            || ["port", "address_block"].contains(&key)
-    };
+    let is_kept = |key: &str| is_repeated(key) && !FILE_FLAGS.contains(&key) && key != "expect";
     let flags =
         repeating_flags(arguments, plan).with_paths(absolute_path).to_args(&flags::RUN, is_kept);
     let paths =
