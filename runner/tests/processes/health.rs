@@ -50,6 +50,13 @@ fn sockets_leak_only_if_they_outlast_the_timeouts_of_idle_connections() {
 
 #[test]
 #[ignore = "in .ci/run"]
+fn a_connection_that_its_client_has_closed_can_leak() {
+    let program = "wait for 1s\nkill chosen for 4s then 1s";
+    assert_found_unless_it_passes("clinging", 60, "", program, "health/descriptor-leak");
+}
+
+#[test]
+#[ignore = "in .ci/run"]
 fn threads_leak_only_if_they_never_end() {
     assert_found_unless_it_passes("threads", 30, "", KILL, "health/thread-leak");
 }

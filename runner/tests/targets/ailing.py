@@ -77,6 +77,20 @@ class Threads(Healthy):
         super().tick()
 
 
+class Clinging(Healthy):
+    """While a peer is down, it leaves some requests unanswered, and does not notice that their clients have given up."""
+
+    count = 0
+
+    async def handle(self, method, path, body):
+        if path.startswith("/kv/") and len(self.links) < len(self.peers) and self.commit > 10:
+            self.count += 1
+            if self.count % 4 == 0:
+                await asyncio.sleep(self.lasts)
+                return 503, "unknown outcome"
+        return await super().handle(method, path, body)
+
+
 class Greedy(Healthy):
     """It takes 70 MB when it first loses a peer, and 2 MB each time from then on."""
 

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 pub(super) const HALF_CLOSED_MAX: usize = 256;
 
 /// Dropping it wakes the connection that has the other end.
-type Waiter = oneshot::Sender<()>;
+pub(super) type Waiter = oneshot::Sender<()>;
 
 #[derive(Clone, Debug)]
 pub(super) struct HalfCloses {
@@ -33,6 +33,12 @@ impl HalfCloses {
         let (waiter, woken) = oneshot::channel();
         drop(self.listener.send(waiter).await);
         let _ = woken.await;
+    }
+
+    /// The number of half-closed connections.
+    pub(super) fn count(&self) -> usize {
+        let all = self.oldest_first.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().filter(|waiter| !waiter.is_closed()).count()
     }
 
     /// Counts a connection as half-closed, and waits until newer ones need its place.

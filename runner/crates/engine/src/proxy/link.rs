@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use nix::sys::socket::{Backlog, Shutdown, listen, shutdown};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 use whitewater_processes::listeners;
@@ -21,7 +21,7 @@ use whitewater_redirect::connections_dropped;
 use whitewater_schedule::rng::SeededRng;
 
 use super::connection::{Path, proxy_connection, to_reset};
-use super::half_close::HalfCloses;
+use super::half_close::{HalfCloses, Waiter};
 use crate::polling::until_next_poll;
 
 /// The maximum number of open connections on one link, far more than a client pool or a peer needs.
@@ -47,6 +47,7 @@ pub(super) struct Link {
     pub(super) address: SocketAddr,
     task: AbortHandle,
     connections: Arc<AtomicU64>,
+    half_closes: HalfCloses,
     /// A socket that is bound but never listens. It reserves the port while the listener is closed.
     _reserved: TcpSocket,
 }
@@ -75,13 +76,16 @@ impl Link {
         })?;
         let gate = Gate { address, listener, path, servers };
         let connections = Arc::<AtomicU64>::default();
-        let task = tokio::spawn(serve(gate, connections.clone(), rng)).abort_handle();
-        Ok(Self { address, task, connections, _reserved: reserved })
+        let (half_closes, closed_by_server) = HalfCloses::new();
+        let serving = serve(gate, connections.clone(), half_closes.clone(), closed_by_server, rng);
+        let task = tokio::spawn(serving).abort_handle();
+        Ok(Self { address, task, connections, half_closes, _reserved: reserved })
     }
 
-    /// The number of open connections.
+    /// The number of connections that neither side has closed. A server that keeps one which its client has given up
+    /// may be leaking it.
     pub(super) fn connections(&self) -> u64 {
-        self.connections.load(Ordering::Relaxed)
+        self.connections.load(Ordering::Relaxed).saturating_sub(self.half_closes.count() as u64)
     }
 }
 
@@ -161,9 +165,14 @@ impl Gate {
     }
 }
 
-async fn serve(mut gate: Gate, count: Arc<AtomicU64>, mut rng: SeededRng) {
+async fn serve(
+    mut gate: Gate,
+    count: Arc<AtomicU64>,
+    half_closes: HalfCloses,
+    mut closed_by_server: mpsc::Receiver<Waiter>,
+    mut rng: SeededRng,
+) {
     let mut connections: JoinSet<Option<TcpStream>> = JoinSet::new();
-    let (half_closes, mut closed_by_server) = HalfCloses::new();
     loop {
         count.store(connections.len() as u64, Ordering::Relaxed);
         gate.settle();
