@@ -25,6 +25,16 @@ pub enum Command {
     Delete { key: String },
 }
 
+impl Command {
+    pub fn bytes(&self) -> usize {
+        match self {
+            Command::Put { key, value } | Command::Append { key, value } => key.len() + value.len(),
+            Command::Cas { key, old, new } => key.len() + old.len() + new.len(),
+            Command::Delete { key } => key.len(),
+        }
+    }
+}
+
 #[derive(Default)]
 pub struct State {
     pub applied: Option<LogId>,

@@ -4,20 +4,24 @@ use std::error::Error;
 use std::io;
 
 use openraft::error::{
-    Infallible, InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable,
+    Infallible, InstallSnapshotError, PayloadTooLarge, RPCError, RaftError, RemoteError,
+    Unreachable,
 };
 use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
+use openraft::{BasicNode, EntryPayload, RaftNetwork, RaftNetworkFactory};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::{Raft, Types};
+use crate::{Entry, Raft, Types};
+
+/// openraft waits for one heartbeat interval and then sends the same entries again, so a larger batch may never arrive.
+const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Serialize, Deserialize)]
 enum Request {
@@ -107,12 +111,27 @@ impl Peer {
     }
 }
 
+/// How many of these entries fit into one batch.
+fn count_fitting(entries: &[Entry]) -> usize {
+    let totals = entries.iter().scan(0, |bytes, entry| {
+        if let EntryPayload::Normal(command) = &entry.payload {
+            *bytes += command.bytes();
+        }
+        Some(*bytes)
+    });
+    totals.take_while(|bytes| *bytes <= BATCH_BYTES).count()
+}
+
 impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Response<AppendEntriesResponse<u64>> {
+        let fitting = count_fitting(&request.entries).max(1);
+        if fitting < request.entries.len() {
+            return Err(PayloadTooLarge::new_entries_hint(fitting as u64).into());
+        }
         self.call(Request::Append(request)).await
     }
 
