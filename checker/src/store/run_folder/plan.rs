@@ -14,7 +14,7 @@ use crate::run::observed::strength::Requirements;
 use crate::store::objectives::Objective;
 
 /// The version of the plan format. A plan without a version is read as version 1.
-pub const SCHEMA_VERSION: u32 = 3;
+pub const SCHEMA_VERSION: u32 = 4;
 
 /// A plan's settings and pass criteria. All fields are optional, so that older plans can be read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

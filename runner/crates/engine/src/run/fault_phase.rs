@@ -88,7 +88,11 @@ impl FaultPhase {
 
     /// Asks for the next pause, `done_ms` into the schedule. There is none shortly before the examination at the end.
     fn schedule_examination(&self, interpreter: &mut Interpreter, now_ns: u64, done_ms: u64) {
-        if self.examiner.is_some() && done_ms + EXAMINE_EVERY_MS * 3 / 2 <= self.plan.time_ms {
+        // A user's program has its own times.
+        if self.examiner.is_some()
+            && self.plan.source.is_empty()
+            && done_ms + EXAMINE_EVERY_MS * 3 / 2 <= self.plan.time_ms
+        {
             interpreter.pause_after(now_ns + EXAMINE_EVERY_MS * MILLISECOND);
         }
     }

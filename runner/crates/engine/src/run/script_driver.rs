@@ -15,7 +15,7 @@ use whitewater_checker::recording::fault::FaultRecord;
 use whitewater_checker::store::run_folder::PLAN;
 use whitewater_history::internal::SharedSort;
 use whitewater_processes::monotonic_ns;
-use whitewater_schedule::nemesis::{FaultUpdate, Interpreter, Statement, find};
+use whitewater_schedule::nemesis::{FaultUpdate, Interpreter, Statement, Step, find};
 use whitewater_schedule::plan::Plan;
 use whitewater_schedule::timing::Timing;
 use whitewater_target::ClientError;
@@ -123,14 +123,9 @@ impl<'a> ScriptDriver<'a> {
             faults.iter().filter_map(|it| Some(find(&it.fault)?.0.name.to_owned())),
         );
         let (families, time_ms) = (Vec::from_iter(families), self.elapsed_ms().max(1));
-        let plan = Plan {
-            faults,
-            families,
-            time_ms,
-            extras: Vec::new(),
-            is_scripted: false,
-            ..self.plan.clone()
-        };
+        let mut plan =
+            Plan { families, time_ms, extras: Vec::new(), is_scripted: false, ..self.plan.clone() };
+        plan.set_timed_faults(faults);
         // Each of its families must have had an effect, but it need not have had any load.
         let mut plan = plan.with_attainable_requirements();
         plan.requirements.operations_ok_min.values_mut().for_each(|minimum| minimum.during = 0);
@@ -162,10 +157,10 @@ impl<'a> ScriptDriver<'a> {
                 self.faults += 1;
                 let (id, pick) =
                     (self.faults, self.plan.seed.wrapping_add(self.faults.into()) % 1_000_000);
-                self.interpreter.add(
-                    &[Statement { id, pick, at_ms: self.elapsed_ms(), is_started: true, ..fault }],
-                    &[],
-                );
+                // It lasts until the script heals it, or ends.
+                let (at_ms, duration_ms) = (self.elapsed_ms(), 2 * self.plan.time_ms);
+                let fault = Statement { id, pick, at_ms, duration_ms, ..fault };
+                self.interpreter.add(&[fault], &[Step::Do(id)]);
                 self.active.insert(id);
                 self.injecting.push((id, reply));
             }

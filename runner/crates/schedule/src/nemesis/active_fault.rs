@@ -59,8 +59,12 @@ pub(super) struct ActiveFault {
     pub(super) has_timed_out: bool,
     /// Where its node was halted for it.
     pub(super) step: Option<CrashPoint>,
-    /// The latest end according to the plan.
-    pub(super) plan_end_ms: u64,
+    /// Whether a correct server need not survive a further fault during it.
+    pub(super) is_delicate: bool,
+    /// Whether no step waits for it to begin or to end.
+    pub(super) is_beside: bool,
+    /// Whether it is all that its sequence does, so that its wait for a write tests a failover.
+    pub(super) tests_failover: bool,
     /// Kill immediately, instead of at the node's next disk write.
     pub(super) at_once: bool,
     /// Set until a started fault is stopped.
@@ -95,8 +99,13 @@ impl ActiveFault {
         footprint.keeps_data = !footprint.changing.is_empty()
             && backend.rejoin() == Rejoin::WithData
             && !resolved.acts.iter().any(wipes);
+        let is_delicate = resolved.acts.iter().any(|act| match act {
+            Act::Disk(_, fault) => fault.is_corruption(),
+            _ => act.member().is_some() && !backend.disturbs_joins(),
+        });
         Self {
             number,
+            is_delicate,
             planned: planned.clone(),
             footprint: Arc::new(footprint),
             nodes: resolved.nodes,
@@ -116,12 +125,8 @@ impl ActiveFault {
             has_waited: false,
             has_timed_out: false,
             step: None,
-            // A script's fault has no planned end.
-            plan_end_ms: if planned.is_started && !planned.in_program {
-                u64::MAX
-            } else {
-                planned.end_ms()
-            },
+            is_beside: false,
+            tests_failover: false,
             at_once: planned.at_once,
             is_kept: planned.is_started,
             is_prolonged: false,
@@ -140,14 +145,6 @@ impl ActiveFault {
 
     /// Whether a new fault with these acts must not begin during this one.
     pub(super) fn excludes(&self, planned: &Statement, acts: &[Act]) -> bool {
-        // A sequence is planned around a joining or a corrupted node, but a background fault is not.
-        let is_delicate = |act: &Act| match act {
-            // Another fault would only keep the writes from being made.
-            _ if self.counts_writes() => true,
-            Act::Disk(_, fault) => fault.is_corruption(),
-            Act::Custom(..) | Act::Admin(AdminOperation::Readdress(_)) => true,
-            _ => act.member().is_some() && !self.planned.is_background(),
-        };
         // Two statements must not both get the credit for one kill.
         let is_same_kill = |act: &Act| match act {
             Act::Kill(node) | Act::CutPower(node, ..) => {
@@ -155,22 +152,27 @@ impl ActiveFault {
             }
             _ => false,
         };
-        if planned.is_written()
+        if !planned.optional
             && self.is_installing()
             && !acts.is_empty()
             && acts.iter().all(is_same_kill)
         {
             return true;
         }
-        self.acts.iter().any(|own| {
-            planned.is_background() && is_delicate(own)
-                || acts.iter().any(|act| act.conflicts_with(own))
-        })
+        self.acts.iter().any(|own| acts.iter().any(|act| act.conflicts_with(own)))
     }
 
     /// The nodes whose vote it may take.
     pub(super) fn members(&self) -> impl Iterator<Item = u32> {
         self.acts.iter().filter_map(Act::member)
+    }
+
+    /// Whether all that it still does is to keep nodes removed or demoted.
+    pub(super) fn only_keeps_members(&self) -> bool {
+        self.state == State::Active
+            && self.is_kept
+            && !self.acts.is_empty()
+            && self.acts.iter().all(|it| it.member().is_some())
     }
 
     fn counts_writes(&self) -> bool {
@@ -264,13 +266,13 @@ impl ActiveFault {
         active_acts: &mut ActiveActs,
         notes: &mut Vec<FaultUpdate>,
     ) -> Option<u64> {
-        let is_patient = self.planned.is_patient();
         let mut context = Context {
             backend,
             active: active_acts,
             fault: self.number,
             at_once: self.at_once,
-            is_patient,
+            is_patient: !self.planned.optional,
+            is_beside: self.is_beside,
         };
         loop {
             let state = self.state;
@@ -323,7 +325,7 @@ impl ActiveFault {
         }
         self.note_effects();
         let at_ns = context.backend.now_ns();
-        if self.planned.in_program && self.until_ns > 0 {
+        if self.until_ns > 0 {
             // The next line relies on this one having lasted, however long the injection took.
             self.until_ns = at_ns + self.planned.duration_ms * MILLISECOND;
         }
@@ -508,10 +510,8 @@ impl ActiveFault {
         if self.planned.is_wait() {
             return;
         }
-        // In a sequence, the wait only paces the lines, and no majority may be left.
-        let Statement { in_program, repeats, roles, line, .. } = &self.planned;
-        let is_alone = !in_program || repeats.is_some() && roles.is_empty() && *line == 0;
-        let is_test = self.has_waited && is_alone && !self.counts_writes();
+        // Among other statements, the wait only paces them, and no majority may be left.
+        let is_test = self.has_waited && self.tests_failover && !self.counts_writes();
         let failed_over = is_test.then_some(self.failover_ns.is_some());
         notes.push(FaultUpdate::Over(StoredFault {
             failed_over,

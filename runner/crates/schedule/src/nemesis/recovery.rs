@@ -1,53 +1,38 @@
-//! Decides when the cluster has recovered enough for the next fault sequence.
-//!
-//! Most faults cause an election or a restart, and either repairs a leader that has stopped serving
-//! or replicating. A stalled cluster is therefore left alone, so that the checks can see the stall.
+//! Says how far the cluster has recovered from its last fault.
 
-use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::internal::timeline::{Goal, Lag, reached_by_majority};
 
 use super::backend::FaultBackend;
 use crate::cluster::ProcessState;
 
-/// A sequence waits at most this many elections for a cluster that is not known to be stalled.
-const ELECTIONS_TO_SERVE: u64 = 4;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Readiness {
-    Ready,
-    NotYet,
-    /// The cluster has had the time that it gets at the end of a run.
-    Stalled,
-}
-
-/// The wait between two sequences.
+/// A write must succeed, and every member must come as far as the cluster was when this goal was set.
 #[derive(Clone, Copy, Debug)]
-pub struct RecoveryWait {
+pub struct RecoveryGoal {
     /// When the last fault ended.
     healed_ns: u64,
-    begun_ns: u64,
-    /// How far the cluster had come at the beginning of the wait.
+    pub(super) begun_ns: u64,
     goal: Goal,
 }
 
-impl RecoveryWait {
-    pub fn begin(healed_ns: u64, backend: &dyn FaultBackend) -> Self {
+impl RecoveryGoal {
+    pub fn new(healed_ns: u64, backend: &dyn FaultBackend) -> Self {
         let begun_ns = backend.now_ns();
         let goal = backend.view().progress(begun_ns);
-        Self {
-            healed_ns,
-            begun_ns,
-            goal: if backend.has_clients() { goal } else { goal.without_writes() },
-        }
+        let goal = if backend.has_clients() { goal } else { goal.without_writes() };
+        Self { healed_ns, begun_ns, goal }
     }
 
-    /// `is_faulted` says whether a fault is still active, which could explain a stall.
-    pub(super) fn readiness(&self, is_faulted: bool, backend: &dyn FaultBackend) -> Readiness {
-        let (timing, waited_ms) =
-            (backend.timing(), (backend.now_ns() - self.begun_ns) / MILLISECOND);
-        // This is `None` if the workload has no writes.
-        let has_written =
-            backend.acknowledged_writes().into_values().max().map(|at_ns| at_ns >= self.healed_ns);
+    pub fn is_reached(&self, backend: &dyn FaultBackend) -> bool {
+        self.is_served(backend) && self.lagging(backend).next().is_none()
+    }
+
+    /// Whether a write has succeeded, and the leader is known.
+    pub(super) fn is_served(&self, backend: &dyn FaultBackend) -> bool {
+        self.has_written(backend) == Some(true) && self.is_led(backend)
+    }
+
+    /// Whether writes fail, or a member is behind or silent.
+    pub(super) fn is_stuck(&self, backend: &dyn FaultBackend) -> bool {
         // A node that has crashed for good is reported anyway, and must not end the faults.
         let is_stuck = |(node, lag): (u32, Lag)| {
             lag.is_behind()
@@ -55,33 +40,16 @@ impl RecoveryWait {
                     && matches!(backend.process(node), ProcessState::Runs(_))
                     && backend.failure(node).is_none()
         };
-        if !is_faulted && (has_written == Some(false) || self.lagging(backend).any(is_stuck)) {
-            return if waited_ms < timing.recovers_within_ms() {
-                Readiness::NotYet
-            } else {
-                Readiness::Stalled
-            };
-        }
-        let has_recovered = has_written == Some(true) && self.is_led(backend);
-        match has_recovered || waited_ms >= ELECTIONS_TO_SERVE * timing.election_ms {
-            true => Readiness::Ready,
-            false => Readiness::NotYet,
-        }
+        self.has_written(backend) == Some(false) || self.lagging(backend).any(is_stuck)
     }
 
-    /// Whether a write has succeeded, and every member runs and has caught up. Unlike [`Self::readiness`], it has no time limit.
-    pub fn is_over(&self, backend: &dyn FaultBackend) -> bool {
-        backend.acknowledged_writes().into_values().any(|at_ns| at_ns >= self.healed_ns)
-            && self.is_led(backend)
-            && self.lagging(backend).next().is_none()
+    pub(super) fn lacks_only_catch_up(&self, backend: &dyn FaultBackend) -> bool {
+        self.has_written(backend) == Some(true) && self.lagging(backend).any(|it| it.1.is_behind())
     }
 
-    /// Whether a member is still behind, although the cluster serves and the member has had half an election.
-    pub(super) fn has_overdue_member(&self, backend: &dyn FaultBackend) -> bool {
-        let waited_ms = (backend.now_ns() - self.begun_ns) / MILLISECOND;
-        2 * waited_ms >= backend.timing().election_ms
-            && backend.acknowledged_writes().into_values().any(|at_ns| at_ns >= self.healed_ns)
-            && self.lagging(backend).any(|(_, lag)| lag.is_behind())
+    /// `None` if the workload has no writes.
+    fn has_written(&self, backend: &dyn FaultBackend) -> Option<bool> {
+        backend.acknowledged_writes().into_values().max().map(|at_ns| at_ns >= self.healed_ns)
     }
 
     fn lagging(&self, backend: &dyn FaultBackend) -> impl Iterator<Item = (u32, Lag)> {

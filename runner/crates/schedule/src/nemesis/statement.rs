@@ -1,6 +1,6 @@
 //! One fault or wait. A [`Step`](super::Step) says when its turn comes.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use whitewater_checker::internal::CrashPoint;
 
 use super::roles::Role;
@@ -22,8 +22,7 @@ pub struct Statement {
     pub id: u32,
     /// The slug in the catalogue, such as `kill-leader`.
     pub fault: String,
-    /// The injection time, relative to the start of the fault phase. With a trigger, the time at
-    /// which the wait starts. In a program it is an estimate, and no sequence begins before its first one.
+    /// When its turn is expected, from the start of the fault phase. No sequence begins before its first statement's.
     pub at_ms: u64,
     pub duration_ms: u64,
     /// The seed for choices that the role leaves open, such as which follower to hit.
@@ -43,16 +42,16 @@ pub struct Statement {
     /// Makes the fault last beyond `duration_ms` until the cluster has failed over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_failover: Option<UntilFailover>,
-    /// A pass does not depend on the fault. It is left out if the schedule is running late.
+    /// A pass does not depend on the fault, so a refused request is not repeated for long.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
     /// For the `custom` family: the fault's name in the target file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Whether a step of the plan's program executes it. Otherwise it is a timed fault, which follows `at_ms`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub in_program: bool,
-    /// Its line in a user's program, or 0. A pass needs such a statement to happen, unless it is optional.
+    /// Only the loader reads this, and it leaves `false` here. In a file, a fault without it has a time in place of a step.
+    #[serde(default, rename = "in_program", serialize_with = "always")]
+    pub was_in_program: bool,
+    /// Its line in a user's program, or 0. The report shows its outcome there, and a pass needs it unless it is optional.
     #[serde(default, skip_serializing_if = "is_default")]
     pub line: u32,
     /// The roles of further nodes to hit.
@@ -128,13 +127,12 @@ impl Statement {
 
     /// A statement that does nothing yet.
     pub fn wait() -> Self {
-        Self { fault: WAIT.into(), in_program: true, ..Self::default() }
+        Self { fault: WAIT.into(), ..Self::default() }
     }
 
-    /// The same fault outside a program.
-    pub fn timed(self) -> Self {
+    /// The same fault without what ties it to a sequence.
+    pub fn alone(self) -> Self {
         Self {
-            in_program: false,
             roles: Vec::new(),
             is_started: false,
             after_ms: 0,
@@ -145,23 +143,8 @@ impl Statement {
         }
     }
 
-    /// Whether a user has written it.
-    pub(crate) fn is_written(&self) -> bool {
-        self.line > 0
-    }
-
-    /// Whether its admin requests are repeated although the leader refuses them. A generated sequence goes on instead.
-    pub(super) fn is_patient(&self) -> bool {
-        !self.optional && (self.is_written() || !self.in_program || self.repeats.is_some())
-    }
-
     pub fn is_wait(&self) -> bool {
         self.fault == WAIT
-    }
-
-    /// Whether it runs beside the sequences, and must give way to them.
-    pub fn is_background(&self) -> bool {
-        self.optional && !self.in_program
     }
 
     /// Whether the fault waits for a node to reach a durability step.
@@ -173,13 +156,14 @@ impl Statement {
         self.trigger.is_some_and(|trigger| trigger.on == TriggerKind::FirstStart)
     }
 
-    /// The latest end according to the plan. Faults that start later wait for this one; earlier
-    /// ones are meant to overlap it.
+    /// Its expected end, if it waits for nothing.
     pub fn end_ms(&self) -> u64 {
-        let trigger = self.trigger.filter(|_| !self.in_program);
-        let waits_ms = trigger.map_or(0, |it| it.within_ms.saturating_add(it.after_ms));
-        self.at_ms.saturating_add(waits_ms).saturating_add(self.duration_ms.max(1))
+        self.at_ms.saturating_add(self.duration_ms.max(1))
     }
+}
+
+fn always<S: Serializer>(_: &bool, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_bool(true)
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

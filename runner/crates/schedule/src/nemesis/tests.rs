@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use whitewater_checker::recording::fault::{FaultRecord, FaultStatus, OUT_OF_TIME};
+use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 
 use super::trigger::{Trigger, TriggerKind};
 use super::*;
@@ -435,14 +435,14 @@ fn a_fault_waits_only_for_those_planned_to_end_before_it() {
     let [one, two, three] =
         [1, 2, 3].map(|id| times(records.iter().find(|record| record.id == id).unwrap()));
     assert!(one.1 > 100 && two.0 == one.1, "{one:?} {two:?}");
-    assert_eq!(three.0, 150, "the third fault is meant to overlap the second");
+    assert_eq!(three.0, two.0 + 50, "the third fault is meant to overlap the second");
     assert!(two.1 > 150);
 }
 
 #[test]
-fn the_planned_gap_follows_a_slow_recovery() {
+fn a_quarter_of_the_planned_gap_follows_a_slow_recovery() {
     let faults = [planned(1, "kill-leader", (0, 100)), planned(2, "pause-follower", (350, 100))];
-    for (starts_ms, injected_ms) in [(200, 350), (5_000, 5_350)] {
+    for (starts_ms, injected_ms) in [(150, 350), (1_000, 1_162), (5_000, 5_162)] {
         let (_, records) =
             execute_on(FakeBackend { starts_ms, ..FakeBackend::default() }, &faults, &[]);
         let (back, hit) = (times(&records[0]).1, times(&records[1]).0);
@@ -489,7 +489,7 @@ fn a_fault_with_an_optional_trigger_records_whether_it_fired() {
         ..TriggerEvent::new(999 * MS, 1, TriggerEventKind::Led { term: 7 })
     };
     for (trigger_events, injected_ms, reported) in [
-        (vec![], 1_100 + 400, "injected without its trigger: no new leader was seen within 0.4 s"),
+        (vec![], 1_025 + 400, "injected without its trigger: no new leader was seen within 0.4 s"),
         (
             vec![(500, led.clone()), (1_200, led)],
             1_200,
@@ -589,22 +589,6 @@ fn a_fault_lasts_until_another_node_acknowledges_a_write() {
         let (_, records) = execute_on(backend, std::slice::from_ref(&fault), &[]);
         assert_eq!(times(&records[0]), (0, healed_ms), "{:?}", records[0]);
     }
-}
-
-#[test]
-fn optional_faults_are_left_out_when_slow_restarts_have_used_up_their_time() {
-    let kill = |id: u32| Statement {
-        optional: true,
-        ..planned(id, "kill-follower", (u64::from(id) * 500, 100))
-    };
-    let faults: Vec<_> =
-        (1..=20).map(kill).chain([planned(21, "pause-leader", (10_500, 100))]).collect();
-    let (backend, records) =
-        execute_on(FakeBackend { starts_ms: 2_000, ..FakeBackend::default() }, &faults, &[]);
-    let out_of_time = FaultStatus::Skipped { reason: OUT_OF_TIME.into() };
-    assert_eq!(records.iter().filter(|it| it.status == out_of_time).count(), 15, "{records:?}");
-    let last = records.last().unwrap();
-    assert!(last.id == 21 && last.effective && backend.now_ns < 15_000 * MS, "{last:?}");
 }
 
 #[test]

@@ -17,18 +17,9 @@ pub enum Step {
     Series(Vec<Step>),
     Parallel(Vec<Step>),
     /// A series that owns its load and its started faults.
-    Sequence {
-        /// The name under which it counts as covered.
-        #[serde(default, skip_serializing_if = "is_default")]
-        name: Option<String>,
-        /// Its earliest start.
-        #[serde(default, skip_serializing_if = "is_default")]
-        at_ms: Option<u64>,
-        /// Whether it assigns the roles again, although it is inside another block.
-        #[serde(default, skip_serializing_if = "is_default")]
-        new_roles: bool,
-        steps: Vec<Step>,
-    },
+    Sequence(Sequence),
+    /// Statements and stops for which the next step does not wait. The end of their sequence does, except for an event.
+    Meanwhile(Vec<Step>),
     /// A series that begins at a time of the fault phase.
     At {
         at_ms: u64,
@@ -36,9 +27,43 @@ pub enum Step {
     },
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Sequence {
+    /// The name under which it counts as covered.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub name: Option<String>,
+    /// Its earliest start.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub at_ms: Option<u64>,
+    /// An outermost one is left out unless it begins before this time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub before_ms: Option<u64>,
+    /// Whether an outermost one begins without waiting for the cluster to recover.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub at_once: bool,
+    /// Whether it assigns the roles again, although it is inside another block.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub new_roles: bool,
+    pub steps: Vec<Step>,
+}
+
 impl Step {
     pub fn sequence(name: Option<String>, steps: Vec<Step>) -> Self {
-        Self::Sequence { name, at_ms: None, new_roles: false, steps }
+        Self::Sequence(Sequence { name, steps, ..Sequence::default() })
+    }
+
+    pub fn as_sequence(&self) -> Option<&Sequence> {
+        if let Self::Sequence(it) = self { Some(it) } else { None }
+    }
+
+    pub fn as_sequence_mut(&mut self) -> Option<&mut Sequence> {
+        if let Self::Sequence(it) = self { Some(it) } else { None }
+    }
+
+    /// These steps one after the other.
+    pub(crate) fn in_series(mut steps: Vec<Step>) -> Self {
+        if steps.len() == 1 { steps.remove(0) } else { Self::Series(steps) }
     }
 
     /// These steps at the same time.
@@ -51,8 +76,20 @@ impl Step {
             Self::Do(_) | Self::Stop(_) => &[],
             Self::Series(steps)
             | Self::Parallel(steps)
-            | Self::Sequence { steps, .. }
+            | Self::Meanwhile(steps)
+            | Self::Sequence(Sequence { steps, .. })
             | Self::At { steps, .. } => steps,
+        }
+    }
+
+    fn children_mut(&mut self) -> Option<&mut Vec<Step>> {
+        match self {
+            Self::Do(_) | Self::Stop(_) => None,
+            Self::Series(steps)
+            | Self::Parallel(steps)
+            | Self::Meanwhile(steps)
+            | Self::Sequence(Sequence { steps, .. })
+            | Self::At { steps, .. } => Some(steps),
         }
     }
 
@@ -88,16 +125,14 @@ impl Step {
 
     /// Moves its times later.
     pub fn delay(&mut self, by_ms: u64) {
-        if let Self::At { at_ms, .. } | Self::Sequence { at_ms: Some(at_ms), .. } = self {
-            *at_ms += by_ms;
+        match self {
+            Self::At { at_ms, .. } => *at_ms += by_ms,
+            Self::Sequence(Sequence { at_ms, before_ms, .. }) => {
+                at_ms.iter_mut().chain(before_ms).for_each(|it| *it += by_ms)
+            }
+            _ => {}
         }
-        if let Self::Series(steps)
-        | Self::Parallel(steps)
-        | Self::Sequence { steps, .. }
-        | Self::At { steps, .. } = self
-        {
-            steps.iter_mut().for_each(|it| it.delay(by_ms));
-        }
+        self.children_mut().into_iter().flatten().for_each(|it| it.delay(by_ms));
     }
 
     /// Points each leaf at the statement that now stands for its id, or removes it. Returns whether anything is left.
@@ -107,13 +142,10 @@ impl Step {
             Self::Stop(id) => {
                 by_id.get(id).filter(|it| it.is_started).map(|it| *id = it.id).is_some()
             }
-            Self::Series(steps)
-            | Self::Parallel(steps)
-            | Self::Sequence { steps, .. }
-            | Self::At { steps, .. } => {
+            _ => self.children_mut().is_some_and(|steps| {
                 steps.retain_mut(|it| it.relink(by_id));
                 !steps.is_empty()
-            }
+            }),
         }
     }
 }
@@ -122,7 +154,7 @@ impl Step {
 pub(crate) fn renumber(faults: &mut [Statement], steps: &mut [Step], first: u32) {
     let renumbered =
         faults.iter_mut().zip(first..).map(|(it, id)| (std::mem::replace(&mut it.id, id), &*it));
-    let by_id = renumbered.filter(|it| it.1.in_program).collect();
+    let by_id = renumbered.collect();
     steps.iter_mut().for_each(|it| _ = it.relink(&by_id));
 }
 
@@ -136,10 +168,10 @@ pub struct Block {
 
 impl Block {
     /// The blocks of a program, as far as `faults` has their statements. Those keep their order.
-    pub fn all(faults: &[Statement], steps: &[Step]) -> Vec<Block> {
-        let own = || faults.iter().filter(|it| it.in_program);
-        let by_id = own().map(|it| (it.id, it)).collect();
-        let places: BTreeMap<u32, usize> = own().map(|it| it.id).zip(0..).collect();
+    pub fn all<'a>(faults: impl IntoIterator<Item = &'a Statement>, steps: &[Step]) -> Vec<Block> {
+        let faults = Vec::from_iter(faults);
+        let by_id = faults.iter().map(|it| (it.id, *it)).collect();
+        let places: BTreeMap<u32, usize> = faults.iter().map(|it| it.id).zip(0..).collect();
         let block = |mut step: Step| {
             step.relink(&by_id).then_some(())?;
             let mut faults = Vec::from_iter(step.ids().map(|id| by_id[&id].clone()));
@@ -156,14 +188,11 @@ impl Block {
 
     /// One fault as a sequence.
     pub fn single(fault: Statement) -> Self {
-        Self {
-            step: Step::sequence(None, vec![Step::Do(fault.id)]),
-            faults: vec![Statement { in_program: true, ..fault }],
-        }
+        Self { step: Step::sequence(None, vec![Step::Do(fault.id)]), faults: vec![fault] }
     }
 
     pub(crate) fn is_sequence(&self) -> bool {
-        matches!(self.step, Step::Sequence { .. })
+        self.step.as_sequence().is_some()
     }
 
     /// Whether it runs while the cluster is started, instead of in the fault phase.
@@ -172,27 +201,16 @@ impl Block {
     }
 
     pub fn name(&self) -> Option<&str> {
-        if let Step::Sequence { name, .. } = &self.step { name.as_deref() } else { None }
-    }
-
-    fn at_ms(&self) -> Option<u64> {
-        if let Step::Sequence { at_ms, .. } = self.step { at_ms } else { None }
+        self.step.as_sequence()?.name.as_deref()
     }
 
     /// Its own time, or else the earliest at which a statement's turn is expected.
     pub fn start_ms(&self) -> u64 {
-        self.at_ms()
+        self.step
+            .as_sequence()
+            .and_then(|it| it.at_ms)
             .or(self.faults.iter().map(|it| it.at_ms.saturating_sub(it.after_ms)).min())
             .unwrap_or(0)
-    }
-
-    /// When it may begin. A generated sequence waits twice for its first `after`, as those of released plans do.
-    pub fn due_ms(&self) -> u64 {
-        if self.faults[0].is_written() || self.at_ms().is_some() {
-            self.start_ms()
-        } else {
-            self.faults[0].at_ms
-        }
     }
 
     pub fn has(&self, id: u32) -> bool {

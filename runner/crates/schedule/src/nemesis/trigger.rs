@@ -66,7 +66,7 @@ pub enum TriggerKind {
     /// A node reaches a rare step at which the run has not crashed one yet. The steps of a boot count after a
     /// quarter of the wait. Source: seccomp.
     NewStep,
-    /// No fault is active, and no member has committed less than a majority. With `load stopped`, a lagging member
+    /// Only membership faults are active, and no member has committed less than a majority. With `load stopped`, a lagging member
     /// is awaited up to the liveness bound. If the status has no commit index, a `wait` with `anyway` ends at once.
     /// Source: the polled commit index.
     CaughtUp,

@@ -57,7 +57,9 @@ impl Plan {
         let program = parse(text, Environment { library, ..environment }, rng)?;
         let mut timeline = Timeline::starting_at(MARGIN_MS);
         program.blocks.into_iter().for_each(|it| timeline.push(it, cluster.timing));
-        let end_ms = program.timed.iter().map(Statement::end_ms).fold(timeline.at_ms, u64::max);
+        let waits_ms = |it: &Statement| it.trigger.map_or(0, |it| it.within_ms + it.after_ms);
+        let ends_ms = program.timed.iter().map(|it| it.end_ms() + waits_ms(it));
+        let end_ms = ends_ms.fold(timeline.at_ms, u64::max);
         self.time_ms = self.time_ms.max(end_ms + MARGIN_MS);
         (self.faults, self.program) = timeline.merged(program.timed);
         self.is_examined = self.workload.has_clients() && !self.has_steady_load;

@@ -41,8 +41,8 @@ use whitewater_target::CustomFault;
 use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
 
 use crate::nemesis::{
-    CUSTOM, Family, FaultSupport, KILL, LivenessDemand, Requirement, SWAP, SWAP_NEXT, Statement,
-    Step, effects, family, find, renumber, slugs,
+    Block, CUSTOM, Family, FaultSupport, KILL, LivenessDemand, Requirement, SWAP, SWAP_NEXT,
+    Statement, Step, effects, family, find, renumber, slugs,
 };
 use crate::program::Timeline;
 use crate::rng::stratified;
@@ -90,7 +90,7 @@ pub struct Plan {
     pub extras: Vec<String>,
     /// The faults, in time order.
     pub faults: Vec<Statement>,
-    /// The order of the faults that have `in_program`.
+    /// The order of the faults.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub program: Vec<Step>,
     /// The lines of a user's program, for the report.
@@ -213,7 +213,7 @@ impl Plan {
         let triggers_ms: u64 = self
             .faults
             .iter()
-            .filter(|it| !it.optional || it.is_written())
+            .filter(|it| !it.optional || it.line > 0)
             .filter_map(|it| Some(it.trigger?.within_ms))
             .sum();
         let elections_ms = timing.election_ms * self.faults.len() as u64;
@@ -297,9 +297,9 @@ impl Plan {
         // Without a known leader no failover is required, and the server may not even have one.
         let within_ms =
             if reports_leader { timing.fails_over_within_ms() } else { timing.isolation_ms };
-        let (faults, from_ms) =
+        let (opening, from_ms) =
             opening::faults(seed, ClusterTraits { timing: expected, ..cluster }, &pools, within_ms);
-        let mut provisional = Provisional { opening: faults.len(), features };
+        let mut provisional = Provisional { opening: 0, features };
         let mut plan = Self {
             schema_version: SCHEMA_VERSION,
             seed,
@@ -308,7 +308,7 @@ impl Plan {
             workload,
             families,
             extras: settings.extras,
-            faults,
+            faults: Vec::new(),
             program: Vec::new(),
             source: Vec::new(),
             requirements,
@@ -332,7 +332,8 @@ impl Plan {
             is_scripted: false,
         };
         plan.extras.retain(|name| !pools.is_empty() && cluster.usable(name).is_ok());
-        provisional.opening += plan.add_first_start(cluster);
+        plan.first_start_of_seed(cluster).into_iter().chain(opening).for_each(|it| plan.append(it));
+        provisional.opening = plan.faults.len();
         plan.schedule_from(from_ms, cluster, &provisional.features.custom_faults);
         match provisional.features.is_timing_estimated && provisional.opening > 0 {
             true => plan.provisional = Some(provisional),
@@ -342,19 +343,21 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Puts a sequence for the first start before the opening, if the seed has one. Returns its number of statements.
-    fn add_first_start(&mut self, cluster: ClusterTraits) -> usize {
+    fn append(&mut self, block: Block) {
+        let Block { step, faults } = block.numbered_from(self.faults.len() as u32 + 1);
+        self.faults.extend(faults);
+        self.program.push(step);
+    }
+
+    /// The sequence for the first start, if the seed has one.
+    fn first_start_of_seed(&self, cluster: ClusterTraits) -> Option<Block> {
         // A short run has no time to spare, and one with `--faults` has its own purpose.
         if self.time_ms < schedule::FULL_RUN_MS || self.extras.is_empty() {
-            return 0;
+            return None;
         }
         let names = self.families.iter().chain(&self.extras);
         let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
-        let Some(block) = generator::first_start(self.seed, cluster, &pools) else { return 0 };
-        let (count, mut timeline) = (block.faults.len(), Timeline::default());
-        timeline.push(block, cluster.timing);
-        (self.faults, self.program) = timeline.merged(std::mem::take(&mut self.faults));
-        count
+        generator::first_start(self.seed, cluster, &pools)
     }
 
     /// Adds the faults that follow the opening, from `from_ms` on, and numbers all faults.
@@ -372,7 +375,7 @@ impl Plan {
         for pool in &pools[..if self.is_lean { self.families.len() } else { pools.len() }] {
             let name = pool[0].0.name;
             let wanted = if name == CUSTOM.name { custom_faults.len() } else { 1 };
-            let is_own = |it: &Statement| !it.in_program && it.fault.starts_with(name);
+            let is_own = |it: &Statement| !it.optional && it.fault.starts_with(name);
             let in_opening = usize::from(self.faults.iter().any(is_own));
             new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
         }
@@ -437,7 +440,11 @@ impl Plan {
         let names = self.families.iter().chain(&self.extras);
         let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
         let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
-        self.faults.extend(generator.at_events(&(cluster.gap_ms()..self.time_ms)));
+        let placed = self.faults.len() as u32;
+        let timed = generator.at_events(&(cluster.gap_ms()..self.time_ms));
+        self.faults
+            .extend(timed.into_iter().zip(placed + 1..).map(|(it, id)| Statement { id, ..it }));
+        crate::nemesis::place_in_turn(&mut self.faults, &mut self.program, |it| it.id > placed);
         self.faults.order_by_key(|fault| fault.at_ms);
         self.number_faults();
     }
@@ -459,11 +466,12 @@ impl Plan {
         self.faults.truncate(opening);
         self.covered = features.covered;
         let mut earliest_ms = 0;
-        for fault in self.faults.iter_mut().filter(|it| !it.in_program) {
+        let first_start = self.first_start().map_or(0, |it| it.faults.len());
+        for fault in &mut self.faults[first_start..] {
             match executed.iter().find(|it| it.id == fault.id) {
                 Some(real) => fault.clone_from(real),
                 // The fault was skipped.
-                None => fault.at_ms = earliest_ms,
+                None => fault.at_ms = earliest_ms + fault.after_ms,
             }
             earliest_ms = fault.end_ms();
         }
@@ -522,6 +530,10 @@ impl Plan {
         // It is no longer the program that a user has written.
         self.source.clear();
         self.faults.iter_mut().for_each(|fault| fault.line = 0);
+        self.program
+            .iter_mut()
+            .filter_map(Step::as_sequence_mut)
+            .for_each(|it| it.before_ms = None);
         let requirements = requirements::attainable(&self);
         Self { requirements, ..self }
     }
@@ -543,9 +555,7 @@ impl Plan {
         };
         // A sequence still works with a kill in place of a power loss.
         let has_kills = self.families.iter().any(|name| name == KILL.name);
-        for fault in
-            self.faults.iter_mut().filter(|it| it.in_program && it.fault == effects::POWER_LOSS)
-        {
+        for fault in self.faults.iter_mut().filter(|it| it.fault == effects::POWER_LOSS) {
             if has_kills && dropped.iter().any(|name| is_of(fault, name)) {
                 fault.fault = slugs::PLAIN_KILL.into();
             }
@@ -627,10 +637,13 @@ impl Plan {
     pub fn rolling(mut self, times: u32) -> Self {
         self.remove_first_start();
         let mut own = std::mem::take(&mut self.faults);
+        let beside =
+            self.program.iter().flat_map(Step::walk).filter(|it| matches!(it, Step::Meanwhile(_)));
+        let (beside, mut faults) = (Vec::from_iter(beside.flat_map(Step::ids)), Vec::new());
         // These only prepare for a later stage of their sequence.
         own.retain(|fault| fault.duration_ms > 0 && !fault.is_wait());
         // These only accompany the sequences.
-        own.retain(|fault| !fault.is_background());
+        own.retain(|fault| !beside.contains(&fault.id));
         let swaps = u64::from(self.nodes * times);
         let swap = Statement {
             fault: SWAP_NEXT.to_owned(),
@@ -646,21 +659,21 @@ impl Plan {
                 break;
             }
             for fault in next {
-                let id = u32::try_from(self.faults.len() + 1).unwrap_or(u32::MAX);
+                let id = u32::try_from(faults.len() + 1).unwrap_or(u32::MAX);
                 let lasts_ms = fault.duration_ms;
-                self.faults.push(Statement {
+                faults.push(Statement {
                     id,
                     at_ms,
                     trigger: None,
                     step: None,
                     hits_same_node: false,
-                    ..fault.timed()
+                    ..fault.alone()
                 });
                 at_ms += lasts_ms + SWAPS_APART_MS;
             }
         }
         self.time_ms = at_ms;
-        self.prune_program();
+        self.set_timed_faults(faults);
         self.families.push(SWAP.name.to_owned());
         self.with_attainable_requirements()
     }

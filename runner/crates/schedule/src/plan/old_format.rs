@@ -1,4 +1,4 @@
-//! Translates a plan of format 2, in which each fault has a `stage`, into a tree.
+//! Translates what older plans have in place of a tree: faults with only a time, and the `stage` of format 2.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,8 +7,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use whitewater_history::internal::SharedSort;
 
 use super::Plan;
-use crate::nemesis::{Role, Step};
+use crate::nemesis::{Block, Role, Statement, Step, place_in_turn};
 use crate::workload::Load;
+
+/// The first format in which a sequence says when it is left out.
+const HAS_DEADLINES: u32 = 4;
 
 /// A fault's place in its sequence.
 #[derive(Deserialize)]
@@ -48,11 +51,16 @@ impl Serialize for Plan {
 impl<'de> Deserialize<'de> for Plan {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut plan = Plan::deserialize(deserializer)?;
-        // Format 2 did not rely on the ids.
-        if plan.program.is_empty()
-            && BTreeSet::from_iter(plan.faults.iter().map(|it| it.id)).len() < plan.faults.len()
-        {
-            plan.number_faults();
+        // Only the faults in a program have relied on their ids.
+        let in_program = || plan.faults.iter().filter(|it| it.was_in_program);
+        let mut ids = BTreeSet::from_iter(in_program().map(|it| it.id));
+        plan.program =
+            Block::all(in_program(), &plan.program).into_iter().map(|it| it.step).collect();
+        let mut unused = plan.faults.iter().map(|it| it.id).max().unwrap_or(0).saturating_add(1)..;
+        for fault in plan.faults.iter_mut().filter(|it| !it.was_in_program) {
+            if !ids.insert(fault.id) {
+                fault.id = unused.next().unwrap_or_default();
+            }
         }
         let mut sequences: BTreeMap<u32, (Option<String>, Stages)> = BTreeMap::new();
         for (index, fault) in plan.faults.iter_mut().enumerate() {
@@ -67,7 +75,7 @@ impl<'de> Deserialize<'de> for Plan {
             }
             // Numbers used to replace roles.
             fault.roles = if fault.nodes.is_empty() { roles } else { Vec::new() };
-            (fault.in_program, fault.is_started, fault.after_ms, fault.load) =
+            (fault.was_in_program, fault.is_started, fault.after_ms, fault.load) =
                 (true, until.is_some(), after_ms, load);
             // The pause followed the fault's end.
             *(if fault.is_started { &mut fault.rest_ms } else { &mut fault.then_ms }) = wait_ms;
@@ -85,6 +93,24 @@ impl<'de> Deserialize<'de> for Plan {
             steps.pop_if(|it| it.ids().next().is_none());
             plan.program.push(Step::sequence(name, steps));
         }
+        place_in_turn(&mut plan.faults, &mut plan.program, |it| !it.was_in_program);
+        plan.faults.iter_mut().for_each(|it| it.was_in_program = false);
+        if plan.schema_version < HAS_DEADLINES {
+            plan.add_deadlines();
+        }
         Ok(plan)
+    }
+}
+
+impl Plan {
+    /// Optional sequences were left out once the last one should have ended, except in a user's program.
+    fn add_deadlines(&mut self) {
+        let optional = || self.faults.iter().filter(|it| it.optional && it.line == 0);
+        let ids = BTreeSet::from_iter(optional().map(|it| it.id));
+        let end_ms = optional().map(Statement::end_ms).max();
+        let steps = self.program.iter_mut().filter(|it| it.ids().all(|id| ids.contains(&id)));
+        steps
+            .filter_map(Step::as_sequence_mut)
+            .for_each(|it| it.before_ms = it.before_ms.or(end_ms));
     }
 }

@@ -9,7 +9,7 @@ use whitewater_checker::run::strength::RequiredFault;
 
 use super::pools::{CatalogueEntry, ClusterTraits, named, with_role};
 use crate::nemesis::find;
-use crate::nemesis::{Statement, UntilFailover};
+use crate::nemesis::{Block, Statement, UntilFailover};
 use crate::rng::{SeededRng, Stream};
 
 /// The range for the start of the first fault.
@@ -23,14 +23,14 @@ const LEADER_FAULTS_FOR_FEW_CLIENTS: [&str; 3] =
 /// A pass requires the first of these that the target supports.
 const MAJORITY_KILLS: [&str; 2] = ["kill-majority", "kill-random-majority"];
 
-/// The opening faults, and the time at which the next fault may start. `cluster` sets the expected
+/// A sequence for each opening fault, and the time at which the next fault may start. `cluster` sets the expected
 /// times, and `within_ms` the longest wait for a failover.
 pub(super) fn faults(
     seed: u64,
     cluster: ClusterTraits,
     pools: &[Vec<CatalogueEntry>],
     within_ms: u64,
-) -> (Vec<Statement>, u64) {
+) -> (Vec<Block>, u64) {
     let mut rng = Stream::Opening.of(seed);
     let mut entries = by_role(cluster, pools, &mut rng);
     entries.extend(majority_kill(cluster, pools));
@@ -69,7 +69,14 @@ pub(super) fn faults(
         });
         at_ms += duration_ms + cluster.gap_ms() + timing.election_ms;
     }
-    (planned, at_ms)
+    // The failover and the restart are part of each fault, so nothing else is awaited before the next one.
+    let sequence = |(at, fault): (usize, Statement)| {
+        let after_ms = if at == 0 { 0 } else { cluster.gap_ms() };
+        let mut block = Block::single(Statement { after_ms, ..fault });
+        block.step.as_sequence_mut().into_iter().for_each(|it| it.at_once = true);
+        block
+    };
+    (planned.into_iter().enumerate().map(sequence).collect(), at_ms)
 }
 
 /// For each family, a fault that hits the leader and one that spares it, alternating. If neither

@@ -136,6 +136,13 @@ impl Schedule<'_> {
                 .faults
                 .iter_mut()
                 .for_each(|it| it.optional = optional && self.missing.len() == missing);
+            if sequence.faults[0].optional {
+                sequence
+                    .step
+                    .as_sequence_mut()
+                    .into_iter()
+                    .for_each(|it| it.before_ms = Some(end_ms));
+            }
             self.timeline.push(sequence, self.timing);
         }
         true

@@ -24,7 +24,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        3993331005,
+        91791199,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -309,7 +309,7 @@ fn every_sequence_is_usable_with_its_families() {
 fn sequences_of(plan: &Plan) -> Vec<Vec<&Statement>> {
     let own =
         |step: &Step| plan.faults.iter().filter(|it| step.ids().any(|id| id == it.id)).collect();
-    plan.program.iter().map(own).collect()
+    plan.program.iter().filter(|it| it.as_sequence().is_some()).map(own).collect()
 }
 
 #[test]
@@ -912,7 +912,6 @@ fn the_stages_of_format_2_become_a_tree() {
     ];
     let plan = loaded(&faults, "[]").unwrap();
     let expected = "\
-at 0ms in-turn pause n1
 sequence at 0ms {
   pause after 3ms then 6ms
 }
@@ -921,8 +920,37 @@ sequence it at 0ms {
   start f1: pause chosen rest 5ms
   start pause n2 replacing f1
 }
+at 0ms meanwhile pause n1
 ";
     assert_eq!(crate::program::print(&plan.faults, &plan.program).replace(" pick 0", ""), expected);
+}
+
+#[test]
+fn faults_with_only_a_time_become_sequences_that_keep_their_overlaps_and_their_deadline() {
+    let mut json = serde_json::to_value(plan(1, 5, 20_000)).unwrap();
+    let fault = |(at_ms, duration_ms, optional): (u64, u64, bool)| {
+        serde_json::json!({"id": 1, "fault": "pause-random", "pick": 0,
+            "at_ms": at_ms, "duration_ms": duration_ms, "optional": optional})
+    };
+    let faults = [(100, 900, false), (200, 100, false), (500, 100, false), (1_400, 100, true)];
+    (json["faults"], json["schema_version"]) = (faults.map(fault).into_iter().collect(), 3.into());
+    let plan = Plan::from_json(json.to_string().as_bytes()).unwrap();
+    let expected = "\
+sequence at 100ms (at-once) {
+  parallel {
+    pause for 900ms
+    repeat 1 {
+      pause after 100ms for 100ms
+      pause after 200ms for 100ms
+    }
+  }
+}
+sequence at 1.3s before 1.5s (at-once) {
+  pause after 100ms for 100ms optional
+}
+";
+    assert_eq!(crate::program::print(&plan.faults, &plan.program).replace(" pick 0", ""), expected);
+    assert_eq!(Plan::from_json(&serde_json::to_vec(&plan).unwrap()).unwrap(), plan);
 }
 
 #[test]
@@ -934,7 +962,7 @@ fn a_program_that_would_hang_or_drop_a_fault_is_refused() {
         (started, "[]", "no `do` step"),
         (started, "[{'do':1},{'do':1}]", "two `do` steps"),
         (started, "[{'series':[{'stop':1},{'do':1}]}]", "before its `do`"),
-        ("'is_started':true", "[]", "add `in_program`"),
+        (started, "[{'meanwhile':[{'series':[{'do':1}]}]}]", "inside `meanwhile`"),
     ] {
         let error = loaded(&[fields], program).unwrap_err();
         assert!(error.contains(message), "{error}");
@@ -1016,10 +1044,7 @@ fn a_lean_run_requires_one_failover_and_floods_only_a_server_that_has_sent_no_sn
             .map(|it| (&*it.fault, it.failover))
             .eq([("kill-leader", true)])
     );
-    assert!(
-        plan.requirements.families.values().all(|it| !it.leader_spared)
-            && plan.faults[1].in_program
-    );
+    assert!(plan.requirements.families.values().all(|it| !it.leader_spared));
     for family in default_families() {
         assert!(
             plan.faults.iter().any(|it| !it.optional && it.fault.starts_with(&family)),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Plan, PlanError};
-use crate::nemesis::{Block, Step, renumber};
+use crate::nemesis::{Block, Statement, Step, place_in_turn, renumber};
 
 impl Plan {
     pub fn blocks(&self) -> Vec<Block> {
@@ -17,7 +17,7 @@ impl Plan {
 
     pub fn remove_first_start(&mut self) {
         let Some(block) = self.first_start() else { return };
-        self.faults.retain(|it| !(it.in_program && block.has(it.id)));
+        self.faults.retain(|it| !block.has(it.id));
         self.provisional.iter_mut().for_each(|it| it.opening -= block.faults.len());
         self.number_faults();
     }
@@ -30,6 +30,12 @@ impl Plan {
     pub fn number_faults(&mut self) {
         self.prune_program();
         renumber(&mut self.faults, &mut self.program, 1);
+    }
+
+    /// Replaces the faults with some that have only their times.
+    pub fn set_timed_faults(&mut self, faults: Vec<Statement>) {
+        (self.faults, self.program) = (faults, Vec::new());
+        place_in_turn(&mut self.faults, &mut self.program, |_| true);
     }
 
     /// Refuses a program that would drop a statement, or wait forever.
@@ -48,13 +54,18 @@ impl Plan {
                             "has a `stop` before its `do`, or in another sequence; move it",
                         );
                     }
+                    Step::Meanwhile(ref steps) if steps.iter().any(|it| it.depth() > 1) => {
+                        let id = step.walk().find_map(|it| it.statement().or(it.stopped()));
+                        let problem = "is in a block inside `meanwhile`, which takes only `do` and `stop`; move it";
+                        return wrong(id.unwrap_or_default(), problem);
+                    }
                     _ => {}
                 }
             }
         }
         let first_start = self.first_start();
-        self.faults.iter().try_for_each(|it| match it.in_program {
-            _ if it.awaits_first_start()
+        self.faults.iter().try_for_each(|it| match () {
+            () if it.awaits_first_start()
                 && !first_start.as_ref().is_some_and(|own| own.has(it.id)) =>
             {
                 wrong(
@@ -62,17 +73,11 @@ impl Plan {
                     "waits for the first start, which only one sequence can do; move it there",
                 )
             }
-            _ if !ids.insert(it.id) && done.contains(&it.id) => {
-                wrong(it.id, "appears twice in `faults`; change one id")
-            }
-            true if !done.contains(&it.id) => {
+            () if !ids.insert(it.id) => wrong(it.id, "appears twice in `faults`; change one id"),
+            () if !done.contains(&it.id) => {
                 wrong(it.id, "has `in_program`, but no `do` step; add one to `program`")
             }
-            false if *it != it.clone().timed() => wrong(
-                it.id,
-                "has roles, pauses, a load or `is_started`; add `in_program` and a `do` step",
-            ),
-            _ => Ok(()),
+            () => Ok(()),
         })
     }
 }

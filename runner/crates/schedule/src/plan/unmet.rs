@@ -20,14 +20,12 @@ impl Plan {
                 || matches!(it.skip, Some(SkipCause::NotRecovered { .. }))
         };
         // The interpreter has already tried a user's sequences again.
-        if outcomes.iter().any(is_unhealed) || self.faults.iter().any(Statement::is_written) {
+        if outcomes.iter().any(is_unhealed) || self.faults.iter().any(|it| it.line > 0) {
             return Vec::new();
         }
         let lacking = self.lacking(outcomes);
-        let timed = self.faults.iter().filter(|it| !it.in_program).cloned().map(Block::single);
-        let mut blocks = Vec::from_iter(
-            timed.chain(self.blocks()).filter(|it| lacking.iter().any(|id| it.has(*id))),
-        );
+        let mut blocks = self.blocks();
+        blocks.retain(|it| it.is_sequence() && lacking.iter().any(|id| it.has(*id)));
         for fault in blocks.iter_mut().flat_map(|it| &mut it.faults) {
             (fault.optional, fault.hits_same_node) = (false, false);
             if lacking.contains(&fault.id) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use whitewater_checker::recording::fault::Scope;
 use whitewater_history::internal::SharedSort;
 
-use crate::nemesis::{Block, Role, Statement, Step, find};
+use crate::nemesis::{Block, Role, Sequence, Statement, Step, find, place_in_turn};
 use crate::timing::Timing;
 
 /// The expected time after a sequence until a write and a poll show that the cluster has recovered.
@@ -31,12 +31,15 @@ fn end_ms(
         return it.at_ms + expected_ms(it, timing) + it.then_ms + it.rest_ms;
     }
     let start_ms = match step {
-        Step::At { at_ms, .. } | Step::Sequence { at_ms: Some(at_ms), .. } => start_ms.max(*at_ms),
+        Step::At { at_ms, .. } | Step::Sequence(Sequence { at_ms: Some(at_ms), .. }) => {
+            start_ms.max(*at_ms)
+        }
         _ => start_ms,
     };
     let (mut next_ms, mut beside_ms) = (start_ms, start_ms);
     for child in step.children() {
         match (step, child) {
+            (_, Step::Meanwhile(_)) => _ = end_ms(child, next_ms, by_id, timing),
             (Step::Parallel(_), _) | (_, Step::At { .. }) => {
                 beside_ms = beside_ms.max(end_ms(child, start_ms, by_id, timing))
             }
@@ -67,12 +70,12 @@ impl Timeline {
         self.at_ms = if block.is_first_start() {
             block.faults.iter_mut().for_each(|it| it.at_ms = 0);
             self.at_ms
-        } else if let Step::Sequence { at_ms, .. } = &mut block.step {
-            // Sequences run in order, so an earlier time than that of the previous one means nothing.
-            let start_ms =
-                at_ms.take().unwrap_or(self.at_ms).max(self.faults.last().map_or(0, |it| it.at_ms));
+        } else if let Step::Sequence(Sequence { at_ms, .. }) = &mut block.step {
+            // Sequences run in order, so none is expected before the last statement of the previous one.
+            let due_ms = at_ms.unwrap_or(self.at_ms);
+            let start_ms = due_ms.max(self.faults.last().map_or(0, |it| it.at_ms));
             // Otherwise the first statement shows the start, and moves with it.
-            *at_ms = has_time.then_some(start_ms);
+            *at_ms = (has_time || due_ms < start_ms).then_some(due_ms);
             estimate(&mut block, start_ms, timing)
         } else {
             estimate(&mut block, 0, timing).max(self.at_ms)
@@ -82,9 +85,12 @@ impl Timeline {
         self.steps.push(block.step);
     }
 
-    /// All faults in time order, with these timed ones among them, and their program.
+    /// All faults in time order, with those that have only a time among them, and their program.
     pub fn merged(mut self, timed: Vec<Statement>) -> (Vec<Statement>, Vec<Step>) {
-        self.faults.extend(timed);
+        let placed = self.faults.len() as u32;
+        self.faults
+            .extend(timed.into_iter().zip(placed + 1..).map(|(it, id)| Statement { id, ..it }));
+        place_in_turn(&mut self.faults, &mut self.steps, |it| it.id > placed);
         self.faults.order_by_key(|fault| fault.at_ms);
         crate::nemesis::renumber(&mut self.faults, &mut self.steps, 1);
         (self.faults, self.steps)

@@ -11,7 +11,7 @@ use super::error::{Mistake, ProgramError};
 use super::lines::{DEPTH_MAX, Line, nest};
 use super::statement::StatementParser;
 use super::words::{Times, Words, is_name, one_of};
-use crate::nemesis::{Block, PICK_END, Statement, Step, find};
+use crate::nemesis::{Block, PICK_END, Sequence, Statement, Step, find};
 use crate::rng::SeededRng;
 use crate::workload::Load;
 
@@ -83,8 +83,8 @@ enum Place {
 /// The outermost block that is being read.
 #[derive(Default)]
 struct OpenBlock {
-    name: Option<String>,
-    at_ms: Option<u64>,
+    /// What its first line says.
+    head: Sequence,
     /// Those of the innermost block.
     steps: Vec<Step>,
     /// The id of each active fault that has a label.
@@ -192,14 +192,23 @@ impl Parser<'_> {
     ) -> Result<(), Mistake> {
         let name = words.next_if(|it| it != "at" && is_name(it)).map(String::from);
         let at_ms = words.skip("at").then(|| self.statements.draw_ms(words)).transpose()?;
-        let new_roles = words.skip("(new-roles)");
+        let has_end = at_ms.is_some() && words.skip("before");
+        let before_ms = has_end.then(|| self.statements.draw_ms(words)).transpose()?;
+        let (at_once, new_roles) = (words.skip("(at-once)"), words.skip("(new-roles)"));
         words.end()?;
+        if place != Place::Top && (has_end || at_once) {
+            return Err(Mistake::Misplaced(
+                "only an outermost sequence can have `before` or `(at-once)`; remove that",
+            ));
+        }
+        let head =
+            Sequence { name: name.clone(), at_ms, before_ms, at_once, ..Sequence::default() };
         let outer_ms = self.earliest_ms;
         self.earliest_ms = outer_ms.max(at_ms.unwrap_or(0));
         if place == Place::Top {
             self.close()?;
             let first = self.program.blocks.len();
-            (self.open.name, self.open.at_ms) = (name.clone(), at_ms);
+            self.open.head = head;
             self.lines(lines, Place::OutermostSequence)?;
             self.close()?;
             let blocks = first..self.program.blocks.len();
@@ -210,7 +219,7 @@ impl Parser<'_> {
             let first = self.faults.len() as u32;
             self.nested(
                 |it| it.lines(lines, Place::Series).and_then(|()| it.check_end()),
-                |steps| Step::Sequence { name, at_ms, new_roles, steps },
+                |steps| Step::Sequence(Sequence { new_roles, steps, ..head }),
             )?;
             self.open.labels.retain(|_, id| *id < first);
         }
@@ -256,12 +265,11 @@ impl Parser<'_> {
             ));
         } else if words.skip("in-turn") {
             let (fault, replaced) = self.statements.statement(words)?;
-            let fault =
-                Statement { at_ms, in_program: false, line: self.written(self.line), ..fault };
+            let fault = Statement { at_ms, line: self.written(self.line), ..fault };
             if place != Place::Top
                 || block.is_some()
                 || replaced.is_some()
-                || fault != fault.clone().timed()
+                || fault != fault.clone().alone()
                 || fault.awaits_first_start()
             {
                 return Err(Mistake::Misplaced(
@@ -294,12 +302,31 @@ impl Parser<'_> {
                 (Some((load, self.line)), is_outermost && load == Load::Stopped);
         } else if words.skip("run") {
             self.run(words.name()?, is_outermost)?;
+        } else if words.skip("meanwhile") {
+            self.meanwhile(words)?;
         } else if place == Place::Parallel {
             self.statement(words, false)?;
         } else {
             self.nested(|it| it.statement(words, is_outermost), Step::together)?;
         }
         Ok(())
+    }
+
+    fn meanwhile(&mut self, words: &mut Words<'_>) -> Result<(), Mistake> {
+        if words.clone().skip("stop") {
+            self.flush_load();
+        }
+        let first = self.faults.len();
+        self.nested(|it| it.statement(words, false), Step::Meanwhile)?;
+        let stops = |it: &Step| it.walk().any(|it| it.stopped().is_some());
+        match self.faults.get(first) {
+            Some(it) if it.then_ms > 0 || self.open.steps.last().is_some_and(stops) => {
+                Err(Mistake::Misplaced(
+                    "no line waits for this one, so it cannot have `then` or `replacing`; use a `wait` or a `stop`",
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Adds the steps of one line, which begin together.
@@ -404,7 +431,8 @@ impl Parser<'_> {
     fn run(&mut self, name: &str, is_outermost: bool) -> Result<(), Mistake> {
         let (chain, mut steps) = (self.chain(name)?, Vec::new());
         if is_outermost
-            && (self.open.load.is_some() || self.open.steps.is_empty() && self.open.at_ms.is_some())
+            && (self.open.load.is_some()
+                || self.open.steps.is_empty() && self.open.head.at_ms.is_some())
         {
             return Err(Mistake::Misplaced(
                 "`run` begins another sequence, to which the `load` or `at` before it would not apply; remove that",
@@ -420,11 +448,16 @@ impl Parser<'_> {
         for block in chain {
             let block = block.numbered_from(self.faults.len() as u32);
             let (name, own) = (block.name().map(Into::into), block.step.children().to_vec());
-            steps.push(Step::Sequence { name, at_ms: None, new_roles: !is_outermost, steps: own });
+            steps.push(Step::Sequence(Sequence {
+                name,
+                new_roles: !is_outermost,
+                steps: own,
+                ..Sequence::default()
+            }));
             for fault in block.faults {
                 self.count_line()?;
                 self.check(&fault)?;
-                let line = if fault.is_written() { fault.line } else { self.written(self.line) };
+                let line = if fault.line > 0 { fault.line } else { self.written(self.line) };
                 self.faults.push(Statement {
                     pick: self.statements.rng.below(PICK_END),
                     line,
@@ -445,7 +478,7 @@ impl Parser<'_> {
     fn check_end(&mut self) -> Result<(), Mistake> {
         let last =
             self.open.steps.last().and_then(Step::statement).map(|id| &self.faults[id as usize]);
-        let Some(last) = last.filter(|it| it.is_started && it.is_written() && !it.optional) else {
+        let Some(last) = last.filter(|it| it.is_started && it.line > 0 && !it.optional) else {
             return Ok(());
         };
         let needs_time = find(&last.fault)
@@ -466,8 +499,8 @@ impl Parser<'_> {
     fn close(&mut self) -> Result<(), Mistake> {
         self.check_end()?;
         self.flush_load();
-        let OpenBlock { name, at_ms, steps, .. } = mem::take(&mut self.open);
-        self.add_block(Step::Sequence { name, at_ms, new_roles: false, steps });
+        let OpenBlock { head, steps, .. } = mem::take(&mut self.open);
+        self.add_block(Step::Sequence(Sequence { steps, ..head }));
         Ok(())
     }
 

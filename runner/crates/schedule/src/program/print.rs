@@ -3,19 +3,16 @@
 use whitewater_checker::internal::CrashPoint;
 
 use super::words::{is_name, word_for};
-use crate::nemesis::{Block, Statement, Step, effects};
+use crate::nemesis::{Block, Sequence, Statement, Step, effects};
 
 /// The program with these faults. Only the estimated times within a sequence are left out.
 pub fn print(faults: &[Statement], program: &[Step]) -> String {
-    let timed = faults.iter().filter(|it| !it.in_program);
-    let mut lines = Vec::from_iter(
-        timed.map(|it| format!("at {} in-turn {}", time(it.at_ms), statement(it, Times::Exact))),
-    );
+    let mut lines = Vec::new();
     for block in Block::all(faults, program) {
         let (start_ms, Block { mut step, faults }) = (block.start_ms(), block);
         let printer = Printer::new(&faults, &step, Times::Exact);
-        if let Step::Sequence { at_ms, .. } = &mut step {
-            *at_ms = Some(start_ms);
+        if let Step::Sequence(sequence) = &mut step {
+            sequence.at_ms = Some(start_ms);
             lines.extend(printer.step(&step));
         } else {
             lines.extend(printer.steps(step.children()));
@@ -73,10 +70,18 @@ impl<'a> Printer<'a> {
                     _ => block("parallel", inner),
                 }
             }
-            Step::Sequence { name, at_ms, new_roles, .. } => {
+            Step::Meanwhile(_) => {
+                let prefix = |it: &String| if it.starts_with("load ") { "" } else { "meanwhile " };
+                inner.iter().map(|it| format!("{}{it}", prefix(it))).collect()
+            }
+            Step::Sequence(Sequence { name, at_ms, before_ms, at_once, new_roles, .. }) => {
                 let mut head = vec!["sequence".to_owned()];
                 head.extend(name.clone().filter(|it| is_name(it) && it != "at"));
                 head.extend(at_ms.map(|it| format!("at {}", time(it))));
+                head.extend(
+                    before_ms.filter(|_| at_ms.is_some()).map(|it| format!("before {}", time(it))),
+                );
+                head.extend(at_once.then(|| "(at-once)".into()));
                 head.extend(new_roles.then(|| "(new-roles)".into()));
                 block(&head.join(" "), inner)
             }

@@ -183,8 +183,18 @@ fn alternatives(words: &mut Words<'_>) -> Result<Vec<&'static str>, Mistake> {
 
 fn unknown_statement(word: &str) -> Mistake {
     let keywords = [
-        "crash", WAIT, "start", "stop", "load", "parallel", "repeat", "sequence", "run", "let",
+        "crash",
+        WAIT,
+        "start",
+        "stop",
+        "load",
+        "parallel",
+        "repeat",
+        "sequence",
+        "run",
+        "let",
         "at",
+        "meanwhile",
     ];
     Mistake::unknown(
         "effect or keyword",

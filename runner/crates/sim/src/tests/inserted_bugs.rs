@@ -55,13 +55,10 @@ impl Run {
             pick: seed,
             ..Statement::default()
         };
-        let mut plan = Plan {
-            faults: vec![fault],
-            time_ms: 7_000,
-            requirements: Default::default(),
-            ..batch.plan(seed).unwrap()
-        };
+        let mut plan =
+            Plan { time_ms: 7_000, requirements: Default::default(), ..batch.plan(seed).unwrap() };
         plan.workload.rate = 20;
+        plan.set_timed_faults(vec![fault]);
         let recording = simulate(&plan, None).recording;
         let fault = recording.faults.first().filter(|it| it.effective)?.record.clone();
         Some(Run { recording, fault, slug, nodes: nodes as usize })

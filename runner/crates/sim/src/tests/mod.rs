@@ -371,7 +371,7 @@ fn every_kind_of_trigger_fires_and_injects_its_fault_at_once() {
             {"id": 1, "fault": "kill-leader", "at_ms": 100, "duration_ms": 1_000, "pick": 1},
             {"id": 2, "fault": "kill-random", "at_ms": 200, "duration_ms": 300, "pick": 2, "trigger": trigger},
         ]);
-        plan.faults = serde_json::from_value(faults).unwrap();
+        plan.set_timed_faults(serde_json::from_value(faults).unwrap());
         plan.is_calm = true;
         let injected = simulate(&plan, None).recording.faults.into_iter().find(|it| it.id == 2);
         injected.filter(|it| !matches!(it.status, FaultStatus::Skipped { .. }))

@@ -110,6 +110,9 @@ fn a_skipped_membership_fault_does_not_excuse_a_stuck_follower() {
     let skipped = r#"{"id":9,"fault":"membership-remove-follower","at_ms":0,"duration_ms":1,"pick":0,
         "trigger":{"on":"restart","after_ms":0,"within_ms":1}}"#;
     plan.faults.insert(0, serde_json::from_str(skipped).unwrap());
+    whitewater_schedule::nemesis::place_in_turn(&mut plan.faults, &mut plan.program, |it| {
+        it.id == 9
+    });
     plan.extras.push("membership".into());
     let finding =
         |seed| outcome(&plan, seed, Some("no-backtrack".parse().unwrap())).unwrap().finding;

@@ -29,7 +29,10 @@ impl Focus {
         };
         let (blocks, mut sequences) = (plan.blocks(), Vec::new());
         for fault in reached.iter().filter_map(|it| last_before(it.0)) {
-            let own = blocks.iter().find(|it| it.has(fault.id)).cloned();
+            let own = blocks
+                .iter()
+                .find(|it| it.has(fault.id) && it.step.as_sequence().is_some())
+                .cloned();
             let sequence = own.unwrap_or_else(|| Block::single(fault.clone()));
             if !sequences.contains(&sequence) {
                 sequences.push(sequence);
@@ -46,13 +49,19 @@ impl Focus {
 
     /// Puts one of its sequences before each of the plan's own, with new random choices, as far as the time allows.
     pub(super) fn weave_into(&self, mut plan: Plan) -> Plan {
-        let (own, timed) =
-            (plan.blocks(), plan.faults.iter().filter(|it| !it.in_program).cloned().collect());
-        let mut timeline =
-            Timeline::starting_at(own.first().map_or(plan.time_ms / 2, |it| it.faults[0].at_ms));
+        let (mut own, mut timeline) = (plan.blocks(), Timeline::default());
+        let is_opening = |it: &&Block| it.is_first_start() || !it.faults[0].optional;
+        let opening = own.iter().take_while(is_opening).count();
+        for block in own.drain(..opening) {
+            timeline.at_ms = block.start_ms();
+            timeline.push(block, Timing::default());
+        }
         let (rng, mut chains) = (&mut SeededRng::new(plan.seed, 0), Block::chains(&own));
         while timeline.at_ms < plan.time_ms {
             let mut focus = self.sequences[rng.index(self.sequences.len())].clone();
+            if let Some(sequence) = focus.step.as_sequence_mut() {
+                (sequence.before_ms, sequence.at_once) = (Some(plan.time_ms), false);
+            }
             for fault in &mut focus.faults {
                 (fault.pick, fault.optional) =
                     (rng.below(whitewater_schedule::nemesis::PICK_END), true);
@@ -65,7 +74,7 @@ impl Focus {
                 .for_each(|it| timeline.push(it.clone(), Timing::default()));
         }
         let before = (plan.faults, plan.program);
-        (plan.faults, plan.program) = timeline.merged(timed);
+        (plan.faults, plan.program) = timeline.merged(Vec::new());
         let families = plan.faults.iter().filter_map(|it| {
             Some(whitewater_schedule::nemesis::find(&it.fault)?.0.name.to_owned())
         });

@@ -6,7 +6,6 @@
 use whitewater_checker::recording::fault::Scope;
 use whitewater_checker::run::ranking::CheckLevel;
 use whitewater_engine::reproducer::{Settings, level_of};
-use whitewater_history::internal::SharedSort;
 use whitewater_schedule::nemesis::{Block, Role, Statement, UntilFailover, find};
 use whitewater_schedule::plan::Plan;
 use whitewater_schedule::program::{Times, block, body, print};
@@ -117,7 +116,7 @@ fn in_rounds(plan: &Plan, times: Times, factor: u64, election_ms: u64) -> Option
     }
     let (start_ms, end_ms) = (plan.faults.first().map_or(0, |it| it.at_ms), end_ms(&plan.faults));
     let rounds = factor * (ROUNDS_MS / (end_ms - start_ms + MARGIN_MS)).max(1);
-    let sequences = groups(&plan).into_iter().flat_map(|it| sequence(&it, times));
+    let sequences = plan.blocks().into_iter().flat_map(|it| sequence(&it, times));
     lines.extend(margin(start_ms));
     lines.extend(block(
         &format!("repeat {rounds}"),
@@ -125,6 +124,10 @@ fn in_rounds(plan: &Plan, times: Times, factor: u64, election_ms: u64) -> Option
     ));
     lines.extend(margin(plan.time_ms.saturating_sub(end_ms)));
     Some((lines.join("\n") + "\n", rounds))
+}
+
+fn sequence(own: &Block, times: Times) -> Vec<String> {
+    block("sequence", body(own, times))
 }
 
 /// A fault that kept the leader away for about an election was waiting for its successor.
@@ -142,41 +145,6 @@ fn await_failover(fault: &mut Statement, election_ms: u64) {
     }
 }
 
-/// The sequences and timed faults in order. A timed fault shares a group with what it overlaps.
-fn groups(plan: &Plan) -> Vec<Vec<Block>> {
-    let timed = plan
-        .faults
-        .iter()
-        .filter(|it| !it.in_program)
-        .map(|it| (Block::single(it.clone()), it.end_ms(), true));
-    let sequences = plan.blocks().into_iter().map(|it| (it.clone(), end_ms(&it.faults), false));
-    let mut all = Vec::from_iter(timed.chain(sequences));
-    all.order_by_key(|it| it.0.start_ms());
-    let (mut groups, mut until_ms, mut has_sequence) = (Vec::<Vec<Block>>::new(), 0, false);
-    for (block, end_ms, is_timed) in all {
-        // Sequences never overlap each other.
-        if block.start_ms() >= until_ms || has_sequence && !is_timed {
-            groups.push(Vec::new());
-            (until_ms, has_sequence) = (0, false);
-        }
-        (until_ms, has_sequence) = (until_ms.max(end_ms), has_sequence || !is_timed);
-        groups.last_mut().into_iter().for_each(|it| it.push(block.clone()));
-    }
-    groups
-}
-
-fn sequence(group: &[Block], times: Times) -> Vec<String> {
-    let branch = |it: &Block| {
-        let delay_ms = it.start_ms() - group[0].start_ms();
-        let delay = (delay_ms > 0).then(|| format!("wait for {delay_ms}ms"));
-        block("sequence", delay.into_iter().chain(body(it, times)).collect())
-    };
-    match group {
-        [only] => block("sequence", body(only, times)),
-        _ => block("sequence", block("parallel", group.iter().flat_map(branch).collect())),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use whitewater_target::BUNDLED;
@@ -188,7 +156,8 @@ mod tests {
 
     #[test]
     fn latency_is_added_only_where_it_cannot_be_the_failure() {
-        let options = arguments(&["--faults=kill".to_owned()]).unwrap().plan_options();
+        let options =
+            arguments(&["--faults=kill", "--time=20s"].map(Into::into)).unwrap().plan_options();
         let plan = &generate_plan(&options, &*unbuilt_target(BUNDLED).unwrap(), 1).unwrap();
         for (signature, election_ms, most_ms) in [
             ("linearizability/stale-read", 3_000, 10),

@@ -278,7 +278,7 @@ fn margins_ms(plan: &Plan) -> (u64, u64) {
 /// Moves the first fault to `lead_ms`, and shortens long gaps. Faults that overlap keep their distance.
 pub(super) fn pack(faults: &mut [Statement], program: &[Step], lead_ms: u64) {
     // An `at` would stay behind.
-    if Block::all(faults, program).iter().any(|it| it.step.has_time()) {
+    if Block::all(&*faults, program).iter().any(|it| it.step.has_time()) {
         return;
     }
     let mut shifts = BTreeMap::new();
@@ -303,9 +303,7 @@ pub(super) fn fitted(mut plan: Plan) -> Plan {
     let ids = BTreeSet::from_iter(plan.faults.iter().map(|it| it.id));
     // The rest of a sequence may not reach the state that its name stands for.
     for step in plan.program.iter_mut().filter(|it| it.ids().any(|id| !ids.contains(&id))) {
-        if let Step::Sequence { name, .. } = step {
-            *name = None;
-        }
+        step.as_sequence_mut().into_iter().for_each(|it| it.name = None);
     }
     plan.prune_program();
     Plan { families, extras: Vec::new(), objectives: Vec::new(), ..plan }

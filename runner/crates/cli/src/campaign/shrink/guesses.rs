@@ -20,10 +20,6 @@ use super::edits::{LEAD_MS, TAIL_MS, end_ms, fitted, pack, positions, units, wit
 const OUTAGE_DELAY_MS: u64 = 1_000;
 /// A longer time without faults, in which a log grows and is compacted.
 const LONG_MARGIN_MS: u64 = 4_000;
-/// A fault beside the sequences may have prepared one that begins this much later.
-const REACH_MS: u64 = 2_000;
-/// How long before its recorded event a fault begins to wait for it.
-const EARLY_MS: u64 = 500;
 /// The shortest wait for a named step.
 const STEP_WAIT_MS: u64 = 5_000;
 /// The number of sequences, and of faults, that are each tried alone.
@@ -134,14 +130,7 @@ pub(super) fn guesses(plan: &Plan, clues: &Clues) -> Vec<Guess> {
         let own = without(&executed, program, |it| !ids.contains(&it.id));
         let fit = if own.iter().any(|it| clues.has_hit_node(it)) { 1.0 } else { 0.5 };
         let worth = fit / (age + 1) as f64;
-        let span_ms = own[0].at_ms.saturating_sub(REACH_MS)..=end_ms(&own).unwrap_or(0) + REACH_MS;
-        let is_near = |it: &Statement| !it.in_program && span_ms.contains(&it.at_ms);
         add(own, program, worth);
-        add(
-            without(&executed, program, |it| !ids.contains(&it.id) && !is_near(it)),
-            program,
-            0.7 * worth,
-        );
     }
     let mut suspects: Vec<_> =
         executed.iter().filter(|it| clues.has_hit_node(it) && !it.is_wait()).collect();
@@ -197,10 +186,6 @@ fn as_executed(faults: &[Statement], program: &[Step], clues: &Clues) -> Vec<Sta
             at_ms = clues.of(fault).map_or(at_ms, |it| it.span_ms.start.max(at_ms));
             fault.at_ms = at_ms;
             name_step(fault, clues.of(fault).and_then(|it| it.step.as_ref()));
-            if let Some(trigger) = fault.trigger.as_mut().filter(|_| !fault.in_program) {
-                fault.at_ms = at_ms.saturating_sub(EARLY_MS);
-                trigger.within_ms = trigger.within_ms.min(STEP_WAIT_MS);
-            }
         }
         // The statement that would have ended the last fault is gone.
         if let Some(last) = kept.last_mut().filter(|it| is_cut_short && it.is_started) {
@@ -235,16 +220,10 @@ fn name_step(fault: &mut Statement, point: Option<&CrashPoint>) {
     }
 }
 
-/// The ids of each sequence together with those that continue on its last node. In a plan without sequences, each
-/// fault stands for one.
+/// The ids of each sequence together with those that continue on its last node.
 fn chains(faults: &[Statement], program: &[Step]) -> Vec<Vec<u32>> {
-    let mut units = units(faults, program);
-    units.retain(|it| {
-        it[0].in_program
-            || it[0].trigger.is_none() && !it[0].optional
-            || faults.iter().all(|it| !it.in_program)
-    });
-    let chains = units.chunk_by(|_, next| next[0].in_program && next[0].hits_same_node);
+    let units = units(faults, program);
+    let chains = units.chunk_by(|_, next| next[0].hits_same_node);
     chains.map(|it| it.iter().flatten().map(|it| it.id).collect()).collect()
 }
 

@@ -192,11 +192,9 @@ fn parallel_searches_give_the_same_result_as_a_plain_one() {
 
 #[test]
 fn guesses_name_the_step_at_which_a_node_was_crashed() {
-    let plan = (1..)
-        .map(generated)
-        .find(|it| it.faults.iter().any(|it| it.is_background() && it.awaits_step()))
-        .unwrap();
-    let armed = plan.faults.iter().find(|it| it.is_background() && it.awaits_step()).unwrap();
+    let is_armed = |it: &Statement| it.trigger.is_some_and(|it| it.on == TriggerKind::NewStep);
+    let plan = (1..).map(generated).find(|it| it.faults.iter().any(is_armed)).unwrap();
+    let armed = plan.faults.iter().find(|it| is_armed(it)).unwrap();
     let point = CrashPoint {
         step: DurabilityStep { call: "rename".into(), file: "*.tmp".into(), at_boot: false },
         side: Side::After,
@@ -204,7 +202,7 @@ fn guesses_name_the_step_at_which_a_node_was_crashed() {
     let mut clues = clues(&plan, armed.id);
     clues.injected.last_mut().unwrap().step = Some(point.clone());
     let all = guesses(&plan, &clues);
-    let alone = &all.iter().find(|it| ids(&it.plan) == [armed.id]).unwrap().plan.faults[0];
+    let alone = &all.iter().rfind(|it| ids(&it.plan) == [armed.id]).unwrap().plan.faults[0];
     assert_eq!(
         (alone.trigger.unwrap().on, &alone.step, alone.load),
         (TriggerKind::Step, &Some(point), Some(Load::Heavy))

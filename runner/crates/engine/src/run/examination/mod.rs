@@ -20,7 +20,7 @@ use whitewater_checker::internal::timeline::ClusterFact;
 use whitewater_checker::internal::{MILLISECOND, UNSTABLE_LEADER_CHANGES};
 use whitewater_processes::internal::is_traced;
 use whitewater_processes::monotonic_ns;
-use whitewater_schedule::nemesis::{FaultBackend, FaultUpdate, RecoveryWait};
+use whitewater_schedule::nemesis::{FaultBackend, FaultUpdate, RecoveryGoal};
 use whitewater_schedule::plan::Plan;
 use whitewater_schedule::timing::Timing;
 use whitewater_schedule::workload::Load;
@@ -299,9 +299,9 @@ impl Examiner {
 
     async fn await_recovery(&self) -> Option<()> {
         let since_ns = monotonic_ns();
-        let wait = RecoveryWait::begin(since_ns, &self.backend());
+        let goal = RecoveryGoal::new(since_ns, &self.backend());
         let until_ns = since_ns + self.timing().settles_within_ms() * MILLISECOND;
-        until(until_ns, || wait.is_over(&self.backend())).await
+        until(until_ns, || goal.is_reached(&self.backend())).await
     }
 
     /// Records a period that ends now, and returns that time.

@@ -46,6 +46,8 @@ pub(crate) struct Context<'a> {
     pub at_once: bool,
     /// Repeat a refused request until its time limit, because a pass depends on it.
     pub is_patient: bool,
+    /// Whether the program goes on meanwhile, and so is going to heal the faults that hold up a request.
+    pub is_beside: bool,
 }
 
 impl Context<'_> {

@@ -25,8 +25,7 @@ impl Healer {
         let mut acts = active_acts.acts.clone();
         acts.extend(active_acts.unhealed.drain(..).map(|(_, act)| (0, act)));
         for (fault, act) in acts {
-            let mut context =
-                Context { backend, active: active_acts, fault, at_once: false, is_patient: true };
+            let mut context = context(backend, active_acts, fault);
             executions.push(Execution::undo(&act, &mut context));
         }
         Self { executions, stage: 0, failures: Vec::new() }
@@ -39,13 +38,7 @@ impl Healer {
         active_acts: &mut ActiveActs,
     ) -> Option<u64> {
         loop {
-            let mut context = Context {
-                backend: &mut *backend,
-                active: &mut *active_acts,
-                fault: 0,
-                at_once: false,
-                is_patient: true,
-            };
+            let mut context = context(backend, active_acts, 0);
             let again_ns = self
                 .executions
                 .iter_mut()
@@ -78,4 +71,12 @@ impl Healer {
             };
         }
     }
+}
+
+fn context<'a>(
+    backend: &'a mut dyn FaultBackend,
+    active: &'a mut ActiveActs,
+    fault: u32,
+) -> Context<'a> {
+    Context { backend, active, fault, at_once: false, is_patient: true, is_beside: false }
 }

@@ -22,6 +22,8 @@ const RETRY_PAUSE_NS: u64 = 50 * MILLISECOND;
 const REFUSAL_NS: u64 = 400 * MILLISECOND;
 /// After this many timeouts in a row, one request gets enough time to prove that no response comes.
 const TIMEOUTS_MAX: u32 = 2;
+/// Other faults extend the time limit by at most this factor, because one of them may last until this change is over.
+const LIMITS_MAX: u64 = 4;
 
 /// `Break` ends a step, with the result if the operation is over.
 type Flow = ControlFlow<Option<Observation>>;
@@ -81,6 +83,12 @@ impl Move {
         let (node, now_ns) = (self.node, context.backend.now_ns());
         let desired = context.active.desired_place(node);
         self.note_response(context.backend);
+        // A correct cluster may be unable to commit a change until the other faults are healed.
+        if context.is_beside && context.active.acts.iter().any(|it| !it.1.is_request()) {
+            let Requests { since_ns, within_ns, .. } = self.requests;
+            let until_ns = (now_ns + within_ns).min(since_ns + LIMITS_MAX * within_ns);
+            self.until_ns = self.until_ns.max(until_ns);
+        }
         let Some(place) = self.committed_place(desired, context.backend) else {
             return self.check_time(desired, now_ns);
         };

@@ -11,7 +11,7 @@ use super::Interpreter;
 use super::scopes::{OUTSIDE, ScopeId};
 use super::waiting::Waiting;
 use crate::nemesis::active_fault::{ActiveFault, sooner};
-use crate::nemesis::{FaultBackend, Step};
+use crate::nemesis::{FaultBackend, Sequence, Step};
 
 /// An `at` that begins later than this has not happened as written.
 const LATE_NS: u64 = 1_000 * MILLISECOND;
@@ -71,10 +71,14 @@ impl Interpreter {
                 let Some(planned) = self.future.remove(&id) else { return Cursor::DONE };
                 let cursor = Cursor::Do { id, then_ms: planned.then_ms };
                 self.scopes.change_load(scope, planned.load);
-                self.waiting.push(Waiting::in_turn(planned, scope, pass.backend.now_ns()));
+                self.waiting.push(Waiting::new(planned, scope, pass.backend.now_ns()));
                 cursor
             }
             Step::Stop(id) => Cursor::Stop { id, after: Vec::new() },
+            Step::Meanwhile(_) => {
+                step.walk().for_each(|it| self.begin_beside(it, scope, pass));
+                Cursor::DONE
+            }
             Step::Parallel(steps) => {
                 let after = Vec::from_iter(steps.iter().filter_map(Step::statement));
                 let branches = steps.into_iter().map(|step| match step {
@@ -92,10 +96,25 @@ impl Interpreter {
                     [Cursor::Series(Box::new(first), rest)].into_iter().chain(timed).collect(),
                 )
             }
-            Step::Sequence { at_ms, .. } => {
+            Step::Sequence(Sequence { at_ms, .. }) => {
                 Cursor::Timer(self.origin_ns + at_ms.unwrap_or(0) * MILLISECOND, step)
             }
             Step::At { at_ms, .. } => Cursor::Timer(self.origin_ns + at_ms * MILLISECOND, step),
+        }
+    }
+
+    fn begin_beside(&mut self, step: &Step, scope: ScopeId, pass: &mut Pass<'_>) {
+        let Some(id) = step.statement().or(step.stopped()) else { return };
+        if step.statement().is_some() {
+            self.begin(step.clone(), scope, pass);
+        }
+        // A fault that is stopped before it has begun lasts for its own time.
+        let is_stop = step.stopped().is_some();
+        for it in self.waiting.iter_mut().filter(|it| it.planned.id == id) {
+            (it.is_beside, it.planned.is_started) = (true, it.planned.is_started && !is_stop);
+        }
+        for it in self.live.iter_mut().filter(|it| it.planned.id == id) {
+            (it.is_beside, it.is_kept) = (true, false);
         }
     }
 
@@ -108,14 +127,15 @@ impl Interpreter {
         backend: &dyn FaultBackend,
     ) -> Cursor {
         let is_at = matches!(step, Step::At { .. });
-        if is_at && backend.now_ns() > due_ns + LATE_NS {
+        let has_exact_time = is_at && !matches!(step.children(), [Step::Meanwhile(_)]);
+        if has_exact_time && backend.now_ns() > due_ns + LATE_NS {
             self.late.extend(step.walk().filter_map(|it| it.statement().or(it.stopped())));
         }
         let body = || Cursor::before(Step::Series(step.children().to_vec()));
         let roles = match self.scopes.roles(outer) {
             _ if is_at && outer != OUTSIDE => return body(),
             // With its own copy, a branch's `previous` does not depend on the other branches.
-            Some(roles) if !matches!(step, Step::Sequence { new_roles: true, .. }) => roles.clone(),
+            Some(roles) if step.as_sequence().is_none_or(|it| !it.new_roles) => roles.clone(),
             _ => self.assign_roles(step.ids().find_map(|id| self.future.get(&id)), backend),
         };
         let scope = self.scopes.open(roles);
@@ -196,6 +216,15 @@ impl Interpreter {
         ids: &[u32],
         (is_outermost, pass): (bool, &mut Pass<'_>),
     ) -> bool {
+        // The event of a `meanwhile` has had its chance.
+        for it in self.waiting.iter_mut().filter(|it| ids.contains(&it.planned.id)) {
+            let Some(armed_ns) = it.armed_ns.filter(|_| it.is_armed()) else { continue };
+            let waited_ms = (pass.backend.now_ns() - armed_ns) / MILLISECOND;
+            if let Some(trigger) = it.planned.trigger.as_mut().filter(|it| it.within_ms > waited_ms)
+            {
+                (trigger.within_ms, pass.has_changed) = (waited_ms, true);
+            }
+        }
         let own = || self.live.iter().filter(|it| ids.contains(&it.planned.id));
         let kept =
             Vec::from_iter(own().filter(|it| it.is_kept).map(|it| Step::Stop(it.planned.id)));
@@ -207,6 +236,7 @@ impl Interpreter {
         let is_healed = own().all(|it| !is_outermost && !it.delays_next_line(pass.backend));
         self.has_come(ids.iter().map(|id| self.rested_ns(*id)).max().unwrap_or(0), pass)
             && is_healed
+            && !self.waiting.iter().any(|it| ids.contains(&it.planned.id))
     }
 
     fn has_come(&self, time_ns: u64, pass: &mut Pass<'_>) -> bool {

@@ -3,11 +3,12 @@
 use whitewater_checker::internal::MILLISECOND;
 
 use super::Interpreter;
+use super::scopes::OUTSIDE;
 use crate::cluster::durability::{StepChoice, StepWait};
+use crate::nemesis::TriggerKind;
 use crate::nemesis::catalogue::effects;
 use crate::nemesis::interpreter::waiting::Waiting;
 use crate::nemesis::trigger_event::{TriggerEvent, TriggerEventKind};
-use crate::nemesis::{Statement, TriggerKind};
 
 impl Interpreter {
     /// The triggers that are currently armed.
@@ -16,43 +17,34 @@ impl Interpreter {
         armed.filter_map(|it| Some(it.planned.trigger?.on))
     }
 
-    /// The first armed trigger that waits for a durability step. Background faults come last.
+    /// The first armed trigger that waits for a durability step. Those that lie in wait come last.
     pub fn awaited_step(&self) -> Option<StepWait> {
-        let armed = |is_background| {
-            self.waiting
-                .iter()
-                .filter(move |it| it.is_armed() && it.planned.is_background() == is_background)
+        let armed = |lies_in_wait| {
+            self.waiting.iter().filter(move |it| it.is_armed() && it.lies_in_wait() == lies_in_wait)
         };
-        armed(false).chain(armed(true).filter(|it| !self.must_give_way(&it.planned))).find_map(
-            |it| {
-                let trigger = it.planned.trigger.filter(|trigger| trigger.on.is_step())?;
-                let from_ns = it.armed_ns?;
-                Some(StepWait {
-                    fault: it.planned.id,
-                    nodes: self.named_nodes(it),
-                    choice: match trigger.on {
-                        TriggerKind::Sync => StepChoice::AnySync,
-                        TriggerKind::NextStep => {
-                            StepChoice::Next { sequence: it.planned.in_program.then_some(it.scope) }
-                        }
-                        TriggerKind::NewStep => StepChoice::New,
-                        _ => it.planned.step.clone().map_or(StepChoice::Rarest, StepChoice::Named),
-                    },
-                    holds_thread: effects::of_slug(&it.planned.fault)
-                        .is_some_and(|it| it.slows_disk()),
-                    span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,
-                })
-            },
-        )
+        armed(false).chain(armed(true).filter(|it| !self.must_give_way(it))).find_map(|it| {
+            let trigger = it.planned.trigger.filter(|trigger| trigger.on.is_step())?;
+            let from_ns = it.armed_ns?;
+            Some(StepWait {
+                fault: it.planned.id,
+                nodes: self.named_nodes(it),
+                choice: match trigger.on {
+                    TriggerKind::Sync => StepChoice::AnySync,
+                    TriggerKind::NextStep => {
+                        StepChoice::Next { sequence: Some(it.scope).filter(|it| *it != OUTSIDE) }
+                    }
+                    TriggerKind::NewStep => StepChoice::New,
+                    _ => it.planned.step.clone().map_or(StepChoice::Rarest, StepChoice::Named),
+                },
+                holds_thread: effects::of_slug(&it.planned.fault).is_some_and(|it| it.slows_disk()),
+                span_ns: from_ns..from_ns + trigger.within_ms * MILLISECOND,
+            })
+        })
     }
 
-    /// Whether a background fault has to let its event pass, because it could rescue or harm a correct cluster.
-    fn must_give_way(&self, planned: &Statement) -> bool {
-        planned.is_background()
-            && (self.outage.is_waiting()
-                || self.lags_since_ns.is_some()
-                || self.idle_since_ns.is_some()
-                || self.live.iter().any(|it| it.excludes(planned, &[])))
+    /// Whether a fault has to let its event pass, because it could rescue a stuck cluster or harm a correct one.
+    pub(super) fn must_give_way(&self, waiting: &Waiting) -> bool {
+        waiting.lies_in_wait() && (self.stands_still() || self.live.iter().any(|it| it.is_delicate))
     }
 
     /// Handles a cluster event. Returns true if it fired a trigger, in which case the next step is
@@ -60,8 +52,7 @@ impl Interpreter {
     pub fn on_event(&mut self, now_ns: u64, trigger_event: &TriggerEvent) -> bool {
         let over_ns = self.over_ns;
         let is_met = |it: &Waiting| {
-            let trigger =
-                it.planned.trigger.filter(|_| it.is_armed() && !self.must_give_way(&it.planned));
+            let trigger = it.planned.trigger.filter(|_| it.is_armed() && !self.must_give_way(it));
             // Clients succeed all the time. Only the first success after a fault that ended during
             // the wait counts.
             let is_again = || it.armed_ns < Some(over_ns) && over_ns < trigger_event.at_ns;
@@ -78,10 +69,10 @@ impl Interpreter {
                 })
                 && (trigger_event.kind != TriggerEventKind::Served || is_again())
         };
-        // An event fires one trigger, and a sequence needs it more than a background fault does.
+        // An event fires one trigger, and a step that waits for it needs it most.
         let met = (0..self.waiting.len())
             .filter(|at| is_met(&self.waiting[*at]))
-            .min_by_key(|at| self.waiting[*at].planned.is_background());
+            .min_by_key(|at| self.waiting[*at].lies_in_wait());
         met.map(|at| self.waiting[at].fired = Some((now_ns, trigger_event.clone()))).is_some()
     }
 }

@@ -24,9 +24,7 @@ impl Interpreter {
     pub(super) fn inject(&mut self, waiting: &Waiting, backend: &dyn FaultBackend) {
         let planned = &waiting.planned;
         let trigger_event = waiting.fired.as_ref().map(|(_, trigger_event)| trigger_event);
-        if planned.is_written()
-            && trigger_event.is_some_and(|it| matches!(it.kind, TriggerEventKind::Led { .. }))
-        {
+        if trigger_event.is_some_and(|it| matches!(it.kind, TriggerEventKind::Led { .. })) {
             self.awaited_election.clone_from(&waiting.fired);
         }
         let mut roster = self.roster(trigger_event, backend);
@@ -45,7 +43,7 @@ impl Interpreter {
             Ok(resolved) => resolved,
             Err(reason) => return self.skip(waiting, &reason),
         };
-        if !planned.is_background() {
+        if !waiting.lies_in_wait() {
             self.last_hit = resolved.nodes.first().copied().or(roster.subject).or(self.last_hit);
         }
         self.scopes.note_hit(waiting.scope, self.last_hit);
@@ -81,6 +79,11 @@ impl Interpreter {
             active.step = Some(point.clone());
         }
         active.has_timed_out = planned.trigger.is_some() && trigger_event.is_none();
+        active.is_beside = waiting.is_beside;
+        active.tests_failover = !planned.optional
+            && planned.roles.is_empty()
+            && planned.line == 0
+            && self.running.as_ref().is_some_and(|it| it.1.has_only(planned.id));
         self.live.push(active);
     }
 
@@ -106,7 +109,10 @@ impl Interpreter {
             }
             Some(nodes) => fault.resolve_on(nodes, roster, rng),
         }?;
-        if let Some(other) = self.live.iter().find(|it| it.excludes(planned, &resolved.acts)) {
+        let excludes = |it: &&ActiveFault| {
+            it.excludes(planned, &resolved.acts) || it.is_delicate && waiting.lies_in_wait()
+        };
+        if let Some(other) = self.live.iter().find(excludes) {
             return Err(SkipReason::Overlap(other.planned.id));
         }
         if self.takes_last_voter(&resolved, roster, backend) {
@@ -235,7 +241,7 @@ impl Interpreter {
             skip: Some(reason.cause()),
             // That is like a fault on a node that is already down: it counts as having had no effect.
             optional: waiting.planned.optional
-                || !waiting.planned.is_written()
+                || waiting.planned.line == 0
                     && matches!(reason, SkipReason::Overlap(_) | SkipReason::LastVoter),
             ..record.into()
         }));

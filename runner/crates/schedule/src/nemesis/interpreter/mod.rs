@@ -2,9 +2,9 @@
 //! records the observed effects. It only makes decisions; a [`FaultBackend`] applies them.
 
 mod cursor;
+mod duties;
 mod events;
 mod injection;
-mod laggards;
 mod outcomes;
 mod pause;
 mod scopes;
@@ -18,30 +18,34 @@ use std::mem;
 
 use whitewater_checker::internal::{MILLISECOND, StoredFault};
 
-use super::Statement;
 use super::act::ActiveActs;
 use super::active_fault::{ActiveFault, FaultUpdate, sooner};
 use super::backend::FaultBackend;
 use super::catalogue::{SkipReason, Targeting, find};
-use super::outage_wait::{LivenessDemand, OutageWait, Situation};
-use super::recovery::RecoveryWait;
+use super::outage::{LivenessDemand, Outage};
+use super::recovery::RecoveryGoal;
 use super::tree::{Block, Step};
 use super::trigger_event::TriggerEvent;
+use super::{Statement, place_in_turn};
 use crate::timing::Samples;
 use crate::workload::Load;
 use cursor::Cursor;
+use duties::{Duty, Wait};
 pub use outcomes::RETRIES_MAX;
 use outcomes::{Attempt, Retries};
 use pause::Pause;
-use scopes::Scopes;
+use scopes::{OUTSIDE, Scopes};
 use waiting::Waiting;
 
 const LEADER_POLL_NS: u64 = 10 * MILLISECOND;
 const OUTAGE_POLL_NS: u64 = 200 * MILLISECOND;
-/// Optional faults may end this much later than planned, plus 1/n of the planned time.
-const OVERTIME_MS: u64 = 2_000;
-const OVERTIME_SHARE: u64 = 30;
 
+/// These invariants hold between two steps, and [`Self::assert_invariants`] checks them:
+///
+/// - A statement is in at most one of `future`, `waiting` and `live`.
+/// - Only the statements of a running block are in `future`, and no fault is kept beyond the end of the program.
+/// - The cluster's recovery is awaited only between two sequences.
+/// - No fault is active during a pause.
 #[derive(Debug, Default)]
 pub struct Interpreter {
     origin_ns: u64,
@@ -64,35 +68,26 @@ pub struct Interpreter {
     pub concluded: Vec<(String, bool)>,
     /// The load that the clients were last asked for.
     load: Load,
-    /// Set while the next sequence is waiting for the cluster to recover.
-    recovery: Option<RecoveryWait>,
-    outage: OutageWait,
+    /// What the cluster has yet to do before the schedule goes on.
+    wait: Option<Wait>,
+    /// Set once the next sequence is due.
+    recovery: Option<RecoveryGoal>,
+    outage: Outage,
     pause: Pause,
-    /// While `caught-up` is awaited: since when a member has been lagging.
-    lags_since_ns: Option<u64>,
-    /// Between two sequences: since when the clients have been stopped for a lagging member.
-    idle_since_ns: Option<u64>,
-    /// The start of the latest of those two waits for which a message has been printed.
-    announced_lag_ns: Option<u64>,
-    /// When the most recent fault ended. `over_by_plan_ms` is its planned end.
+    /// When the most recent fault ended.
     over_ns: u64,
-    over_by_plan_ms: Option<u64>,
     /// The number of faults injected so far, which gives each one a sequence number.
     injected: u32,
     /// The first node that the most recent fault hit.
     last_hit: Option<u32>,
     /// The nodes without a vote, as of the latest statement that met a leader.
     non_voters: Vec<u32>,
-    /// The latest election that a written statement has waited for, and when it was seen.
+    /// The latest election that a statement has waited for, and when it was seen.
     awaited_election: Option<(u64, TriggerEvent)>,
     /// Nodes that did not recover from a fault, each with the time when the wait ended.
     given_up: Vec<(u32, u64)>,
     notes: Vec<FaultUpdate>,
-    /// The planned end of the last optional fault, until the optional faults have been cancelled.
-    optional_end_ms: Option<u64>,
     is_stopped: bool,
-    /// Whether its sequence begins before any node runs, and so cannot wait for a working cluster.
-    is_first_start: bool,
     /// The election and restart times seen so far.
     pub samples: Samples,
     /// The typical election time according to the samples.
@@ -104,10 +99,12 @@ pub struct Interpreter {
 }
 
 impl Interpreter {
-    /// Creates an interpreter with timed faults, whose times are relative to `origin_ns`.
+    /// Creates an interpreter with faults that have only their times, from `origin_ns` on.
     pub fn new(faults: &[Statement], clients: u32, origin_ns: u64) -> Self {
         let mut interpreter = Self { origin_ns, clients, ..Self::default() };
-        interpreter.add(faults, &[]);
+        let (mut faults, mut program) = (faults.to_vec(), Vec::new());
+        place_in_turn(&mut faults, &mut program, |_| true);
+        interpreter.add(&faults, &program);
         interpreter
     }
 
@@ -119,10 +116,12 @@ impl Interpreter {
                 fault.after_ms += fault.trigger.take().map_or(0, |it| it.after_ms);
             }
         }
-        let mut interpreter = Self { origin_ns, clients, is_first_start: true, ..Self::default() };
+        // No node runs yet, so there is no working cluster to wait for.
+        block.step.as_sequence_mut().into_iter().for_each(|it| it.at_once = true);
+        let mut interpreter = Self { origin_ns, clients, ..Self::default() };
         interpreter.add(&block.faults, &[block.step]);
-        // There is only one first start, and it has no share of the fault phase to keep to.
-        (interpreter.retries.are_impossible, interpreter.optional_end_ms) = (true, None);
+        // There is only one first start.
+        interpreter.retries.are_impossible = true;
         interpreter
     }
 
@@ -131,12 +130,8 @@ impl Interpreter {
         if self.is_stopped {
             return;
         }
-        let timed = faults.iter().filter(|it| !it.in_program).cloned();
-        self.waiting.extend(timed.map(|it| Waiting::timed(it, self.origin_ns)));
         // The first start is over by now.
-        let (past, blocks): (Vec<_>, _) =
-            Block::all(faults, program).into_iter().partition(Block::is_first_start);
-        for block in blocks {
+        for block in Block::all(faults, program).into_iter().filter(|it| !it.is_first_start()) {
             self.retries.are_impossible |= block.step.has_time();
             if block.is_sequence() {
                 self.queued.push_back(block);
@@ -146,13 +141,6 @@ impl Interpreter {
             }
         }
         self.retries.last_id = faults.iter().map(|it| it.id).fold(self.retries.last_id, u32::max);
-        self.over_by_plan_ms = None;
-        // A user's program has no time to keep.
-        let optional = faults.iter().filter(|it| it.optional && !it.is_written());
-        self.optional_end_ms = optional
-            .filter(|it| past.iter().all(|own| !own.has(it.id)))
-            .map(|it| it.end_ms())
-            .max();
     }
 
     /// Makes the schedule wait during an outage. By default it does not.
@@ -175,10 +163,7 @@ impl Interpreter {
     }
 
     pub fn is_over(&self) -> bool {
-        self.waiting.is_empty()
-            && self.live.is_empty()
-            && self.is_program_over()
-            && self.idle_since_ns.is_none()
+        self.waiting.is_empty() && self.live.is_empty() && self.is_program_over()
     }
 
     pub fn take_updates(&mut self) -> Vec<FaultUpdate> {
@@ -197,6 +182,7 @@ impl Interpreter {
         self.waiting.clear();
         self.future.clear();
         self.queued.clear();
+        self.recovery = None;
         self.live.iter_mut().for_each(ActiveFault::cut_short);
     }
 
@@ -205,51 +191,9 @@ impl Interpreter {
         self.live.iter_mut().filter(|it| is_it(it.planned.id)).for_each(ActiveFault::end_soon);
     }
 
-    /// Cancels the optional faults once their time is up, so that slow elections and restarts do not
-    /// prolong the run.
-    fn keep_to_time(&mut self, now_ns: u64) {
-        if self
-            .optional_end_ms
-            .is_some_and(|end_ms| now_ns >= self.origin_ns + end_ms * MILLISECOND)
-        {
-            let cancelled = self.cancel_queued(|it| it.optional);
-            self.note_skipped(cancelled, &SkipReason::OutOfTime);
-            // They would disturb the closing sequence.
-            let armed = self
-                .waiting
-                .extract_if(.., |it| it.planned.is_background() && it.is_armed())
-                .map(|it| it.planned)
-                .collect();
-            self.note_skipped(armed, &SkipReason::OutOfTime);
-        }
-        let is_up = |end_ms: &mut u64| {
-            let limit_ms = *end_ms + OVERTIME_MS + *end_ms / OVERTIME_SHARE;
-            now_ns >= self.origin_ns + limit_ms * MILLISECOND
-        };
-        let Some(end_ms) = self.optional_end_ms.take_if(is_up) else { return };
-        self.skip_pending(|it| it.optional, &SkipReason::OutOfTime);
-        // The remaining faults follow as if the optional ones had ended now.
-        (self.over_ns, self.over_by_plan_ms) = (now_ns, Some(end_ms));
-        for live in self.live.iter_mut().filter(|live| live.planned.optional) {
-            live.plan_end_ms = end_ms;
-            live.end_soon();
-        }
-    }
-
-    /// Skips the matching faults that have not been injected.
-    fn skip_pending(&mut self, is_it: fn(&Statement) -> bool, reason: &SkipReason) {
-        let waiting = self.waiting.extract_if(.., |it| is_it(&it.planned)).map(|it| it.planned);
-        let mut cancelled =
-            Vec::from_iter(waiting.chain(self.future.values().filter(|it| is_it(it)).cloned()));
-        self.future.retain(|_, it| !is_it(it));
-        cancelled.extend(self.cancel_queued(is_it));
-        self.note_skipped(cancelled, reason);
-    }
-
-    fn note_skipped(&mut self, cancelled: Vec<Statement>, reason: &SkipReason) {
+    fn skip_all(&mut self, cancelled: impl IntoIterator<Item = Statement>, reason: &SkipReason) {
         for planned in cancelled {
-            let waiting = Waiting::timed(planned, self.origin_ns);
-            self.skip(&waiting, reason);
+            self.skip(&Waiting::new(planned, OUTSIDE, self.origin_ns), reason);
         }
     }
 
@@ -260,64 +204,55 @@ impl Interpreter {
         backend: &mut dyn FaultBackend,
         active_acts: &mut ActiveActs,
     ) -> Option<u64> {
-        if self.waits_for_outage(backend) {
-            let again_ns = self.step_faults(backend, active_acts);
-            return sooner(again_ns, Some(backend.now_ns() + LEADER_POLL_NS));
-        }
-        if self.idles_for_laggard(backend) || self.waits_for_laggard(backend) {
-            self.announce_lag(backend.now_ns());
-            return Some(backend.now_ns() + LEADER_POLL_NS);
-        }
-        self.keep_to_time(backend.now_ns());
-        loop {
-            let begins_ns = self.begin_sequence(backend);
+        let again_ns = loop {
+            let now_ns = backend.now_ns();
+            if !self.stands_still() {
+                self.keep_to_time(now_ns);
+            }
+            let looks_ns = Some(now_ns + LEADER_POLL_NS);
+            let begins_ns = match self.await_cluster(backend) {
+                // Faults that have begun go on, and so do their restarts.
+                Some(Duty::Serve) => {
+                    break sooner(self.step_faults(backend, active_acts), looks_ns);
+                }
+                Some(Duty::CatchUp) => break looks_ns,
+                Some(Duty::Recover | Duty::Settle) => looks_ns,
+                None => self.begin_sequence(backend),
+            };
             if self.is_paused() {
-                return None;
+                break None;
             }
             let again_ns = self.step_faults(backend, active_acts);
             let pass = self.poll_program(backend);
             if !pass.has_changed {
                 // An outage must be noticed before the next fault is due.
                 let watches_ns = (self.outage.demand.bound_ms.is_some() && !self.is_over())
-                    .then(|| backend.now_ns() + OUTAGE_POLL_NS);
-                return sooner(sooner(again_ns, watches_ns), sooner(begins_ns, pass.again_ns));
+                    .then_some(now_ns + OUTAGE_POLL_NS);
+                break sooner(sooner(again_ns, watches_ns), sooner(begins_ns, pass.again_ns));
             }
-            self.set_load(self.scopes.load());
+        };
+        self.assert_invariants();
+        again_ns
+    }
+
+    fn assert_invariants(&self) {
+        let begun = self.waiting.iter().map(|it| &it.planned);
+        let mut ids = BTreeSet::new();
+        for Statement { id, .. } in begun.chain(self.live.iter().map(|it| &it.planned)) {
+            assert!(ids.insert(id) && !self.future.contains_key(id), "statement {id} runs twice");
         }
+        let has_block = self.running.is_some() || !self.beside.is_empty();
+        assert!(has_block || self.future.is_empty(), "a statement never got its turn");
+        let is_kept = !self.stands_still() && self.live.iter().any(|it| it.is_kept);
+        assert!(!self.is_program_over() || !is_kept, "a fault has outlived the program");
+        assert!(self.recovery.is_none() || self.running.is_none(), "a sequence began too early");
+        assert!(!self.is_paused() || self.live.is_empty(), "a fault is active during a pause");
     }
 
     fn set_load(&mut self, load: Load) {
         if mem::replace(&mut self.load, load) != load {
             self.notes.push(FaultUpdate::Load(load));
         }
-    }
-
-    /// Whether the faults must stay as they are, because a healthy majority is not serving.
-    fn waits_for_outage(&mut self, backend: &dyn FaultBackend) -> bool {
-        let was_waiting = self.outage.is_waiting();
-        let situation = Situation {
-            faults: &self.live,
-            clients: if self.load.has_writes() { self.clients } else { 0 },
-            election_ms: self.election_ms.unwrap_or_else(|| backend.timing().election_ms),
-        };
-        self.outage.step(&situation, backend);
-        let is_waiting = self.outage.is_waiting();
-        self.live.iter_mut().for_each(|fault| fault.is_prolonged = is_waiting);
-        let lack = if self.outage.demand.is_for_leader {
-            "has no leader; waiting until it has one"
-        } else {
-            "acknowledges no writes; waiting until it does"
-        };
-        if is_waiting != was_waiting {
-            self.notes.push(FaultUpdate::Outage(self.outage.watch(backend)));
-        }
-        if let Some(bound_ms) = self.outage.demand.bound_ms.filter(|_| is_waiting && !was_waiting) {
-            self.notes.push(FaultUpdate::Info(format!(
-                "a healthy majority {lack}, or until the liveness bound of {:.1} s has passed",
-                bound_ms as f64 / 1e3
-            )));
-        }
-        is_waiting
     }
 
     fn step_faults(
@@ -380,7 +315,7 @@ impl Interpreter {
                 is_started: false,
                 ..over.planned
             });
-            (self.over_ns, self.over_by_plan_ms) = (backend.now_ns(), Some(over.plan_end_ms));
+            self.over_ns = backend.now_ns();
             if over.record.healed_at_ns.is_none() {
                 let restart_ns = backend.timing().restart_ms * MILLISECOND;
                 let silent_ns = self.over_ns.saturating_sub(restart_ns);
@@ -426,20 +361,8 @@ impl Interpreter {
             return When::At(at_ns);
         }
         // A trigger that has fired may have halted its node, which only the injection releases.
-        if self.outage.is_waiting() && it.fired.is_none() {
+        if self.awaits(Duty::Serve) && it.fired.is_none() {
             return When::Blocked;
-        }
-        let is_timed = !planned.in_program;
-        let next = || self.queued.front().into_iter().flat_map(|it| &it.faults);
-        let follows_sequence =
-            || self.future.values().chain(next()).any(|it| it.end_ms() <= planned.at_ms);
-        if is_timed && (self.is_blocked(planned) || follows_sequence()) {
-            return When::Blocked;
-        }
-        // If a server recovered later than planned, still keep the planned gap after it.
-        let pause_ms = self.over_by_plan_ms.and_then(|end_ms| planned.at_ms.checked_sub(end_ms));
-        if is_timed && self.over_ns > at_ns {
-            at_ns = self.over_ns + pause_ms.unwrap_or(0) * MILLISECOND;
         }
         if let Some(trigger) = planned.trigger {
             let end_ns = |armed_ns| armed_ns + trigger.within_ms * MILLISECOND;
@@ -453,8 +376,7 @@ impl Interpreter {
                 (None, Some(_)) if !trigger.injects_on_timeout => return When::Never,
                 (None, Some(end_ns)) => at_ns = end_ns,
                 // The wait has not begun.
-                (None, None) if now_ns >= at_ns => return When::Armed,
-                (None, None) => return When::At(at_ns),
+                (None, None) => return When::Armed,
             }
         }
         let is_aimed =
@@ -469,19 +391,6 @@ impl Interpreter {
             true => When::Leaderless,
         }
     }
-
-    /// Whether a fault that was planned to end before this one starts is still pending or active.
-    fn is_blocked(&self, planned: &Statement) -> bool {
-        let begins_ms = planned.at_ms;
-        // Within a program, only the tree gives the order.
-        let counts = |other: &Statement| !(planned.in_program && other.in_program);
-        let others = self.waiting.iter().map(|it| &it.planned).filter(|it| counts(it));
-        let mut waiting =
-            others.filter(|it| !it.is_background() || it.trigger.is_none()).map(Statement::end_ms);
-        let mut live =
-            self.live.iter().filter(|it| counts(&it.planned)).map(|live| live.plan_end_ms);
-        waiting.any(|end_ms| end_ms <= begins_ms) || live.any(|end_ms| end_ms <= begins_ms)
-    }
 }
 
 /// When a planned fault can be injected.
@@ -490,7 +399,7 @@ enum When {
     At(u64),
     /// As soon as there is a leader.
     Leaderless,
-    /// When another fault has ended.
+    /// When the cluster serves again.
     Blocked,
     /// When its trigger fires. The wait starts now.
     Armed,

@@ -34,6 +34,10 @@ impl Attempt {
     pub(super) fn new(block: Block, begun_ns: u64, last_hit: Option<u32>) -> Self {
         Self { block, begun_ns, last_hit, proven: 0, misses: Vec::new(), is_final: false }
     }
+
+    pub(super) fn has_only(&self, id: u32) -> bool {
+        self.block.faults.len() == 1 && self.block.has(id)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -99,7 +103,7 @@ impl Interpreter {
                 !planned.optional && !matches!(cause, SkipCause::NoTrigger | SkipCause::NoLeader);
         }
         // For any other fault, the pass criteria decide.
-        if planned.is_written() || planned.is_wait() {
+        if planned.line > 0 || planned.is_wait() {
             let outcome = if cause == SkipCause::NoTrigger {
                 StatementOutcome::TimedOut
             } else {
@@ -118,7 +122,7 @@ impl Interpreter {
         span_ns: Option<(u64, u64)>,
     ) {
         let Statement { id, line, .. } = *planned;
-        if planned.is_written() {
+        if planned.line > 0 {
             let (nodes, evidence, is_retry) =
                 (record.nodes.clone(), record.effects.clone(), planned.repeats.is_some());
             self.notes.push(FaultUpdate::Statement(StatementRecord {
@@ -135,12 +139,12 @@ impl Interpreter {
             // A run that is stopped early has its own reason.
             StatementOutcome::Happened | StatementOutcome::Interrupted => return,
             _ if planned.optional => return,
-            _ if planned.is_written() => format!("line {line} of the program"),
+            _ if planned.line > 0 => format!("line {line} of the program"),
             StatementOutcome::TimedOut => format!("statement {id} of the plan"),
             _ => return,
         };
         let text = format!("{place} ({}) {}{detail}", record.name, outcome.words());
-        match self.attempt_of(planned).filter(|_| planned.is_written()) {
+        match self.attempt_of(planned).filter(|_| planned.line > 0) {
             Some(attempt) if attempt.misses.contains(&text) => {}
             Some(attempt) => attempt.misses.push(text),
             None => self.notes.push(FaultUpdate::Incomplete(text)),
@@ -176,9 +180,12 @@ impl Interpreter {
         self.retry(block);
     }
 
-    /// Makes a sequence the next one again. Its statements get new ids.
+    /// Makes a sequence the next one again, once the cluster has recovered. Its statements get new ids.
     pub fn retry(&mut self, mut block: Block) {
         block.faults.iter_mut().for_each(|it| it.repeats = it.repeats.or(Some(it.id)));
+        if let Some(sequence) = block.step.as_sequence_mut() {
+            (sequence.before_ms, sequence.at_once) = (None, false);
+        }
         let first = self.retries.last_id + 1;
         self.retries.last_id += block.faults.len() as u32;
         if !self.is_stopped {

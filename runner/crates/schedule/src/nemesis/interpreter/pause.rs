@@ -29,7 +29,6 @@ impl Interpreter {
     /// Ends a pause, or withdraws the request for one. All planned times move by its length.
     pub fn resume(&mut self, now_ns: u64) {
         let Pause::Since(since_ns) = std::mem::take(&mut self.pause) else { return };
-        assert!(self.live.is_empty(), "a fault was active during a pause");
         let length_ns = now_ns - since_ns;
         self.origin_ns += length_ns;
         for waiting in &mut self.waiting {
@@ -49,9 +48,9 @@ impl Interpreter {
         let mut scopes = next.faults.iter().filter_map(|it| Some(find(&it.fault)?.0.scope));
         matches!(self.pause, Pause::After(time_ns) if now_ns >= time_ns)
             && scopes.any(|it| it == Scope::ProcessDown)
-            // A takeover belongs to the sequence before it, and a user's program has its own times.
+            // A takeover belongs to the sequence before it.
             && !next.faults[0].hits_same_node
-            && !next.faults[0].is_written()
+            && next.step.as_sequence().is_some_and(|it| !it.at_once)
             && self.live.is_empty()
             && self.beside.is_empty()
             // A trigger that has fired may have halted its node.

@@ -1,49 +1,49 @@
-//! Runs the outermost sequences one at a time, each on a cluster that has recovered.
+//! Runs the outermost sequences one at a time.
 
 use whitewater_checker::internal::MILLISECOND;
 
+use super::Interpreter;
 use super::cursor::{Cursor, Pass};
 use super::outcomes::Attempt;
 use super::pause::Pause;
 use super::scopes::{OUTSIDE, Scopes};
-use super::{Interpreter, LEADER_POLL_NS};
 use crate::nemesis::catalogue::SkipReason;
-use crate::nemesis::recovery::{Readiness, RecoveryWait};
 use crate::nemesis::roles::Roles;
-use crate::nemesis::{FaultBackend, Statement};
+use crate::nemesis::{Block, FaultBackend, Statement};
 use crate::rng::SeededRng;
 
 /// The RNG stream for roles.
 const ROLES_PURPOSE: u64 = 1;
 
 impl Interpreter {
-    /// Begins the next sequence if it is due and the cluster has recovered. Otherwise returns the
-    /// time at which to look again.
-    pub(super) fn begin_sequence(&mut self, backend: &dyn FaultBackend) -> Option<u64> {
-        let first = self.queued.front()?.faults.first().filter(|_| self.running.is_none())?;
-        let (now_ns, due_ns) =
-            (backend.now_ns(), self.origin_ns + self.queued[0].due_ms() * MILLISECOND);
-        if now_ns < due_ns || self.is_blocked(first) {
-            return Some(due_ns.max(now_ns + LEADER_POLL_NS));
+    /// Leaves out the next sequences if their time is up, so that slow elections and restarts do not prolong the run.
+    pub(super) fn keep_to_time(&mut self, now_ns: u64) {
+        let elapsed_ms = now_ns.saturating_sub(self.origin_ns) / MILLISECOND;
+        let is_late = |it: &mut Block| {
+            it.step.as_sequence().and_then(|it| it.before_ms).is_some_and(|it| it <= elapsed_ms)
+        };
+        while let Some(block) = self.queued.pop_front_if(is_late) {
+            self.skip_all(block.faults, &SkipReason::OutOfTime);
         }
-        let recovery =
-            self.recovery.get_or_insert_with(|| RecoveryWait::begin(self.over_ns, backend));
-        // Nobody may be writing, if an `at` has changed the load.
-        match recovery.readiness(!self.live.is_empty() || !self.scopes.load().has_writes(), backend)
-        {
-            _ if self.is_first_start => {}
-            Readiness::Ready => {}
-            Readiness::NotYet => return Some(now_ns + LEADER_POLL_NS),
-            Readiness::Stalled => {
-                self.skip_pending(|_| true, &SkipReason::Stalled);
-                return None;
-            }
+    }
+
+    /// When the next sequence is due, unless another one is running.
+    pub(super) fn next_due_ns(&self) -> Option<u64> {
+        let next = self.queued.front().filter(|_| self.running.is_none())?;
+        Some(self.origin_ns + next.start_ms() * MILLISECOND)
+    }
+
+    /// Begins the next sequence if it is due. Otherwise returns that time.
+    pub(super) fn begin_sequence(&mut self, backend: &dyn FaultBackend) -> Option<u64> {
+        let (now_ns, due_ns) = (backend.now_ns(), self.next_due_ns()?);
+        if now_ns < due_ns {
+            return Some(due_ns);
         }
         if self.may_pause_before(&self.queued[0], now_ns) {
             self.pause = Pause::Since(now_ns);
             return None;
         }
-        let scope = self.scopes.open(self.assign_roles(Some(first), backend));
+        let scope = self.scopes.open(self.assign_roles(self.queued[0].faults.first(), backend));
         let block = self.queued.pop_front()?;
         self.future.extend(block.faults.iter().map(|it| (it.id, it.clone())));
         self.running = Some((
@@ -81,7 +81,7 @@ impl Interpreter {
         if self.is_program_over() {
             self.scopes = Scopes::default();
             self.set_load(self.scopes.load());
-            for fault in self.live.iter_mut().filter(|it| it.is_kept && it.planned.in_program) {
+            for fault in self.live.iter_mut().filter(|it| it.is_kept) {
                 (fault.is_kept, pass.has_changed) = (false, true);
             }
         }
@@ -90,16 +90,5 @@ impl Interpreter {
 
     pub(super) fn is_program_over(&self) -> bool {
         self.queued.is_empty() && self.running.is_none() && self.beside.is_empty()
-    }
-
-    /// Removes and returns the matching statements of the sequences that have not begun.
-    pub(super) fn cancel_queued(&mut self, is_it: fn(&Statement) -> bool) -> Vec<Statement> {
-        let cancelled = self
-            .queued
-            .iter_mut()
-            .flat_map(|block| block.faults.extract_if(.., |it| is_it(it)))
-            .collect();
-        self.queued.retain(|it| !it.faults.is_empty());
-        cancelled
     }
 }

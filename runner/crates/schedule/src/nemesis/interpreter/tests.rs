@@ -59,6 +59,31 @@ fn a_sequence_waits_for_the_cluster_to_serve_but_not_forever() {
 }
 
 #[test]
+fn a_sequence_can_begin_at_once_or_be_left_out_when_it_is_late() {
+    let with =
+        |head| spans(serving_from(500), &format!("sequence at 0s {head} {{\npause n2 for 9ms\n}}"));
+    assert_eq!(
+        ["(at-once)", "before 1s", "before 400ms"].map(with),
+        [[(0, 9)], [(500, 509)], [(0, 0)]]
+    );
+}
+
+#[test]
+fn only_the_end_of_its_sequence_waits_for_a_meanwhile_and_not_for_its_event() {
+    let with = |lines: &str| {
+        let mut backend = serving_from(0);
+        backend.starts_ms = 300;
+        spans(
+            backend,
+            &format!("{lines}\npause n2 for 10ms\nsequence at 0s {{\npause n2 for 10ms\n}}"),
+        )
+    };
+    assert_eq!(with("meanwhile pause n3 for 500ms"), [(0, 500), (0, 10), (500, 510)]);
+    assert_eq!(with("start a: kill n3\nmeanwhile stop a"), [(0, 300), (0, 10), (300, 310)]);
+    assert_eq!(with("meanwhile kill on vote optional"), [(0, 0), (0, 10), (10, 20)]);
+}
+
+#[test]
 fn no_fault_repairs_a_follower_that_does_not_catch_up() {
     let started_ms = |lags_until_ms| {
         let mut backend = serving_from(0);
@@ -135,7 +160,7 @@ fn a_target_without_a_commit_index_is_not_awaited_to_catch_up() {
 fn an_idle_cluster_is_left_alone_until_it_has_caught_up_or_its_bound_has_passed() {
     // The sequence begins during a pause, because it would not begin on a healthy cluster with a lagging node.
     let program = "at 0s pause-follower for 50ms\nsequence at 10ms {\nload stopped\nkill on caught-up within 100ms anyway for 10ms\n}";
-    for (lags_until_ms, expected_ms) in [(3_000, 3_000), (50_000, 51 + 6_500)] {
+    for (lags_until_ms, expected_ms) in [(3_000, 3_000), (50_000, 50 + 6_500)] {
         let (mut backend, mut interpreter) = (serving_from(0), interpreting(program));
         backend.lags_until_ms = lags_until_ms;
         interpreter.demand(LivenessDemand { bound_ms: Some(5_000), ..Default::default() });
@@ -203,14 +228,13 @@ fn the_lines_after_a_new_leader_know_it_before_any_poll() {
 }
 
 #[test]
-fn a_pause_comes_before_a_generated_kill_and_postpones_it() {
-    let run = |is_written: bool| {
-        let program = "sequence at 0s {\npause chosen for 100ms\n}\nsequence at 0s {\nkill chosen for 100ms\n}";
-        let (mut faults, steps) = crate::program::for_tests::read(program).unwrap();
-        faults.iter_mut().for_each(|it| it.line *= u32::from(is_written));
+fn a_pause_comes_before_a_kill_and_postpones_it_unless_that_must_begin_at_once() {
+    let run = |options: &str| {
+        let program = format!(
+            "sequence at 0s {{\npause chosen for 100ms\n}}\nsequence at 0s {options} {{\nkill chosen for 100ms\n}}"
+        );
         let (mut backend, mut interpreter, mut acts) =
-            (serving_from(0), Interpreter::new(&[], 4, 0), ActiveActs::default());
-        interpreter.add(&faults, &steps);
+            (serving_from(0), interpreting(&program), ActiveActs::default());
         interpreter.pause_after(0);
         let mut done_at_pause = None;
         for at_ms in 0..9_000 {
@@ -225,5 +249,5 @@ fn a_pause_comes_before_a_generated_kill_and_postpones_it() {
         assert!(interpreter.is_over() && interpreter.is_examinable());
         (done_at_pause, interpreter.outcomes[1].started_at_ns >= Some(5_000 * MILLISECOND))
     };
-    assert_eq!([run(false), run(true)], [(Some(1), true), (None, false)]);
+    assert_eq!([run(""), run("(at-once)")], [(Some(1), true), (None, false)]);
 }

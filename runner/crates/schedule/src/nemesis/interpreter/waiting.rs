@@ -2,7 +2,7 @@
 
 use whitewater_checker::internal::MILLISECOND;
 
-use super::scopes::{OUTSIDE, ScopeId};
+use super::scopes::ScopeId;
 use crate::nemesis::Statement;
 use crate::nemesis::trigger_event::TriggerEvent;
 
@@ -17,25 +17,21 @@ pub(super) struct Waiting {
     /// When the trigger fired, and the event that fired it.
     pub(super) fired: Option<(u64, TriggerEvent)>,
     pub(super) leaderless_since_ns: Option<u64>,
+    /// Whether the next step has begun without waiting for it.
+    pub(super) is_beside: bool,
 }
 
 impl Waiting {
-    /// A fault whose `at_ms` is relative to `origin_ns`.
-    pub(super) fn timed(planned: Statement, origin_ns: u64) -> Self {
-        let due_ns = origin_ns + planned.at_ms * MILLISECOND;
-        Self {
-            planned,
-            scope: OUTSIDE,
-            due_ns,
-            armed_ns: None,
-            fired: None,
-            leaderless_since_ns: None,
-        }
+    /// A statement whose step begins now.
+    pub(super) fn new(planned: Statement, scope: ScopeId, now_ns: u64) -> Self {
+        let due_ns = now_ns + planned.after_ms * MILLISECOND;
+        let (armed_ns, fired, leaderless_since_ns) = (None, None, None);
+        Self { planned, scope, due_ns, armed_ns, fired, leaderless_since_ns, is_beside: false }
     }
 
-    /// A statement whose step begins now.
-    pub(super) fn in_turn(planned: Statement, scope: ScopeId, now_ns: u64) -> Self {
-        Self { scope, due_ns: now_ns + planned.after_ms * MILLISECOND, ..Self::timed(planned, 0) }
+    /// Whether it waits for an event beside the other steps. Those are not planned around it, so it gives way to them.
+    pub(super) fn lies_in_wait(&self) -> bool {
+        self.is_beside && self.planned.trigger.is_some()
     }
 
     /// Whether the fault is about to be injected or armed.

@@ -22,7 +22,7 @@ impl Generator<'_> {
         if self.mix.style.has_noise && self.chance(NOISE_PERCENT) {
             faults.extend(self.at_events(&span_ms));
         }
-        faults.into_iter().map(|it| Statement { optional: true, ..it.timed() }).collect()
+        faults.into_iter().map(|it| Statement { optional: true, ..it }).collect()
     }
 
     /// Crashes that stay armed for the rest of the run. Some steps, such as those of a log rotation,
@@ -106,9 +106,9 @@ impl Generator<'_> {
                 }),
                 at_once: effect.impact == Impact::Crash,
                 optional: true,
-                ..Statement::new(effect.slug, &[], &mut self.rng).timed()
+                ..Statement::new(effect.slug, &[], &mut self.rng)
             };
-            if fault.end_ms() > span_ms.end {
+            if fault.end_ms() + within_ms + after_ms > span_ms.end {
                 break;
             }
             at_ms += self.rng.between(100, within_ms);

@@ -1,8 +1,4 @@
-//! Keeps the faults as they are while a healthy majority acknowledges no write.
-//!
-//! Healing a fault, or injecting the next one, usually repairs a stuck cluster. If that happened
-//! before the liveness bound, the outage would prove nothing. The schedule therefore stands still
-//! until a write succeeds or the bound has passed. The verdict is left to the `liveness` check.
+//! Notices when a healthy majority acknowledges no write, by the rule that the `liveness` check applies afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +18,7 @@ const ORDINARY_LEAST_MS: u64 = 1_000;
 const MARGIN_MS: u64 = 1_500;
 /// A stall of the machine restarts the wait, but it never lasts longer than this many bounds. That is
 /// enough to exceed the bound on a machine that is busy throughout.
-const BOUNDS_MAX: u64 = BUSY_SLOWDOWN + 1;
+pub(super) const BOUNDS_MAX: u64 = BUSY_SLOWDOWN + 1;
 /// How often the voters are read. Faults change them at once through their footprints.
 const VOTERS_EVERY_NS: u64 = 250 * MILLISECOND;
 
@@ -54,7 +50,7 @@ impl LivenessDemand {
     }
 }
 
-/// The state of the schedule, as far as it matters to an [`OutageWait`].
+/// The state of the schedule, as far as it matters to an [`Outage`].
 pub(super) struct Situation<'a> {
     pub(super) faults: &'a [ActiveFault],
     /// The number of clients that are following the workload. It is 0 while they only read.
@@ -63,7 +59,7 @@ pub(super) struct Situation<'a> {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct OutageWait {
+pub(super) struct Outage {
     pub(super) demand: LivenessDemand,
     /// The healthy nodes, each with the time since which it has been healthy.
     healthy: BTreeMap<u32, u64>,
@@ -78,24 +74,18 @@ pub(super) struct OutageWait {
     served_ns: u64,
     /// The sets of nodes that have acknowledged a write without the others.
     sufficient: BTreeSet<BTreeSet<u32>>,
-    since_ns: Option<u64>,
     /// A client that can wait long for one write, because another goes on trying.
     patient_client: Option<u32>,
     /// When a wait last ended without a write.
     pub(super) expired_ns: Option<u64>,
 }
 
-impl OutageWait {
-    /// Whether the schedule must stand still.
-    pub(super) fn is_waiting(&self) -> bool {
-        self.since_ns.is_some()
-    }
-
+impl Outage {
     /// What the clients need to know about the current wait.
-    pub(super) fn watch(&self, backend: &dyn FaultBackend) -> Option<OutageWatch> {
+    pub(super) fn watch(&self, since_ns: u64, backend: &dyn FaultBackend) -> Option<OutageWatch> {
         let bound_ns = self.demand.bound_ms? * MILLISECOND;
         Some(OutageWatch {
-            since_ns: self.since_ns?,
+            since_ns,
             exceeds_bound_ns: backend.now_ns() - self.outage_ns(backend) + bound_ns,
             bound_ns,
             healthy: self.healthy.keys().copied().collect(),
@@ -103,10 +93,15 @@ impl OutageWait {
         })
     }
 
-    /// Begins or ends a wait.
-    pub(super) fn step(&mut self, situation: &Situation<'_>, backend: &dyn FaultBackend) {
-        let (since_ns, now_ns) = (self.since_ns.take(), backend.now_ns());
-        let Some(bound_ms) = self.demand.bound_ms else { return };
+    /// Whether a write is worth waiting for. This must be asked at every step, because it keeps track of the healthy nodes.
+    pub(super) fn is_overdue(
+        &mut self,
+        situation: &Situation<'_>,
+        backend: &dyn FaultBackend,
+    ) -> bool {
+        let (Some(bound_ms), now_ns) = (self.demand.bound_ms, backend.now_ns()) else {
+            return false;
+        };
         if now_ns >= self.members.1 {
             self.members = (backend.view().membership(&backend.nodes()), now_ns + VOTERS_EVERY_NS);
         }
@@ -115,25 +110,16 @@ impl OutageWait {
         self.note_writes(situation, backend);
         let ordinary_ns = situation.ordinary_outage_ms().min(bound_ms / 2) * MILLISECOND;
         if self.outage_ns(backend) <= ordinary_ns {
-            return;
+            return false;
         }
         // A node may have crashed by itself. Reading the process states is too slow for every step.
         let is_down = |node: &u32| !matches!(backend.process(*node), ProcessState::Runs(_));
         state.down = backend.nodes().into_iter().filter(is_down).collect();
         self.note_healthy(&mut state, situation, backend);
-        if self.outage_ns(backend) <= ordinary_ns || !self.must_serve(&state) {
-            return;
-        }
-        let since_ns = since_ns.unwrap_or(now_ns);
-        let end_ns = since_ns.max(backend.stalled_ns()) + self.demand.proof_ms() * MILLISECOND;
-        if now_ns < end_ns.min(since_ns + self.demand.wait_max_ms() * MILLISECOND) {
-            self.since_ns = Some(since_ns);
-        } else {
-            self.expired_ns = Some(now_ns);
-        }
+        self.outage_ns(backend) > ordinary_ns && self.must_serve(&state)
     }
 
-    /// Notes which nodes must acknowledge a write, by the rule that the checker applies afterwards.
+    /// Notes which nodes must acknowledge a write.
     fn note_healthy(
         &mut self,
         state: &mut ClusterState,
