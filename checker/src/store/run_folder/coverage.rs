@@ -19,7 +19,7 @@ pub struct FaultCoverage {
     /// combinations of a fault and a state here, and no `grid`.
     #[serde(default, rename = "situations", skip_serializing_if = "BTreeMap::is_empty")]
     pub cells: BTreeMap<String, u64>,
-    /// How often each cell and each named sequence was tried.
+    /// How often each named sequence was tried. Older runs also have cells here.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub aimed: BTreeMap<String, u64>,
     /// For each recovery and each way to prolong it, the number of cells that the run's faults allow.

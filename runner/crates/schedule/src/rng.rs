@@ -17,8 +17,7 @@ pub enum Stream {
     Latency,
     Probing,
     Mix,
-    CustomFaults,
-    FirstStart,
+    FirstStart = 10,
     /// The times of the built-in sequences that a program can run.
     Library,
 }

@@ -132,9 +132,6 @@ impl Batch {
                 snapshot_entries: None,
             })?,
         };
-        if self.fixed_plan.is_none() && !self.is_calm {
-            plan.add_background_faults();
-        }
         plan.requirements.faults.clear();
         // A background fault may take down the node that a planned one was aimed at. To keep such a
         // seed from being undecided, require a hit on the leader and a spared leader from the run

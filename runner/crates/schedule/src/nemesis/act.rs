@@ -2,6 +2,7 @@
 //! active.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use whitewater_disk::LossKind;
 
@@ -48,6 +49,16 @@ impl Act {
     pub(crate) fn sudden(self) -> Act {
         match self {
             Act::CutPower(node, _) => Act::CutPower(node, LossKind::Nothing),
+            act => act,
+        }
+    }
+
+    /// The same act, but if it delays messages, then by this time and up to half as much again.
+    pub(crate) fn delaying_by(self, delay: Duration) -> Act {
+        match self {
+            Act::Rule(ways, Rule::Slow { bytes_per_s: None, .. }) => {
+                Act::Rule(ways, Rule::delayed(delay, delay / 2))
+            }
             act => act,
         }
     }
@@ -251,8 +262,6 @@ impl ActiveActs {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const WAY: DirectedLink = (Endpoint::Node(1), Endpoint::Node(2));

@@ -2,6 +2,7 @@
 //! the observed effects.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::json;
 use whitewater_checker::internal::timeline::{ClusterFact, Footprint};
@@ -115,6 +116,9 @@ impl ActiveFault {
                 .acts
                 .into_iter()
                 .map(|act| if planned.at_once { act.sudden() } else { act })
+                .map(|act| {
+                    planned.by_ms.map(Duration::from_millis).into_iter().fold(act, Act::delaying_by)
+                })
                 .collect(),
             executions: Vec::new(),
             state: State::Installing,

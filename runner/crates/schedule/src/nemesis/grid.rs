@@ -74,19 +74,6 @@ impl Cell {
         all
     }
 
-    /// The name of a sequence that aims at it.
-    pub fn sequence_name(&self) -> String {
-        self.to_string().replace(", ", "_")
-    }
-
-    pub fn has_family(&self, name: &str) -> bool {
-        let requests =
-            [(Recovery::Transfer, TRANSFER.name), (Recovery::Membership, MEMBERSHIP.name)];
-        self.second.name == name
-            || self.prolongation.is_some_and(|it| it.slug.starts_with(name))
-            || requests.contains(&(self.recovery, name))
-    }
-
     pub fn is_possible(&self) -> bool {
         use Recovery::*;
         let prolongs = self.prolongation.is_none_or(|it| match self.recovery {

@@ -48,6 +48,7 @@ pub use interpreter::{Interpreter, RETRIES_MAX};
 pub use outage::LivenessDemand;
 pub use recovery::RecoveryGoal;
 pub use roles::Role;
+pub(crate) use roles::Roles;
 pub use statement::{PICK_END, Statement, UntilFailover, WAIT};
 pub use supervisor::Supervisor;
 pub(crate) use tree::renumber;

@@ -81,14 +81,23 @@ impl Role {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Roles {
+pub(crate) struct Roles {
     /// The voters in the order of their roles: the leader, the chosen follower, the minority and the others.
     voters: Vec<u32>,
-    pub(super) current_leader: Option<u32>,
-    pub(super) previous: Option<u32>,
+    pub(crate) current_leader: Option<u32>,
+    pub(crate) previous: Option<u32>,
 }
 
 impl Roles {
+    /// Numbers the nodes by their roles.
+    pub(crate) fn in_order(nodes: u32) -> Self {
+        Self {
+            voters: (1..=nodes).collect(),
+            current_leader: Some(1),
+            previous: Some(nodes.min(2)),
+        }
+    }
+
     /// If the leader is unknown, a random node gets its role. `chosen` gets that role if it is a follower.
     pub(super) fn assign(
         voters: &[u32],
@@ -105,7 +114,7 @@ impl Roles {
     }
 
     /// The nodes with any of these roles, in ascending order.
-    pub(super) fn nodes(&self, roles: &[Role]) -> Vec<u32> {
+    pub(crate) fn nodes(&self, roles: &[Role]) -> Vec<u32> {
         let (voters, minority) = (&self.voters, self.voters.len().saturating_sub(1) / 2);
         let with_role = |role: &Role| match role {
             Role::Leader => voters.get(0..1),

@@ -46,11 +46,11 @@ fn with_defaults(defaults: &[(&str, &[u64])], listed: &Choices) -> Choices {
 
 /// The choices of a lean run: little data, and the smallest listed cluster that can spare a node.
 ///
-/// A run that `walks` through memberships gets the largest one. Three nodes cannot have a non-voter and still spare a voter.
-pub(super) fn lean(listed: &Choices, walks: bool) -> Choices {
+/// One that `is_large` gets the largest instead, because three nodes cannot have a non-voter and still spare a voter.
+pub(super) fn lean(listed: &Choices, is_large: bool) -> Choices {
     let sizes = listed.get(NODES).into_iter().flatten().filter_map(|it| it.parse::<u32>().ok());
     let sizes = sizes.filter(|it| *it >= 3);
-    let size = if walks { sizes.max() } else { sizes.min() };
+    let size = if is_large { sizes.max() } else { sizes.min() };
     let size = size.map(|it| (NODES.into(), vec![it.to_string()]));
     with_defaults(&LEAN, listed).into_iter().chain(size).collect()
 }

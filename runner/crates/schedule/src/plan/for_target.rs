@@ -18,10 +18,9 @@ use whitewater_target::choices::{
 use whitewater_target::{Level, Target};
 
 use super::choices;
-use super::generator::is_lean_walk;
+use super::generator::FULL_RUN_MS;
 use super::latency::Latency;
 use super::pools::ClusterTraits;
-use super::schedule::FULL_RUN_MS;
 use super::{
     Plan, PlanError, PlanSettings, ProgramFile, ServerSettings, TargetFeatures, WorkloadPlan,
 };
@@ -162,8 +161,9 @@ fn choose(
     let listed = if options.is_lean {
         let named = options.faults.clone();
         let families = if named.is_empty() { default_families(&options, target) } else { named };
-        let walks = is_lean_walk(seed) && families.iter().any(|it| it == MEMBERSHIP.name);
-        choices::lean(&capabilities.choices, walks)
+        let has_changes = families.iter().any(|it| it == MEMBERSHIP.name);
+        let is_large = has_changes && stratified(seed, "size", &[false, false, true]);
+        choices::lean(&capabilities.choices, is_large)
     } else {
         capabilities.choices.clone()
     };

@@ -18,7 +18,6 @@ mod old_format;
 mod opening;
 mod pools;
 pub mod requirements;
-mod schedule;
 mod server_settings;
 #[cfg(test)]
 mod tests;
@@ -36,27 +35,23 @@ use whitewater_checker::recording::target::TargetOutline;
 use whitewater_checker::run::ranking::KnownFinding;
 use whitewater_checker::store::objectives::Objective;
 use whitewater_checker::store::run_folder::plan::SCHEMA_VERSION;
-use whitewater_history::internal::SharedSort;
 use whitewater_target::CustomFault;
-use whitewater_target::choices::{COLD_KEYS, Chosen, VALUE_BYTES};
+use whitewater_target::choices::{COLD_KEYS, Chosen, SNAPSHOT_ENTRIES, VALUE_BYTES, number};
 
 use crate::nemesis::{
     Block, CUSTOM, Family, FaultSupport, KILL, LivenessDemand, Requirement, SWAP, SWAP_NEXT,
     Statement, Step, effects, family, find, renumber, slugs,
 };
-use crate::program::Timeline;
-use crate::rng::stratified;
 use crate::timing::Timing;
 use crate::workload::ClientPlan;
 pub use crate::workload::WorkloadPlan;
 pub use error::PlanError;
 pub(crate) use error::PlanFormatError;
 pub use from_program::ProgramFile;
-use generator::Generator;
+use generator::{Brief, FULL_RUN_MS, Generator, Repertoire};
 pub use latency::Latency;
 use pools::ClusterTraits;
 use requirements::PassCriteria;
-use schedule::Schedule;
 pub use server_settings::{ELECTIONS, Elections, SEGMENT_BYTES, ServerSettings};
 pub use validation::{CLIENTS_MAX, KEYS_MAX, NODES_MAX};
 
@@ -323,7 +318,7 @@ impl Plan {
             is_calm: false,
             is_lean: cluster.is_lean,
             idles_for_laggards: true,
-            is_examined: time_ms >= schedule::FULL_RUN_MS && clients > 0 && !pools.is_empty(),
+            is_examined: time_ms >= FULL_RUN_MS && clients > 0 && !pools.is_empty(),
             poisons_memory: false,
             latency: Latency::default(),
             covered: provisional.features.covered.clone(),
@@ -352,12 +347,32 @@ impl Plan {
     /// The sequence for the first start, if the seed has one.
     fn first_start_of_seed(&self, cluster: ClusterTraits) -> Option<Block> {
         // A short run has no time to spare, and one with `--faults` has its own purpose.
-        if self.time_ms < schedule::FULL_RUN_MS || self.extras.is_empty() {
-            return None;
-        }
+        let has_time = self.time_ms >= FULL_RUN_MS && !self.extras.is_empty();
+        has_time.then(|| self.generator(cluster, &[]).first_start())?
+    }
+
+    fn generator<'a>(
+        &'a self,
+        cluster: ClusterTraits,
+        custom_faults: &'a [CustomFault],
+    ) -> Generator<'a> {
+        let admin = FaultSupport { has_failing_requests: true, ..cluster.admin };
+        let cluster = ClusterTraits { admin, ..cluster };
         let names = self.families.iter().chain(&self.extras);
-        let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
-        generator::first_start(self.seed, cluster, &pools)
+        let families = names.filter_map(|name| Some(cluster.usable(name).ok()?[0].0)).collect();
+        // Only a run that leaves the choice of families to the seed has time for slow harm.
+        let is_thorough = self.is_examined && !self.is_lean && !self.extras.is_empty();
+        let brief = Brief {
+            seed: self.seed,
+            time_ms: self.time_ms,
+            covered: &self.covered,
+            snapshot_entries: self.snapshot_entries.or(number(&self.choices, SNAPSHOT_ENTRIES)),
+            are_selected: self.extras.is_empty(),
+            required: &self.families,
+            opening: &self.faults,
+            proof_ms: is_thorough.then(|| self.liveness_demand().proof_ms()),
+        };
+        Generator::new(Repertoire { cluster, families, custom_faults }, brief)
     }
 
     /// Adds the faults that follow the opening, from `from_ms` on, and numbers all faults.
@@ -367,47 +382,17 @@ impl Plan {
         cluster: ClusterTraits,
         custom_faults: &[CustomFault],
     ) {
-        let admin = FaultSupport { has_failing_requests: true, ..cluster.admin };
-        let cluster = ClusterTraits { admin, ..cluster };
-        let names = self.families.iter().chain(&self.extras);
-        let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
-        let mut new_families = Vec::new();
-        for pool in &pools[..if self.is_lean { self.families.len() } else { pools.len() }] {
-            let name = pool[0].0.name;
-            let wanted = if name == CUSTOM.name { custom_faults.len() } else { 1 };
-            let is_own = |it: &Statement| !it.optional && it.fault.starts_with(name);
-            let in_opening = usize::from(self.faults.iter().any(is_own));
-            new_families.extend(std::iter::repeat_n(&pool[..], wanted.saturating_sub(in_opening)));
+        // The opening knows only the family of these.
+        let unnamed = self.faults.iter_mut().filter(|it| it.fault.starts_with(CUSTOM.name));
+        for (fault, custom) in
+            unnamed.filter(|it| it.name.is_none()).zip(custom_faults.iter().cycle())
+        {
+            fault.name = Some(custom.name.clone());
         }
-        let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
-        let names = generator.names();
-        // Only a run that leaves the choice of families to the seed has time for slow harm.
-        let is_thorough = self.is_examined && !self.is_lean && !self.extras.is_empty();
-        let gentle_pools =
-            generator::pools_without_kills(self.seed, &pools).filter(|_| is_thorough);
-        if let Some(pools) = &gentle_pools {
-            generator = Generator::new(self.seed, cluster, pools, &self.covered);
-        }
-        let hangs = is_thorough && stratified(self.seed, "hang", &[false, false, true]);
-        if !pools.is_empty() {
-            let shared_ms = pools
-                .iter()
-                .filter(|_| self.extras.is_empty())
-                .map(|pool| (pool[0].0.name, 0))
-                .collect();
-            let timeline = Timeline::starting_at(from_ms);
-            let schedule = Schedule {
-                generator,
-                library: &names,
-                is_lean: self.is_lean,
-                timing: cluster.timing,
-                timeline,
-                missing: new_families,
-                shared_ms,
-                hang_ms: Some(self.liveness_demand().proof_ms()).filter(|it| hangs && *it > 0),
-                spares_processes: gentle_pools.is_some(),
-            };
-            let (mut faults, mut program) = schedule.fill(self.time_ms);
+        let names = self.generator(cluster, custom_faults).names();
+        if !self.families.is_empty() || !self.extras.is_empty() {
+            let timeline = self.generator(cluster, custom_faults).fill(from_ms);
+            let (mut faults, mut program) = timeline.merged(Vec::new());
             self.prune_program();
             renumber(&mut faults, &mut program, self.faults.len() as u32 + 1);
             self.faults.extend(faults);
@@ -422,31 +407,9 @@ impl Plan {
         // The counts of a long campaign could exceed what a plan file allows.
         self.covered.steps.iter_mut().for_each(|step| step.seen = 0);
         self.number_faults();
-        schedule::name_custom_faults(
-            &mut self.faults,
-            custom_faults,
-            self.seed,
-            cluster.reports_leader,
-        );
         if self.has_steady_load {
             self.keep_load_steady();
         }
-    }
-
-    /// Adds crashes and partitions at Raft events throughout the fault phase. The simulator can afford the
-    /// many seeds that such noise needs.
-    pub fn add_background_faults(&mut self) {
-        let cluster = self.cluster();
-        let names = self.families.iter().chain(&self.extras);
-        let pools: Vec<_> = names.filter_map(|name| cluster.usable(name).ok()).collect();
-        let mut generator = Generator::new(self.seed, cluster, &pools, &self.covered);
-        let placed = self.faults.len() as u32;
-        let timed = generator.at_events(&(cluster.gap_ms()..self.time_ms));
-        self.faults
-            .extend(timed.into_iter().zip(placed + 1..).map(|(it, id)| Statement { id, ..it }));
-        crate::nemesis::place_in_turn(&mut self.faults, &mut self.program, |it| it.id > placed);
-        self.faults.order_by_key(|fault| fault.at_ms);
-        self.number_faults();
     }
 
     fn drop_unused_extras(&mut self) {

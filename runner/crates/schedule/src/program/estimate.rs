@@ -63,6 +63,10 @@ impl Timeline {
         Self { at_ms, ..Self::default() }
     }
 
+    pub(crate) fn faults(&self) -> &[Statement] {
+        &self.faults
+    }
+
     /// A block that runs beside the sequences must come last.
     pub fn push(&mut self, block: Block, timing: Timing) {
         let mut block = block.numbered_from(self.faults.len() as u32 + 1);

@@ -126,6 +126,7 @@ fn statement(fault: &Statement, times: Times) -> String {
     let mut words = vec![effect.to_owned()];
     words.extend((!nodes.is_empty()).then(|| nodes.join("+")));
     words.extend(fault.name.as_ref().map(|name| format!("named {name}")));
+    words.extend(fault.by_ms.and_then(|it| clause("by", it)));
     words.extend(clause("after", fault.after_ms));
     if let Some(trigger) = fault.trigger {
         words.push(format!("on {}", word_for(&trigger.on)));

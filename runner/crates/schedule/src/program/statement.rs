@@ -8,8 +8,9 @@ use crate::nemesis::effects::{self, CRASH, EFFECTS};
 use crate::nemesis::{Role, Statement, Trigger, TriggerKind, UntilFailover, WAIT, find};
 use crate::rng::SeededRng;
 
-const CLAUSES: [&str; 13] = [
+const CLAUSES: [&str; 14] = [
     "for",
+    "by",
     "until",
     "on",
     "after",
@@ -74,6 +75,10 @@ impl StatementParser<'_> {
             .filter(|_| slugs.len() > 1)
             .map(with)
             .find(|it| (self.unusable_reason)(it).is_none());
+        let is_delay = |slug: &&str| slug.starts_with("link-delay");
+        if fault.by_ms.is_some() && !slugs.iter().any(is_delay) {
+            return Err(Mistake::Misplaced("only `delay` takes `by`; remove it"));
+        }
         Ok((usable.unwrap_or(fault), replaced))
     }
 
@@ -85,6 +90,7 @@ impl StatementParser<'_> {
     ) -> Result<(), Mistake> {
         match clause {
             "for" => fault.duration_ms = self.draw_ms(words)?,
+            "by" => fault.by_ms = Some(self.draw_ms(words)?),
             "after" => fault.after_ms = self.draw_ms(words)?,
             "then" => fault.then_ms = self.draw_ms(words)?,
             "rest" => fault.rest_ms = self.draw_ms(words)?,

@@ -257,6 +257,7 @@ fn mute(faults: &mut [Statement], program: &[Step], id: u32) -> Option<()> {
         trigger: own.trigger.filter(|it| !it.on.is_step()),
         step: None,
         name: None,
+        by_ms: None,
         burst: false,
         at_once: false,
         is_started: false,

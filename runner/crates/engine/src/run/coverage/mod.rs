@@ -21,19 +21,14 @@ use signs::Records;
 
 /// Stores what only the running engine knows: the sequences and the durability steps.
 pub(super) fn save(plan: &Plan, context: &RunContext) -> anyhow::Result<()> {
-    let cells =
-        BTreeMap::from_iter(Cell::all(|_| true).into_iter().map(|it| (it.sequence_name(), it)));
     let mut coverage = FaultCoverage {
         sequences: plan.covered.sequences.keys().map(|name| (name.clone(), 0)).collect(),
         steps: context.cluster.file_calls.coverage(),
         ..FaultCoverage::default()
     };
     for (name, is_complete) in context.backend.concluded().drain(..) {
-        let cell = cells.get(&name);
-        *coverage.aimed.entry(cell.map_or(name.clone(), Cell::to_string)).or_default() += 1;
-        if cell.is_none() {
-            *coverage.sequences.entry(name).or_default() += u64::from(is_complete);
-        }
+        *coverage.aimed.entry(name.clone()).or_default() += 1;
+        *coverage.sequences.entry(name).or_default() += u64::from(is_complete);
     }
     if coverage.is_empty() {
         Ok(())

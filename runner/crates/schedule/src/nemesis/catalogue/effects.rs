@@ -34,6 +34,7 @@ pub enum Impact {
 
 pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
 pub(crate) const TERMINATE: &str = "kill-terminate";
+pub(crate) const DELAY: &str = "link-delay-random";
 pub const HALT: &str = "disk-halt-thread";
 pub(crate) const STALL: &str = "link-stall-transfer";
 pub const POWER_LOSS: &str = "power-random";
@@ -59,7 +60,7 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("hold-each", "partition-hold-each", Absence),
     effect("hold-incoming", "partition-hold-incoming", Disruption),
     effect("hold-outgoing", "partition-hold-outgoing", Absence),
-    effect("delay", "link-delay-random", Prolongation),
+    effect("delay", DELAY, Prolongation),
     effect("throttle", "link-slow-random", Prolongation),
     effect("reset", "link-reset-random", Disruption),
     effect("stall-transfer", STALL, Prolongation),

@@ -248,8 +248,12 @@ impl Family {
     /// Whether this family goes beyond what every correct server must survive. It is injected only
     /// on request, or if the target claims to survive it.
     pub fn is_opt_in(&self) -> bool {
-        matches!(self.needs, Requirement::Disks | Requirement::Clocks)
-            || self.name == CORRUPTION.name
+        matches!(self.needs, Requirement::Disks | Requirement::Clocks) || self.damages_data()
+    }
+
+    /// Whether a node loses or changes data that it has synced.
+    pub(crate) fn damages_data(&self) -> bool {
+        self.name == CORRUPTION.name
     }
 
     /// Why a run without `--faults` leaves this family out, although the target could have it.

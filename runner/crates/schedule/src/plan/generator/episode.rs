@@ -1,0 +1,440 @@
+//! Walks from a recovered cluster, or from the middle of a sequence, through a few random steps, and then heals everything.
+//!
+//! A step ends some faults, waits for an event or a time, starts a fault, and stays for a while under some load. The
+//! [`Model`] rejects what is forbidden. Everything here only makes a step more or less likely, by two rules: a cluster is most
+//! fragile while it recovers, and most bugs need several faults on one node.
+
+use whitewater_target::CustomFaultNodes;
+
+use super::model::{Active, Event, Forbidden, Kind, Model, Repertoire, Stage};
+use super::weights::{Stay, Weights, draw};
+use crate::nemesis::effects::{self, CRASH, Impact};
+use crate::nemesis::{Block, Role, Statement, Step, Trigger, TriggerKind, UntilFailover, WAIT};
+use crate::nemesis::{CUSTOM, find, slugs};
+use crate::rng::SeededRng;
+use crate::workload::Load;
+
+/// How often a step is drawn before the walk goes on without it.
+const TRIES: usize = 20;
+/// Even a server with its own settings has compacted its log after so many writes.
+const FLOOD_WRITES: (u64, u64) = (6_000, 8_000);
+/// Each role, and how likely a step is to begin with it.
+const ROLES: [(&[Role], u64); 15] = {
+    use Role::*;
+    [
+        (&[Chosen], 14),
+        (&[Leader], 12),
+        (&[CurrentLeader], 8),
+        (&[Minority], 5),
+        (&[NonVoters], 8),
+        (&[Previous], 1),
+        (&[Others], 1),
+        (&[Spare], 1),
+        (&[Followers], 2),
+        (&[All], 2),
+        (&[Leader, Others], 2),
+        (&[Chosen, Others], 1),
+        (&[Leader, Minority], 1),
+        (&[Leader, NonVoters], 4),
+        (&[All, NonVoters], 1),
+    ]
+};
+/// The events that a working cluster has all the time.
+const ROUTINE: [TriggerKind; 7] = {
+    use TriggerKind::*;
+    [Append, Sync, Step, NextStep, NewFile, RenamedFile, RemovedFile]
+};
+
+/// Steps that are taken together or not at all.
+#[derive(Default)]
+struct Lines {
+    faults: Vec<Statement>,
+    steps: Vec<Step>,
+}
+
+pub(super) struct Episode<'a> {
+    repertoire: &'a Repertoire<'a>,
+    weights: &'a mut Weights,
+    rng: &'a mut SeededRng,
+    /// The writes after which the log has probably been compacted, if the server does that as often as it was told to.
+    snapshot_writes: u64,
+    model: Model<'a>,
+    taken: Lines,
+    /// The nodes of the latest fault that has begun or ended.
+    focus: Vec<Role>,
+}
+
+impl<'a> Episode<'a> {
+    pub(super) fn new(
+        (repertoire, stage): (&'a Repertoire<'a>, Stage),
+        snapshot_writes: u64,
+        weights: &'a mut Weights,
+        rng: &'a mut SeededRng,
+    ) -> Self {
+        let (model, taken, focus) = (Model::new(repertoire, stage), Lines::default(), Vec::new());
+        Self { repertoire, weights, rng, snapshot_writes, model, taken, focus }
+    }
+
+    /// Begins with the first steps of a sequence, if the walk can end after them.
+    pub(super) fn follow(&mut self, sequence: &Block) {
+        let all = sequence.step.children();
+        let steps = all[..1 + self.rng.index(all.len())].to_vec();
+        let ids = Vec::from_iter(steps.iter().flat_map(Step::ids));
+        let faults = sequence.faults.iter().filter(|it| ids.contains(&it.id)).cloned().collect();
+        self.take(Lines { faults, steps });
+        self.focus = vec![Role::Previous];
+    }
+
+    /// Returns the sequence, unless it has no fault.
+    pub(super) fn walk(mut self, ends_with_takeover: bool) -> Option<Block> {
+        let is_first_start = self.model.stage == Stage::FirstStart;
+        if is_first_start {
+            let trigger = Some(self.trigger(TriggerKind::FirstStart, 1, 0));
+            self.take_alone(Statement { trigger, ..Statement::wait() }, false);
+        } else if self.rng.below(100) < self.weights.armed_percent {
+            self.arm_crash();
+        }
+        let mut left = self.rng.between(2, if is_first_start { 4 } else { 8 });
+        while left > 0 {
+            let is_flood = |it: &Statement| it.load == Some(Load::Flood);
+            let before = self.taken.faults.len();
+            (0..TRIES).any(|_| self.step());
+            // The state after a flood has cost so much that it gets more steps.
+            if self.taken.faults[before..].iter().any(is_flood) {
+                (self.weights.floods, left) = (self.weights.floods - 1, left + 10);
+            }
+            left -= 1;
+        }
+        self.heal(ends_with_takeover);
+        let Lines { mut faults, steps } = self.taken;
+        faults.iter_mut().for_each(|it| it.optional = true);
+        let has_fault = faults.iter().any(|it| !it.is_wait());
+        has_fault.then(|| Block { step: Step::sequence(None, steps), faults })
+    }
+
+    /// Adds these lines if they are allowed, and the walk can still be healed after them.
+    fn take(&mut self, lines: Lines) -> bool {
+        let mut model = self.model.clone();
+        let result = lines.steps.iter().try_for_each(|it| model.run(it, &lines.faults));
+        if result.and_then(|()| Self::try_healing(model.clone())).is_err() {
+            return false;
+        }
+        self.model = model;
+        self.taken.faults.extend(lines.faults);
+        self.taken.steps.extend(lines.steps);
+        true
+    }
+
+    fn take_alone(&mut self, fault: Statement, is_beside: bool) -> bool {
+        let mut lines = Lines::default();
+        self.push(&mut lines, fault, &[], is_beside);
+        self.take(lines)
+    }
+
+    /// Adds a statement that replaces the faults in `stopped`.
+    fn push(&self, lines: &mut Lines, fault: Statement, stopped: &[u32], is_beside: bool) {
+        let earlier = self.taken.faults.iter().chain(&lines.faults);
+        let id = earlier.map(|it| it.id + 1).max().unwrap_or(0);
+        let steps = stopped.iter().map(|it| Step::Stop(*it)).chain([Step::Do(id)]).collect();
+        lines.steps.push(if is_beside { Step::Meanwhile(steps) } else { Step::together(steps) });
+        lines.faults.push(Statement { id, ..fault });
+    }
+
+    /// Some steps, such as those of a log rotation, come once a minute, and no line can wait for them.
+    fn arm_crash(&mut self) {
+        let Some(slug) = draw(self.rng, &self.crashes()) else { return };
+        let trigger = self.trigger(TriggerKind::NewStep, 10_000, 0);
+        let trigger = Some(Trigger { injects_on_timeout: false, ..trigger });
+        let duration_ms = self.rng.between(40, 100);
+        let crash = Statement { trigger, duration_ms, ..Statement::new(slug, &[], self.rng) };
+        self.take_alone(crash, true);
+    }
+
+    fn crashes(&self) -> Vec<(&'static str, u64)> {
+        self.weights.effects.iter().copied().filter(|it| CRASH.contains(&it.0)).collect()
+    }
+
+    /// Draws one step. Returns whether it was allowed.
+    fn step(&mut self) -> bool {
+        let (stopped, mut lines) = (self.stops(), Lines::default());
+        let mut events = self.model.events.clone();
+        events.extend(stopped.iter().flat_map(|it| self.model.events_of_stop(it.id)));
+        let focus = stopped.last().map_or(self.focus.clone(), |it| it.roles.clone());
+        let event = (!events.is_empty() && !self.rng.one_in(4))
+            .then(|| events.swap_remove(self.rng.index(events.len())));
+        let mut fault = self.action(event.as_ref(), &focus, !stopped.is_empty());
+        self.lead_in(&mut fault, event);
+        fault.load = self.load();
+        // A request may be unable to finish until other faults are healed, so the walk does not wait for its end.
+        let is_request = |it: &&Active| match it.kind {
+            Kind::Change => self.repertoire.cluster.admin.disturbs_joins,
+            kind => kind == Kind::Request,
+        };
+        let requests = stopped.iter().filter(is_request).map(|it| Step::Stop(it.id));
+        lines.steps.extend(requests.map(|it| Step::Meanwhile(vec![it])));
+        let replaced = Vec::from_iter(stopped.iter().filter(|it| !is_request(it)).map(|it| it.id));
+        let roles = fault.roles.clone();
+        let is_wait = fault.is_wait();
+        if self.place(fault, &replaced, &mut lines).is_none() || !self.take(lines) {
+            return false;
+        }
+        self.focus = if is_wait { focus } else { Model::one_of(&roles) };
+        true
+    }
+
+    /// The faults that end in this step. Slow nodes and non-voters are a setting for other faults, so they tend to stay.
+    fn stops(&mut self) -> Vec<Active> {
+        let serves = self.model.serves();
+        let mut stopped = self.model.active.clone();
+        stopped.retain(|it| {
+            let percent = match it.kind {
+                Kind::Mild | Kind::Change => 15,
+                Kind::Request => 50,
+                _ if it.needs_snapshot || !serves => 70,
+                _ => 35,
+            };
+            it.is_kept && self.rng.below(100) < percent
+        });
+        stopped
+    }
+
+    /// An effect and its nodes, or a wait.
+    fn action(&mut self, event: Option<&Event>, focus: &[Role], has_stops: bool) -> Statement {
+        // Only a crash is quick enough for a durability step.
+        let is_step = event.is_some_and(|it| it.0.is_step());
+        let earlier =
+            Vec::from_iter(self.taken.faults.iter().filter_map(|it| effects::of_slug(&it.fault)));
+        let slug = match self.rng.below(100) {
+            ..10 if has_stops || !self.model.active.is_empty() => Some(WAIT),
+            ..70 if is_step => draw(self.rng, &self.crashes()),
+            ..35 if event.is_some() => draw(self.rng, &self.crashes()),
+            70..80 if !earlier.is_empty() => Some(self.rng.choose(&earlier).slug),
+            // Most of these wait for a leader.
+            80..86 if self.model.serves() => draw(self.rng, &self.weights.shorthands),
+            _ => None,
+        };
+        let slug = slug.or_else(|| draw(self.rng, &self.weights.effects)).unwrap_or(WAIT);
+        let effect = effects::of_slug(slug);
+        let has_non_voters = !self.model.with(Kind::Change).is_empty();
+        let usable = ROLES.map(|(roles, weight)| {
+            (roles, weight * u64::from(has_non_voters || !roles.contains(&Role::NonVoters)))
+        });
+        let roles = match (event, self.rng.below(100)) {
+            _ if effect.is_none() => &[][..],
+            (Some((_, own)), _) if is_step => own,
+            // The node of the event.
+            (Some((_, own)), ..40) if own == &[Role::Followers] => &[],
+            (Some((_, own)), ..50) => own,
+            (Some(_), ..75) => &[Role::CurrentLeader],
+            (None, ..40) if !focus.is_empty() => focus,
+            _ => draw(self.rng, &usable).unwrap_or_default(),
+        };
+        let is_exclusive = effect.is_none_or(|it| it.impact == Impact::Exclusive)
+            && !matches!(Kind::of(slug), Some(Kind::Change | Kind::Down | Kind::Away | Kind::Mild));
+        let mut fault =
+            Statement { is_started: !is_exclusive, ..Statement::new(slug, roles, self.rng) };
+        self.add_details(&mut fault);
+        fault
+    }
+
+    fn add_details(&mut self, fault: &mut Statement) {
+        let Some((family, _)) = find(&fault.fault) else { return };
+        let leads = fault.roles.iter().any(|it| matches!(it, Role::Leader | Role::CurrentLeader));
+        fault.at_once = CRASH.contains(&&*fault.fault) && self.rng.one_in(2);
+        fault.burst = leads && Kind::of(&fault.fault) == Some(Kind::Away) && self.rng.one_in(3);
+        if fault.fault == effects::DELAY {
+            fault.by_ms = Some(self.scaled_ms(0.01, 0.8));
+        }
+        let defined = self.repertoire.custom_faults;
+        if family.name == CUSTOM.name && !defined.is_empty() {
+            let custom = &defined[self.rng.index(defined.len())];
+            fault.name = Some(custom.name.clone());
+            if self.repertoire.cluster.reports_leader && custom.nodes != CustomFaultNodes::Any {
+                (fault.fault, fault.roles) = (slugs::CUSTOM_BY_ROLE.into(), Vec::new());
+            }
+        }
+    }
+
+    /// Makes a statement wait for the event that the latest steps cause, for a routine one, or for a moment.
+    fn lead_in(&mut self, fault: &mut Statement, event: Option<Event>) {
+        let is_crash = CRASH.contains(&&*fault.fault);
+        let is_routine = self.rng.one_in(if is_crash { 3 } else { 12 });
+        let routine = is_routine.then(|| self.rng.choose(&ROUTINE));
+        // A step halts its node for up to a second, unless a crash or a disk fault takes over.
+        let can_release = effects::of_slug(&fault.fault).is_some_and(|it| {
+            is_crash || it.slows_disk() || it.impact != Impact::Request && self.rng.one_in(3)
+        });
+        let on = event.map(|it| it.0).or(routine).filter(|it| !it.is_step() || can_release);
+        let timing = self.repertoire.cluster.timing;
+        match on {
+            Some(on) => {
+                // A leader backs off from a follower that was away, for up to about an election.
+                let is_vote = matches!(on, TriggerKind::Election | TriggerKind::NewLeader);
+                let within_ms = timing.boot_ms + timing.election_ms * if is_vote { 2 } else { 1 };
+                // Races have windows of every size. A transfer of a snapshot takes the longest.
+                let most = if on == TriggerKind::CatchUp { 0.5 } else { 0.1 };
+                let after_ms = self.scaled_ms(0.001, most) - 1;
+                fault.trigger = Some(self.trigger(on, within_ms, after_ms));
+                fault.at_once |= is_crash;
+            }
+            None if self.rng.one_in(2) => fault.after_ms = self.scaled_ms(0.003, 0.7),
+            None => {}
+        }
+    }
+
+    /// Another load, if it changes in this step.
+    fn load(&mut self) -> Option<Load> {
+        // More writes than usual cost CPU time, and would repair what the next fault does.
+        let is_due = matches!(self.model.load, Load::Heavy | Load::Flood) || self.rng.one_in(4);
+        let has_clients =
+            self.repertoire.cluster.clients > 0 && self.model.stage != Stage::FirstStart;
+        let load = draw(self.rng, &self.weights.loads).filter(|_| is_due && has_clients);
+        load.filter(|it| *it != self.model.load)
+    }
+
+    /// Adds the lines of a fault, and of the stay after it. Returns `None` if it has to be drawn again.
+    fn place(&mut self, mut fault: Statement, replaced: &[u32], lines: &mut Lines) -> Option<()> {
+        let (mut after, mut trial) = (self.model.clone(), Lines::default());
+        self.push(&mut trial, fault.clone(), replaced, false);
+        after.run(&trial.steps[0], &trial.faults).ok()?;
+        let is_request = matches!(Kind::of(&fault.fault), Some(Kind::Change | Kind::Request));
+        // Such a request waits for a leader, and then for its result.
+        let may_block = !after.serves() || !self.model.serves();
+        if is_request && !fault.is_started && may_block {
+            return None;
+        }
+        let is_beside = is_request && fault.is_started && (may_block || !self.rng.one_in(3));
+        let mut stay = self.stay(&after, &fault);
+        if is_beside {
+            let (trigger, after_ms) = (fault.trigger.take(), std::mem::take(&mut fault.after_ms));
+            if trigger.is_some() || after_ms > 0 || !replaced.is_empty() {
+                let wait =
+                    Statement { trigger, after_ms, load: fault.load.take(), ..Statement::wait() };
+                self.push(lines, wait, replaced, false);
+            }
+            self.push(lines, fault, &[], true);
+        } else {
+            if stay.load.is_none() {
+                fault.duration_ms = std::mem::take(&mut stay.duration_ms);
+                fault.until_failover = stay.until_failover.take();
+            }
+            self.push(lines, fault, replaced, false);
+        }
+        if stay != Statement::wait() {
+            self.push(lines, stay, &[], false);
+        }
+        Some(())
+    }
+
+    /// The wait before the next step. `after` is the cluster once `fault` has begun.
+    fn stay(&mut self, after: &Model<'_>, fault: &Statement) -> Statement {
+        let (serves, election_ms) = (after.serves(), after.election_ms());
+        let lags = |it: &Active| matches!(it.kind, Kind::Down | Kind::Away) && !it.needs_snapshot;
+        let weights = self.weights.stays.map(|(stay, weight)| {
+            let factor = match stay {
+                Stay::No if fault.is_wait() && fault.trigger.is_none() => 0,
+                // A recovery that was interrupted begins again.
+                Stay::Brief if fault.trigger.is_some() => 18,
+                Stay::Write if !serves || !after.load.has_writes() => 0,
+                Stay::Snapshot if !serves || self.repertoire.cluster.clients == 0 => 0,
+                Stay::Snapshot if !after.active.iter().any(lags) => 1,
+                Stay::Timeout | Stay::Long if !serves => 3,
+                _ => 6,
+            };
+            (stay, weight * factor)
+        });
+        let mut wait = Statement::wait();
+        match draw(self.rng, &weights).unwrap_or(Stay::No) {
+            Stay::No => {}
+            Stay::Brief => wait.duration_ms = self.scaled_ms(0.02, 0.4),
+            Stay::Timeout => wait.duration_ms = self.scaled_ms(0.5, 2.5),
+            Stay::Long => wait.duration_ms = self.scaled_ms(3.0, 8.0),
+            // Clients then have time to read the keys in use.
+            Stay::Write => {
+                wait.until_failover =
+                    Some(UntilFailover::usual(election_ms, self.rng.between(40, 250)))
+            }
+            Stay::Snapshot => {
+                let floods = self.weights.floods > 0 && after.active.iter().any(lags);
+                let (load, (least, most), within_ms) = match floods {
+                    true => (Load::Flood, FLOOD_WRITES, 15_000),
+                    false => (Load::Heavy, (self.snapshot_writes, 2 * self.snapshot_writes), 3_000),
+                };
+                let writes = Some(self.rng.between(least, most) as u32);
+                let within_ms = within_ms + election_ms;
+                let until =
+                    UntilFailover { writes, within_ms, ..UntilFailover::usual(election_ms, 0) };
+                (wait.load, wait.until_failover) = (Some(load), Some(until));
+            }
+        }
+        wait
+    }
+
+    /// The kept faults that are membership changes, or the others.
+    fn kept(model: &Model<'_>, are_changes: bool) -> Vec<u32> {
+        let is_it = |it: &&Active| it.is_kept && (it.kind == Kind::Change) == are_changes;
+        model.active.iter().filter(is_it).map(|it| it.id).collect()
+    }
+
+    /// Members return last, because they need a working cluster for that.
+    fn try_healing(mut model: Model<'_>) -> Result<(), Forbidden> {
+        [false, true].into_iter().try_for_each(|are_changes| {
+            let stops = Self::kept(&model, are_changes).into_iter().map(Step::Stop);
+            model.run(&Step::Parallel(stops.collect()), &[])
+        })
+    }
+
+    /// Heals in a way that shows damage. A new entry, a promotion or another node's log would usually repair it first.
+    fn heal(&mut self, ends_with_takeover: bool) {
+        let (cluster, mut lines) = (self.repertoire.cluster, Lines::default());
+        let (faults, changes) = (Self::kept(&self.model, false), Self::kept(&self.model, true));
+        let can_idle =
+            cluster.reports_leader && cluster.clients > 0 && self.model.stage != Stage::FirstStart;
+        let idles = can_idle && (!self.model.load.has_writes() || self.rng.one_in(2));
+        // A partition would otherwise end before it has met a message.
+        let after_ms = self.scaled_ms(0.02, 0.2);
+        if self
+            .taken
+            .faults
+            .last()
+            .is_some_and(|it| it.duration_ms == 0 && it.until_failover.is_none())
+        {
+            self.push(
+                &mut lines,
+                Statement { duration_ms: after_ms, ..Statement::wait() },
+                &[],
+                false,
+            );
+        }
+        if idles {
+            let within_ms = cluster.timing.boot_ms + 3 * cluster.timing.election_ms;
+            let trigger = Some(self.trigger(TriggerKind::CaughtUp, within_ms, 0));
+            let wait = Statement { trigger, load: Some(Load::Stopped), ..Statement::wait() };
+            self.push(&mut lines, wait, &faults, false);
+        } else if !faults.is_empty() {
+            lines.steps.push(Step::together(faults.into_iter().map(Step::Stop).collect()));
+        }
+        if !changes.is_empty() || ends_with_takeover {
+            // The takeover makes this node the leader.
+            let roles = if ends_with_takeover { self.focus.clone() } else { Vec::new() };
+            let load = (idles || self.model.load != Load::Usual).then_some(Load::Usual);
+            self.push(&mut lines, Statement { roles, load, ..Statement::wait() }, &changes, false);
+        }
+        assert!(self.take(lines), "every step has left the walk a way to heal");
+    }
+
+    fn trigger(&self, on: TriggerKind, within_ms: u64, after_ms: u64) -> Trigger {
+        Trigger { on, entries: None, after_ms, within_ms, injects_on_timeout: true }
+    }
+
+    /// A time between these numbers of elections, and of at least 1 ms. Every order of magnitude is equally likely.
+    fn scaled_ms(&mut self, least: f64, most: f64) -> u64 {
+        let election_ms = self.model.election_ms() as f64;
+        let (least_ms, most_ms) =
+            (((least * election_ms) as u64).max(1), (most * election_ms) as u64);
+        // Powers of floating-point numbers may differ between machines.
+        let doublings = (most_ms / least_ms).max(1).ilog2();
+        let from_ms = least_ms << self.rng.below(u64::from(doublings) + 1);
+        self.rng.between(from_ms, (2 * from_ms).min(most_ms).max(from_ms))
+    }
+}

@@ -1,0 +1,216 @@
+//! Tests that the walk leaves out nothing that the model allows, and that the model forbids what it should.
+
+use std::collections::BTreeMap;
+
+use whitewater_target::internal::AdminFeatures;
+use whitewater_target::{CustomFault, Rejoin};
+
+use super::model::Forbidden;
+use super::*;
+use crate::nemesis::effects::EFFECTS;
+use crate::nemesis::{FAMILIES, FaultSupport, Role, Step};
+use crate::plan::pools::ClusterTraits;
+use crate::timing::Timing;
+
+/// A server that supports and survives everything.
+fn versatile() -> FaultSupport {
+    let features = AdminFeatures { readdresses: true, demotes: true, ..AdminFeatures::default() };
+    FaultSupport { features, first_start_crash: Some("kill"), ..FaultSupport::default() }
+}
+
+fn repertoire(nodes: u32, admin: FaultSupport, custom_faults: &[CustomFault]) -> Repertoire<'_> {
+    let timing = Timing::default();
+    let cluster =
+        ClusterTraits { nodes, clients: 4, reports_leader: true, admin, timing, is_lean: false };
+    Repertoire { cluster, families: FAMILIES.into(), custom_faults }
+}
+
+fn generator<'a>(
+    repertoire: &Repertoire<'a>,
+    seed: u64,
+    covered: &'a FaultCoverage,
+) -> Generator<'a> {
+    let (required, opening, snapshot_entries, proof_ms) = Default::default();
+    let (time_ms, are_selected) = (60_000, false);
+    let brief = Brief {
+        seed,
+        time_ms,
+        covered,
+        snapshot_entries,
+        are_selected,
+        required,
+        opening,
+        proof_ms,
+    };
+    Generator::new(repertoire.clone(), brief)
+}
+
+fn verdict(repertoire: &Repertoire<'_>, stage: Stage, lines: &str) -> Result<(), Forbidden> {
+    let environment = Environment {
+        election_ms: 700,
+        unusable_reason: &|_| None,
+        is_strict: false,
+        library: &[],
+    };
+    let block = library::read(lines, environment, &mut SeededRng::new(1, 0)).remove(0);
+    Model::new(repertoire, stage).run_sequence(&block)
+}
+
+#[test]
+fn each_reason_forbids_one_sequence_and_allows_its_neighbour() {
+    use {Forbidden::*, Stage::*};
+    let wiping = FaultSupport { rejoin: Rejoin::AddThenStartEmpty, ..FaultSupport::default() };
+    let (usual, fragile) = (versatile(), FaultSupport { disturbs_joins: false, ..wiping });
+    let two_changes = "start remove chosen\nstart delay leader\nremove minority";
+    for (admin, stage, forbidden, reason, allowed) in [
+        (wiping, Middle, "readdress chosen", Unusable, "remove chosen"),
+        (usual, FirstStart, "power chosen", BeforeCluster, "kill chosen"),
+        (usual, FirstStart, "kill chosen until write", BeforeCluster, "hold chosen for 1s"),
+        (usual, Middle, "start delay\ncorrupt chosen", DamageAmongFaults, "delay\ncorrupt chosen"),
+        (usual, Middle, "corrupt followers", DamageAmongFaults, "corrupt leader"),
+        (usual, Last, "remove all", LastVoter, two_changes),
+        (usual, Middle, two_changes, MayStopForGood, "start remove followers\nkill leader"),
+        (
+            usual,
+            Middle,
+            "start request-remove followers\nkill",
+            MayStopForGood,
+            "start request-remove chosen\nkill",
+        ),
+        (
+            fragile,
+            Middle,
+            "start kill leader\nremove chosen",
+            DisturbedJoin,
+            "start remove chosen\nkill leader",
+        ),
+        (
+            fragile,
+            Middle,
+            "start a: remove chosen\nmeanwhile stop a",
+            DisturbedJoin,
+            "meanwhile start remove chosen",
+        ),
+        (
+            wiping,
+            Middle,
+            "start demote chosen\nremove minority",
+            SecondLearner,
+            "start remove chosen\nremove minority",
+        ),
+        (
+            usual,
+            Middle,
+            "start pause leader\nreaddress chosen",
+            AddressAmongFaults,
+            "start delay leader\nreaddress chosen",
+        ),
+    ] {
+        let verdicts =
+            [forbidden, allowed].map(|it| verdict(&repertoire(3, admin, &[]), stage, it));
+        assert_eq!(verdicts, [Err(reason), Ok(())], "{forbidden}");
+    }
+}
+
+/// Each effect with its roles, and each effect that began while another one was active.
+#[derive(Default)]
+struct Seen {
+    roles: BTreeMap<String, Vec<Role>>,
+    pairs: BTreeSet<(String, String)>,
+}
+
+impl Seen {
+    fn add(&mut self, block: &Block) {
+        let mut active = Vec::<&Statement>::new();
+        for step in block.step.children() {
+            for fault in block.faults.iter().filter(|it| step.ids().any(|id| id == it.id)) {
+                let roles = self.roles.entry(fault.fault.clone()).or_default();
+                let new = Vec::from_iter(fault.roles.iter().filter(|it| !roles.contains(it)));
+                roles.extend(new);
+                self.pairs.extend(active.iter().map(|it| (it.fault.clone(), fault.fault.clone())));
+                active.extend(fault.is_started.then_some(fault));
+            }
+            active.retain(|it| !step.walk().any(|step| *step == Step::Stop(it.id)));
+        }
+    }
+}
+
+#[test]
+fn the_seeds_reach_every_allowed_pair_of_effects_and_every_effect_on_every_role() {
+    let (custom, covered) = ([CustomFault::new("compact")], FaultCoverage::default());
+    // Only this size has a node for every role.
+    let (repertoire, mut seen) = (repertoire(6, versatile(), &custom), Seen::default());
+    let is_allowed = |lines: String| verdict(&repertoire, Stage::Middle, &lines).is_ok();
+    let (mut pairs, mut roles) = (Vec::new(), Vec::new());
+    for one in EFFECTS {
+        // These end before the next line, so nothing begins during them.
+        let others = EFFECTS.iter().filter(|_| one.word != "readdress");
+        let others = others.filter(|it| {
+            is_allowed(format!("start {} chosen\n{} others optional", one.word, it.word))
+        });
+        pairs.extend(others.map(|it| (one.slug.to_owned(), it.slug.to_owned())));
+        for role in Role::ALL {
+            let word = serde_json::json!(role);
+            let setting = if role == Role::NonVoters { "start demote others\n" } else { "" };
+            let lines = format!("{setting}{} {} optional", one.word, word.as_str().unwrap());
+            roles.extend(is_allowed(lines).then_some((one.slug, role)));
+        }
+    }
+    assert!(pairs.len() > 1_500 && roles.len() > 350, "{} and {}", pairs.len(), roles.len());
+    for seed in 1..=20_000 {
+        let mut generator = generator(&repertoire, seed, &covered);
+        for chain in (0..20).map(|_| generator.walk(Stage::Middle, None)) {
+            chain.iter().take(1).for_each(|it| seen.add(it));
+        }
+        pairs.retain(|it| !seen.pairs.contains(it));
+        roles.retain(|(slug, role)| seen.roles.get(*slug).is_none_or(|it| !it.contains(role)));
+        if pairs.is_empty() && roles.is_empty() {
+            return;
+        }
+    }
+    panic!("no walk has {pairs:?} or {roles:?}");
+}
+
+#[test]
+fn every_walk_is_allowed_as_a_whole_on_every_kind_of_cluster() {
+    let covered = FaultCoverage::default();
+    let wiping = FaultSupport { rejoin: Rejoin::StartEmptyThenAdd, ..versatile() };
+    let fragile =
+        FaultSupport { disturbs_joins: false, features: AdminFeatures::default(), ..wiping };
+    for (admin, nodes) in [versatile(), wiping, fragile]
+        .into_iter()
+        .flat_map(|it| (1..=7).map(move |nodes| (it, nodes)))
+    {
+        let repertoire = repertoire(nodes, admin, &[]);
+        for (seed, stage) in
+            (0..60).zip([Stage::FirstStart, Stage::Middle, Stage::Last].into_iter().cycle())
+        {
+            let mut generator = generator(&repertoire, seed, &covered);
+            let start = generator.next_named(false).filter(|_| stage == Stage::Middle);
+            for block in generator.walk(stage, start) {
+                assert_eq!(
+                    Model::new(&repertoire, stage).run_sequence(&block),
+                    Ok(()),
+                    "{block:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn the_library_is_usable_as_far_as_the_cluster_has_the_nodes() {
+    let covered = FaultCoverage::default();
+    let [five, three, two] =
+        [5, 3, 2].map(|it| generator(&repertoire(it, versatile(), &[]), 1, &covered).names());
+    let all =
+        [library::RESTARTS, library::CRASHES, library::CORE, library::OTHERS, library::CLOSING]
+            .concat();
+    let mut names = all.lines().filter_map(|it| it.strip_prefix("sequence ")?.split(' ').next());
+    assert_eq!(names.find(|it| !five.contains(*it)), None);
+    assert_eq!(
+        Vec::from_iter(&five - &three),
+        ["candidate-cannot-receive", "election-in-ring", "follower-misses-change"]
+    );
+    assert!(two.contains("crashes-at-steps") && !two.contains("takeover"), "{two:?}");
+}
