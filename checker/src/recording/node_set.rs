@@ -67,6 +67,13 @@ impl NodeSet {
         rest.take_while(|bits| *bits != 0).map(|bits| bits.trailing_zeros().into())
     }
 
+    /// Every subset, beginning with the empty one.
+    pub(crate) fn subsets(self) -> impl Iterator<Item = NodeSet> {
+        let next =
+            move |it: &NodeSet| (*it != self).then(|| NodeSet(it.0.wrapping_sub(self.0) & self.0));
+        std::iter::successors(Some(NodeSet::EMPTY), next)
+    }
+
     /// The nodes' names in ascending order.
     pub fn names(self) -> Vec<String> {
         self.iter().map(name).collect()

@@ -14,6 +14,9 @@ use whitewater_raft::NodeId;
 use crate::recording::cluster_fact::Footprint;
 use crate::recording::node_set::NodeSet;
 
+/// A run has at most 15 nodes, so this only keeps a damaged recording from taking forever.
+const CONFIGURATIONS_MAX: usize = 1 << 15;
+
 /// Everything that is known about the cluster at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterState {
@@ -127,28 +130,32 @@ impl ClusterState {
         if let Some(fault) = self.faults.iter().find(|it| it.footprint.is_none()) {
             return Err(Excuse { fault: Some(fault.id), ..Excuse::new(Reason::UnknownFault) });
         }
-        // A node that is being removed or added counts towards no majority, because it is missing
-        // from one of the configurations that may be in force.
-        let healthy = self.nodes
-            - self.inactive()
-            - self.booting
-            - self.non_voters
-            - self.union(|it| it.impaired | it.changing);
-        let groups = healthy.iter().map(|node| (node, self.peers(node, healthy)));
+        let working = self.nodes - self.inactive() - self.booting - self.impaired();
+        let steady = working - self.non_voters - self.changing();
+        // A node that joins with an empty disk is of no use until a leader has reached it.
+        let usable = (working & self.possible_voters()) - (self.may_be_empty() & self.non_voters);
+        match self.majority_among(steady, steady) {
+            // A node that has not heard of its own change may campaign.
+            Err(excuse) if excuse.reason == Reason::NoMajority && usable != steady => self
+                .majority_among(steady, usable)
+                .map(|it| Majority { is_disturbed: true, ..it })
+                .map_err(|_| excuse),
+            duty => duty,
+        }
+    }
+
+    /// Looks for a majority of the `usable` nodes around one of the `steady` ones, whose votes are not in doubt.
+    fn majority_among(&self, steady: NodeSet, usable: NodeSet) -> Duty {
+        let groups = steady.iter().map(|node| (node, self.peers(node, usable)));
         let mut quorums = groups.filter(|(_, group)| self.is_quorum(*group)).peekable();
         let Some(&(_, first)) = quorums.peek() else {
-            let excuse = Excuse { nodes: self.nodes - healthy, ..Excuse::new(Reason::NoMajority) };
-            return self
-                .all_possible_voters()
-                .or_else(|| self.led_with_leaving_voters(healthy))
-                .ok_or(excuse);
+            return Err(Excuse { nodes: self.nodes - usable, ..Excuse::new(Reason::NoMajority) });
         };
-        let majority = quorums.find_map(|(node, nodes)| match self.disturbers(nodes).is_empty() {
-            // Nothing can keep these nodes from electing a leader (Raft paper, section 5.2).
-            true if self.is_connected(nodes) => Some(Majority { nodes, is_disturbed: false }),
+        let majority = quorums.find_map(|(node, nodes)| match self.can_elect(nodes) {
+            true => Some(Majority { nodes, is_disturbed: false }),
             // Basic Raft may never elect a healthy node. But a leader needs nothing except its own
             // links to a majority, so one that has been elected must serve for as long as it leads.
-            _ => self.leaders.contains(node).then_some(Majority { nodes, is_disturbed: true }),
+            false => self.leaders.contains(node).then_some(Majority { nodes, is_disturbed: true }),
         });
         match majority {
             None => Err(self.blame(first)),
@@ -157,54 +164,54 @@ impl ClusterState {
         }
     }
 
-    /// If every node that may be a voter works, each configuration has a majority, however many changes are in progress.
-    fn all_possible_voters(&self) -> Option<Majority> {
-        let nodes = self.possible_voters();
-        // A node that joins with an empty disk may refuse to vote until a leader has reached it.
-        let may_be_empty =
-            self.union(|it| if it.keeps_data { NodeSet::EMPTY } else { it.changing });
-        let unable = self.inactive() | self.booting | self.impaired() | may_be_empty;
-        let is_whole = !nodes.is_empty() && !nodes.meets(unable) && self.is_connected(nodes);
-        // A node that has not heard of its own change may campaign.
-        (is_whole && self.disturbers(nodes).is_empty() && self.has_writer_for(nodes))
-            .then_some(Majority { nodes, is_disturbed: true })
-    }
-
-    /// A voter that is about to lose its vote must still acknowledge entries, for example those that end joint consensus. An election
-    /// is not required, because it may have the longest log and yet not campaign (Raft thesis, section 4.2.2).
-    fn led_with_leaving_voters(&self, healthy: NodeSet) -> Option<Majority> {
-        let leaving =
-            self.changing() - self.non_voters - self.inactive() - self.booting - self.impaired();
-        let mut groups =
-            (self.leaders & healthy).iter().map(|it| self.peers(it, healthy | leaving));
-        // The least favourable configuration has every node but the leaving ones of the group.
-        let is_enough = |nodes: &NodeSet| {
-            (*nodes - leaving).is_majority_of(self.nodes - self.never_voters - (*nodes & leaving))
-                && self.is_quorum(*nodes)
-                && self.has_writer_for(*nodes)
+    /// Whether nothing can keep these nodes from electing a leader (Raft paper, section 5.2).
+    fn can_elect(&self, nodes: NodeSet) -> bool {
+        // An empty node may refuse to vote. And the node of the latest change may have the longest log, so that it votes for
+        // nobody, and yet not campaign (Raft thesis, section 4.2.2).
+        let has_votes = |voters: NodeSet| {
+            let own = (nodes & voters) - self.may_be_empty();
+            let abstainer = (own & self.doubtful_voters()).iter().take(1).collect();
+            (own - abstainer).is_majority_of(voters)
         };
-        groups.find(is_enough).map(|nodes| Majority { nodes, is_disturbed: true })
+        self.is_connected(nodes)
+            && self.disturbers(nodes).is_empty()
+            && self.configurations(nodes).all(has_votes)
     }
 
     /// Whether these nodes are a majority in every configuration that may be in force.
     pub fn is_quorum(&self, nodes: NodeSet) -> bool {
-        // A node that has applied a removal never acts on an earlier configuration again.
-        if (nodes & self.informed).is_majority_of(self.possible_voters()) {
-            return true;
-        }
-        match &self.traced_voters[..] {
-            // A node that may be a voter makes the majority larger, so it counts.
-            [] => {
-                nodes.is_majority_of(self.nodes - self.never_voters)
-                    || self.has_all_remaining_voters(nodes)
-            }
-            traced => traced.iter().all(|voters| nodes.is_majority_of(*voters)),
-        }
+        self.configurations(nodes).all(|voters| nodes.is_majority_of(voters))
     }
 
-    /// Unless it is informed, a majority of a cluster that has shrunk is not enough, because the others may be the only ones that know of the commit.
-    fn has_all_remaining_voters(&self, nodes: NodeSet) -> bool {
-        !nodes.is_empty() && nodes.includes(self.possible_voters())
+    /// Each set of voters on which one of these nodes may act. All questions about majorities follow from this.
+    fn configurations(&self, nodes: NodeSet) -> impl Iterator<Item = NodeSet> {
+        let possible = self.possible_voters();
+        // A node that has applied a removal never acts on an earlier configuration again. Without evidence of that, any one
+        // remaining voter may be the only one that knows of the commit.
+        let have_moved_on = (nodes & self.informed).is_majority_of(possible)
+            || !nodes.is_empty() && nodes.includes(possible);
+        let widest = if have_moved_on { possible } else { self.nodes - self.never_voters };
+        let doubtful = widest & (self.non_voters | self.changing());
+        // Some traces show a change only once it is applied, which is too late for the node that it is about.
+        let is_traced = !have_moved_on && !self.traced_voters.is_empty() && !nodes.meets(doubtful);
+        let traced = self.traced_voters.iter().copied().filter(move |_| !have_moved_on);
+        let untraced = doubtful
+            .subsets()
+            .take(if is_traced { 0 } else { CONFIGURATIONS_MAX })
+            .map(move |it| widest - it);
+        // A cluster never has no voters, but a run may have no nodes.
+        traced.chain(untraced.filter(move |it| !it.is_empty() || widest.is_empty()))
+    }
+
+    /// The nodes that a change may have left without their data.
+    fn may_be_empty(&self) -> NodeSet {
+        self.union(|it| if it.keeps_data { NodeSet::EMPTY } else { it.changing })
+    }
+
+    /// Whether a change from two voters to one may be unfinished. A fault during it can stop a correct cluster for good, even once
+    /// all nodes work again.
+    pub(crate) fn may_have_stopped_for_good(&self) -> bool {
+        !self.changing().is_empty() && (self.nodes - self.never_voters - self.changing()).len() < 2
     }
 
     /// The voters of the latest committed configuration, and of any that may follow it.

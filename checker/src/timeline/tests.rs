@@ -136,6 +136,39 @@ fn many_changes_at_once_excuse_nothing_while_all_nodes_work_and_keep_their_data(
     }
 }
 
+/// Every set of changing nodes and of nodes that are down, for up to seven nodes, with every leader and with none.
+#[test]
+fn progress_is_required_only_if_every_order_of_the_changes_allows_it() {
+    for size in 1..=7_u64 {
+        let sets = || {
+            (0..1_u32 << size)
+                .map(|bits| Vec::from_iter((1..=size).filter(|it| bits >> (it - 1) & 1 == 1)))
+        };
+        for (changing, down) in sets().flat_map(|one| sets().map(move |other| (one.clone(), other)))
+        {
+            // Any of the changes may be in force, and the node of any other one may be waiting for its own to commit.
+            let has_votes = |is_led: bool| {
+                sets().filter(|gone| gone.iter().all(|it| changing.contains(it))).all(|gone| {
+                    let voters = Vec::from_iter((1..=size).filter(|it| !gone.contains(it)));
+                    let up = || voters.iter().filter(|it| !down.contains(it));
+                    let abstains = !is_led && up().any(|it| changing.contains(it));
+                    2 * (up().count() - usize::from(abstains)) > voters.len()
+                })
+            };
+            let steady = (1..=size).find(|it| !changing.contains(it) && !down.contains(it));
+            let footprint =
+                Footprint { changing: set(&changing), keeps_data: true, ..Footprint::default() };
+            for leader in [None, steady] {
+                let state = ClusterState {
+                    down: set(&down),
+                    ..state(size, footprint.clone(), leader.as_slice())
+                };
+                assert_eq!(state.duty().is_ok(), has_votes(leader.is_some()), "{state:?}");
+            }
+        }
+    }
+}
+
 #[test]
 fn writers_that_are_all_cut_off_and_leaking_partitions_are_excuses() {
     let isolated = cut(&[(1, 2), (1, 3), (2, 1), (3, 1)]);

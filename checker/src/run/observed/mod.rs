@@ -179,7 +179,10 @@ impl Observed {
         let mut checks = vec![
             self.of_clients(final_reads::durability(per_key, reads)),
             hung_stops::with_hung_stop(outside::excuse(exits, &outside), self),
-            self.of_clients(outside::excuse(recovery::recovery(history, &self.faults), &outside)),
+            self.of_clients(outside::excuse(
+                recovery::recovery(history, &self.faults, self.timeline()),
+                &outside,
+            )),
             liveness::liveness(self),
             differing_keys::with_differing_keys(
                 final_state::final_state(self.status.as_deref(), &nodes, &readers, catching_up),

@@ -17,13 +17,20 @@ use crate::recording::cluster_fact::ClusterFact;
 use crate::recording::fault::FaultRecord;
 use crate::recording::starvation::{Starvation, unproven};
 use crate::store::run_folder::HISTORY;
+use crate::timeline::Timeline;
 
 /// After the last fault, the cluster serves reads and writes again in time. It also forms after faults in its first
 /// start.
 const HEADING: Heading = Heading::new("recovery", "recovers in time after the last fault");
+const SHRINKING: &str = "A change from two voters to one may have been interrupted. That can stop a correct \
+    cluster, unless the removed node keeps campaigning (Raft thesis, section 4.2.2).";
 
 /// Checks the time after the faults. A run without faults does not exercise this check.
-pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> Assessment {
+pub(crate) fn recovery(
+    history: Option<&History>,
+    faults: &[FaultRecord],
+    timeline: &Timeline,
+) -> Assessment {
     if let Some(finding) = history.and_then(|it| never_formed(it, faults)) {
         let summary = "the cluster did not form".to_owned();
         let span = finding.at_ns.zip(finding.until_ns).unwrap_or_default();
@@ -34,7 +41,7 @@ pub(crate) fn recovery(history: Option<&History>, faults: &[FaultRecord]) -> Ass
             }
         };
     }
-    let check = served_again(history, faults);
+    let check = served_again(history, faults, timeline);
     if check.state == CheckState::Holds && !faults.iter().any(FaultRecord::was_injected) {
         return HEADING
             .not_exercised("no fault was injected", "a run with faults")
@@ -64,7 +71,11 @@ fn never_formed(history: &History, faults: &[FaultRecord]) -> Option<Finding> {
     })
 }
 
-fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> Assessment {
+fn served_again(
+    history: Option<&History>,
+    faults: &[FaultRecord],
+    timeline: &Timeline,
+) -> Assessment {
     let Some(history) = history else {
         let exercise = "whitewater run, which records the client history";
         return HEADING.not_exercised(&format!("no {HISTORY}"), exercise);
@@ -112,6 +123,10 @@ fn served_again(history: Option<&History>, faults: &[FaultRecord]) -> Assessment
     let summary = format!("{} allowed", ms(allowed_ns));
     let away = (began_ns, began_ns + first.unwrap_or(recorded_ns));
     let (state, finding) = match Starvation::from_history(Some(history)).excuse(away, allowed_ns) {
+        None if timeline.state_at(began_ns).may_have_stopped_for_good() => {
+            let explanation = format!("{} {SHRINKING}", finding.explanation);
+            (CheckState::Undecided, Finding { explanation, ..finding })
+        }
         None => (CheckState::Broken, finding),
         Some(text) => (CheckState::Undecided, unproven(finding, &text)),
     };
@@ -194,7 +209,11 @@ mod tests {
     use whitewater_history::internal::written::Events;
 
     use super::*;
+    use crate::recording::cluster_fact::Footprint;
     use crate::recording::fact::{Fact, StallSymptom};
+    use crate::recording::node_set::NodeSet;
+    use crate::recording::observation::{ProcessChange, ProcessEvent};
+    use crate::timeline::Sources;
 
     /// Checks a recovery phase from `began_ms` to `end_ms`, with a deadline of 10 s and one read.
     fn check(began_ms: u64, read_ms: (u64, u64), outcome: &str, end_ms: u64) -> Assessment {
@@ -218,7 +237,7 @@ mod tests {
             let starved = Fact::Starved { for_ms: 1_000, sign: StallSymptom::CpuPressure }.event();
             Event { time_ns: at_ms * MILLISECOND, ..starved }
         }));
-        served_again(Some(&events.source().history), &[])
+        served_again(Some(&events.source().history), &[], &Timeline::new(&Sources::default()))
     }
 
     #[test]
@@ -277,9 +296,36 @@ mod tests {
             let noun = if step % 2 == 0 { "read 0 ok" } else { "write 1 info" };
             events.operation((at_ns, at_ns + 90 * MILLISECOND), noun);
         }
-        let check = served_again(Some(&events.source().history), &[]);
+        let check =
+            served_again(Some(&events.source().history), &[], &Timeline::new(&Sources::default()));
         assert_eq!(check.state, CheckState::Broken, "{check:?}");
         assert!(check.findings[0].explanation.contains("No write succeeded in the"), "{check:?}");
+    }
+
+    #[test]
+    fn an_outage_after_two_voters_were_to_become_one_is_undecided() {
+        let state = |nodes: u32| {
+            let mut events = Events::default();
+            events.phase(MILLISECOND, "recovery");
+            events.phase(20_000 * MILLISECOND, "end");
+            let footprint = Footprint { changing: NodeSet::of(1_u32), ..Footprint::default() };
+            let footprint = ClusterFact::Footprint { fault: 0, footprint }.event();
+            let ready = |node| ProcessEvent {
+                node: format!("n{node}"),
+                time_ns: 0,
+                pid: 1,
+                change: ProcessChange::Ready,
+            };
+            let ready = Vec::from_iter((1..=nodes).map(ready));
+            let timeline = Timeline::new(&Sources {
+                nemesis: vec![&footprint],
+                processes: ready.iter().collect(),
+                faults: &[FaultRecord { started_at_ns: Some(0), ..FaultRecord::default() }],
+                ..Sources::default()
+            });
+            served_again(Some(&events.source().history), &[], &timeline).state
+        };
+        assert_eq!([2, 3].map(state), [CheckState::Undecided, CheckState::Broken]);
     }
 
     #[test]
@@ -288,6 +334,9 @@ mod tests {
         let short = check(1_000, (1_500, 1_700), "info", 3_000);
         assert_eq!((short.state, short.findings.len()), (CheckState::NotExercised, 0));
         assert_eq!(short.summary, "the recording ends 2.0 s after the last heal");
-        assert_eq!(served_again(None, &[]).summary, "no history.jsonl");
+        assert_eq!(
+            served_again(None, &[], &Timeline::new(&Sources::default())).summary,
+            "no history.jsonl"
+        );
     }
 }
