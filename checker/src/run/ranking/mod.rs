@@ -93,9 +93,11 @@ const LATE: [(&str, CheckLevel); 31] = [
 /// in which an entry moves through the cluster. Cluster-wide invariants follow, and unlisted checks
 /// come last. A rule that is often broken as an effect of an invariant comes after that invariant.
 /// An entry of the form `check/anomaly` gives one anomaly class its own position.
-const STEPS: [&str; 28] = [
+const STEPS: [&str; 29] = [
     "monotonic/term-went-back",
     "boot-equals-disk",
+    // It discards entries that the node has acknowledged.
+    "snapshot/snapshot-went-back",
     "durable-first",
     "terms",
     "vote-once",
