@@ -58,6 +58,9 @@ pub struct Probing {
     pub heavy_times: u32,
     /// The same for the further clients of a flood.
     pub flood_times: u32,
+    /// Once in this many operations, a few clients update one key at the same instant. On a fast server, their updates
+    /// would otherwise hardly ever overlap. 0 disables this.
+    pub races_once_in: u32,
 }
 
 impl Probing {
@@ -82,6 +85,7 @@ impl Probing {
             flood_clients: FLOOD_CLIENTS_PER_BURST_CLIENT * clients.min(BURST_CLIENTS),
             heavy_times: 3,
             flood_times: 20,
+            races_once_in: 8,
         }
     }
 

@@ -105,6 +105,8 @@ pub struct Client {
     idle_rng: SeededRng,
     /// When the next operation is due. Initially this is an offset from the start.
     due_ns: u64,
+    /// The number of the latest race, and whether the next operation belongs to it.
+    race: (u64, bool),
     /// The session id and its last sequence number.
     session: Option<(u64, u64)>,
     /// When the client last gave up opening a session.
@@ -164,6 +166,7 @@ impl Client {
             idle_rng: SeededRng::new(setup.seed, IDLE_STREAM + number),
             // Stagger the clients over one interval, so that they do not send in lockstep.
             due_ns: setup.pause_ns * number / paced,
+            race: (0, false),
             session: None,
             session_failed_ns: None,
             pending_release: None,

@@ -10,6 +10,8 @@ use crate::clients::Work;
 const LAG_MAX_NS: u64 = 100 * MILLISECOND;
 /// Clients that run transactions start them in groups of this size. Two of each group write.
 const GROUP_SIZE: u32 = 4;
+/// Without a rate limit, races are as frequent as with this interval between two operations.
+const RACE_PAUSE_MIN_NS: u64 = 2 * MILLISECOND;
 
 impl Client {
     /// Waits until the next operation is due.
@@ -33,6 +35,19 @@ impl Client {
         {
             self.due_ns = now_ns + idle.for_ns;
         }
-        Instruction::Wait { until_ns: self.due_ns.max(now_ns) }
+        let due_ns = self.due_ns.max(now_ns);
+        let race_ns = self.join_race(due_ns).filter(|_| is_load);
+        Instruction::Wait { until_ns: race_ns.map_or(due_ns, |it| it.max(now_ns)) }
+    }
+
+    /// Races begin at fixed times, so that clients meet without knowing of each other. Returns the time of the one that the
+    /// operation due at `due_ns` takes part in, if any. The operation is only moved forward, so the rate stays.
+    fn join_race(&mut self, due_ns: u64) -> Option<u64> {
+        let ClientSetup { pause_ns, probing, is_grouped, .. } = self.setup;
+        let period_ns = u64::from(probing.races_once_in) * pause_ns.max(RACE_PAUSE_MIN_NS);
+        let is_writer = !self.routing.only_reads() && self.setup.number < self.setup.clients;
+        let number = due_ns.checked_div(period_ns).filter(|_| is_writer && !is_grouped)?;
+        self.race = (number, number > self.race.0);
+        self.race.1.then_some(number * period_ns)
     }
 }

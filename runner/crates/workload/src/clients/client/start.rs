@@ -1,6 +1,7 @@
 //! Chooses a client's next operation, and invokes it.
 
 use whitewater_history::event::EventType;
+use whitewater_schedule::rng::SeededRng;
 use whitewater_schedule::workload::{Action, Load};
 
 use super::invocation::{Invocation, Origin};
@@ -12,6 +13,9 @@ use crate::clients::{Operation, Task, Work};
 const LEADER_ONLY_ONCE_IN: u64 = 2;
 /// The average number of operations before an acknowledged write is sent again.
 const OPERATIONS_BEFORE_DUPLICATE: u64 = 20;
+/// So many clients race for one key, of which every second one writes. More would slow the checker down.
+const RACE_TEAM: u32 = 6;
+const RACE_STREAM: u64 = 2_000_000;
 
 impl Client {
     /// Starts the next piece of the current work.
@@ -76,6 +80,9 @@ impl Client {
         if !may_write && !context.shared.generator.has_reads() {
             return self.wait_until_due(context);
         }
+        if std::mem::take(&mut self.race.1) && may_write && self.pending_release.is_none() {
+            return self.start_race(context);
+        }
         let cold = || {
             may_write.then(|| context.shared.generator.next_cold(context.now_ns, &mut self.rng))?
         };
@@ -83,6 +90,18 @@ impl Client {
             Some(operation) => operation,
             None => context.shared.generator.next(may_write, &mut self.rng),
         };
+        self.invoke(context, operation, Origin::Load)
+    }
+
+    /// Updates the same key as a few other clients do at this instant.
+    fn start_race(&mut self, context: &mut ClientContext<'_>) -> Instruction {
+        let (number, team) = (self.race.0, u64::from(self.setup.number / RACE_TEAM));
+        let shared = &mut SeededRng::new(self.setup.seed ^ number, RACE_STREAM + team);
+        if shared.one_in(2) {
+            // A node may forward a request, or answer it from what it knows.
+            self.node = (number as u32).wrapping_add(self.setup.number / 2) % self.setup.nodes + 1;
+        }
+        let operation = context.shared.generator.next_in_race(shared, &mut self.rng);
         self.invoke(context, operation, Origin::Load)
     }
 

@@ -117,6 +117,29 @@ impl Generator {
             return self.next_transaction(may_write, rng);
         }
         let slot_index = self.choose_slot(may_write, rng);
+        self.next_for(slot_index, may_write, rng)
+    }
+
+    /// An update of the key that `shared` selects. Clients with equal such generators get the same key, and half of the time the
+    /// same kind of update.
+    pub(super) fn next_in_race(
+        &mut self,
+        shared: &mut SeededRng,
+        own: &mut SeededRng,
+    ) -> Operation {
+        let slot_index = shared.index(self.keys.slots.len());
+        let rng = if shared.one_in(2) { shared } else { own };
+        let mut operation = self.next_for(slot_index, true, rng);
+        for _ in 1..WRITE_DRAWS {
+            if operation.action != Action::Read {
+                break;
+            }
+            operation = self.next_for(slot_index, true, rng);
+        }
+        operation
+    }
+
+    fn next_for(&mut self, slot_index: usize, may_write: bool, rng: &mut SeededRng) -> Operation {
         let mut fresh = self.values + 1;
         let spec = self.keys.spec(slot_index);
         let is_by_cas = self.is_by_cas(spec);
