@@ -18,7 +18,11 @@ const USUAL: [(&str, &[u64]); 3] = [
     // The last is the default of etcd and ZooKeeper, with which a run takes no snapshot.
     (SNAPSHOT_ENTRIES, &[20, 50, 100, 100, 200, 200, 400, 800, 100_000]),
     (COLD_KEYS, &[0, 20, 100, 100, 400]),
-    (VALUE_BYTES, &[0, 100, 100, 5_000, 100_000, 1 << 20, 3 << 20]),
+    // The largest values can triple the CPU time of a run, and few bugs need them.
+    (
+        VALUE_BYTES,
+        &[0, 100, 100, 100, 100, 5_000, 5_000, 5_000, 100_000, 100_000, 1 << 20, 3 << 20],
+    ),
 ];
 /// Those of a lean run, whose few writes must still lead to snapshots. With fewer entries, their steps would not count as rare.
 const LEAN: [(&str, &[u64]); 3] =
@@ -191,7 +195,7 @@ mod tests {
     fn a_short_run_has_large_values_only_on_request() {
         let largest = |fixed: &Chosen, is_short| {
             let bytes = |seed| number(&draw(seed, &listed(), fixed, is_short), VALUE_BYTES);
-            (1..=7).filter_map(bytes).max().unwrap()
+            (1..=12).filter_map(bytes).max().unwrap()
         };
         let (open, fixed) = (Chosen::new(), [(VALUE_BYTES.into(), "70000".into())].into());
         assert_eq!(
