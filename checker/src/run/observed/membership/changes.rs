@@ -69,9 +69,19 @@ struct Binding {
 fn bindings(records: &Records<'_>) -> Vec<Binding> {
     let is_durable = records.promises.contains(&Promise::DurableChanges);
     // An added node may be a learner or a voter.
-    let acknowledged = records.answers.iter().filter(|it| {
-        is_durable && it.2 == ChangeOutcome::Acknowledged && it.1.change != MemberChange::Add
-    });
+    let is_binding = |request: ChangeRequest| match request.change {
+        MemberChange::Add => false,
+        // A server may ignore the promotion of a node that is no member.
+        MemberChange::Promote => {
+            let state = records.observed.timeline().state_at(request.sent_ns);
+            !(state.removed() - state.learners).contains(request.member)
+        }
+        MemberChange::Remove | MemberChange::Demote => true,
+    };
+    let acknowledged = records
+        .answers
+        .iter()
+        .filter(|it| is_durable && it.2 == ChangeOutcome::Acknowledged && is_binding(it.1));
     let mut all = Vec::from_iter(acknowledged.map(|it| Binding {
         request: it.1,
         since_ns: it.0,
@@ -123,7 +133,10 @@ pub(super) fn lost(records: &Records<'_>) -> (String, Vec<Finding>) {
 /// The time until the opposite is requested. `None` if an earlier such request may still take effect.
 fn binding_span(records: &Records<'_>, request: &ChangeRequest, since_ns: u64) -> Option<Span> {
     let is_opposite = |it: &&ChangeRequest| {
-        it.member == request.member && it.change.takes_vote() != request.change.takes_vote()
+        // Some servers demote a voter that is added again.
+        let may_demote = it.change == MemberChange::Add && it.sent_ns >= request.sent_ns;
+        it.member == request.member
+            && (may_demote || it.change.takes_vote() != request.change.takes_vote())
     };
     let was_answered = |other: &ChangeRequest| {
         // A follower that responds before the commit may only have forwarded the request, which can then arrive late.
