@@ -25,9 +25,17 @@ pub struct FaultCoverage {
     /// For each recovery and each way to prolong it, the number of cells that the run's faults allow.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub grid: BTreeMap<String, BTreeMap<String, usize>>,
+    /// The faults that hit the transfer of a snapshot in runs without a flood of writes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub cheap_snapshots: u64,
     /// The evidence for the cells of one run. A sum of runs has none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hits: Vec<CellHit>,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// A fault that took effect inside a recovery.
@@ -100,6 +108,7 @@ impl FaultCoverage {
         add_counts(&mut self.sequences, &other.sequences);
         add_counts(&mut self.cells, &other.cells);
         add_counts(&mut self.aimed, &other.aimed);
+        self.cheap_snapshots = self.cheap_snapshots.saturating_add(other.cheap_snapshots);
         for (recovery, sizes) in &other.grid {
             let row = self.grid.entry(recovery.clone()).or_default();
             for (prolongation, size) in sizes {

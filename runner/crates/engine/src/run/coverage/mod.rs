@@ -7,12 +7,11 @@ mod signs;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
 use whitewater_checker::internal::FaultCoverage;
 use whitewater_checker::store::statistics::Recording;
 use whitewater_schedule::nemesis::grid::Cell;
 use whitewater_schedule::plan::Plan;
+use whitewater_schedule::workload::Load;
 
 use super::progress::Progress;
 use super::setup::RunContext;
@@ -76,6 +75,10 @@ fn add_grid(
     coverage.hits = hits::all(&Records::read(plan, &folder.path, recording));
     coverage.hits.retain(|it| names.contains(&it.cell));
     coverage.hits.iter().for_each(|it| *coverage.cells.entry(it.cell.clone()).or_default() += 1);
+    if plan.faults.iter().all(|it| it.load != Some(Load::Flood)) {
+        let snapshots = coverage.hits.iter().filter(|it| it.cell.starts_with("snapshot,"));
+        coverage.cheap_snapshots = snapshots.count() as u64;
+    }
     if !coverage.is_empty() {
         folder.write_json(FaultCoverage::FILE, &coverage)?;
     }
