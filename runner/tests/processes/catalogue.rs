@@ -79,8 +79,8 @@ fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
             family["faults"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
         // No Raft server promises to survive the silent loss of its synced data.
         let names = names.filter(|it| *it != "corruption-cut-random");
-        // The bundled server's addresses are fixed. `cluster_life.rs` tests this fault on another.
-        let names = names.filter(|it| *it != "membership-readdress");
+        // The bundled server's addresses are fixed, and it trusts its followers' disks. `cluster_life.rs` tests these on another.
+        let names = names.filter(|it| *it != "membership-readdress" && !it.starts_with("erase"));
         let other = (family["family"] == "swap").then(|| format!("--other-server {WHITEWATER}"));
         // A bridge blocks nothing if it is the leader, so it is tried with several nodes.
         let names = names.flat_map(|it| vec![it; if it == "partition-bridge" { 4 } else { 1 }]);
@@ -93,7 +93,7 @@ fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
                 // The server reads its files when it restarts.
                 "io-read" => vec![fault("kill-random", FAULT_MS), fault(name, 50)],
                 // It creates files only for a snapshot, which the usual load may not reach in time.
-                "io-step" => vec![fault(name, FAULT_MS)],
+                "io-step" | "io-full" => vec![fault(name, FAULT_MS)],
                 _ => return vec![fault(name, FAULT_MS)],
             };
             both.iter_mut().for_each(|it| it["roles"] = json!(["chosen"]));
@@ -101,7 +101,9 @@ fn inject_every_fault(mode: &str, is_chosen: fn(&str) -> bool) {
             both
         };
         let sequences: Vec<_> = names.map(sequence).collect();
-        execute(&sequences, 5, &format!("{mode} {}", other.unwrap_or_default()));
+        if !sequences.is_empty() {
+            execute(&sequences, 5, &format!("{mode} {}", other.unwrap_or_default()));
+        }
     }
 }
 

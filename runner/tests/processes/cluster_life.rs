@@ -2,7 +2,7 @@
 
 use crate::harness::{Bench, lines};
 use crate::timeline::{
-    MEMBERS, TARGET, assert_finds, bench, run, run_on, run_target, run_with_applied,
+    MEMBERS, TARGET, assert_finds, bench, run, run_on, run_target, run_with_applied, run_with_flags,
 };
 
 const PASS: (i32, Vec<String>) = (0, Vec::new());
@@ -216,6 +216,33 @@ fn a_node_must_not_acknowledge_an_entry_whose_write_has_failed() {
     assert_eq!(run(&bench, "quitter 6", IO, program), PASS);
     assert!(bench.read("faults.jsonl").contains("`write journal` failed with ENOSPC"));
     assert_finds(run(&bench, "careless", IO, program), 1, "processes/unexpected-exit");
+}
+
+#[test]
+#[ignore = "in .ci/run"]
+fn a_node_keeps_running_on_a_full_disk_and_must_not_acknowledge_what_it_could_not_write() {
+    let Some(bench) = bench().filter(|it| it.has_family("io")) else { return };
+    let program = "keep-disk-full chosen for 1s then 1s\nkill chosen at-once for 100ms then 2s";
+    assert_eq!(run(&bench, "quitter 6", IO, program), PASS);
+    assert!(bench.read("faults.jsonl").contains("`write journal` failed with ENOSPC"));
+    assert_finds(run(&bench, "careless", IO, program), 1, "processes/unexpected-exit");
+}
+
+#[test]
+#[ignore = "in .ci/run"]
+fn plain_raft_survives_a_lost_disk_only_if_every_other_node_has_all_entries() {
+    let Some(bench) = bench() else { return };
+    let claim = "[promises]\nsurvives = ['erase-always']";
+    let idle = "load stopped\nerase leader on caught-up plus 300ms\nrun takeover";
+    assert_eq!(run(&bench, "correct", claim, idle), PASS);
+    assert!(bench.read("faults.jsonl").contains("its data folder was emptied"));
+    // Once committed entries differ, two nodes of this store exchange refusals for ever. So the run ends at its finding.
+    let target = TARGET.replace("VARIANT", "correct") + claim;
+    assert_finds(
+        run_with_flags(3, &bench, &target, "run erased-follower-decides", " --fail-fast"),
+        1,
+        "linearizability/stale-read",
+    );
 }
 
 #[test]

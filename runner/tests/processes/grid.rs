@@ -53,9 +53,8 @@ fn a_cell_counts_only_if_its_fault_was_inside_the_recovery() {
 fn a_lean_run_hits_several_kinds_of_recovery_and_its_command_repeats_it() {
     let Some(bench) = deterministic::bench() else { return };
     let _slots = one_core();
-    // Seed 1 spends its time on walks.
     let outcome =
-        bench.call("run --target black-box --deterministic --lean --seed 2 --time 25s").expect(0);
+        bench.call("run --target black-box --deterministic --lean --seed 3 --time 25s").expect(0);
     assert!(
         outcome.stderr.contains("3 nodes, 4 clients") && outcome.stderr.contains("lean run"),
         "{outcome:?}"

@@ -77,6 +77,17 @@ pub(crate) fn run_target(
     target: &str,
     program: &str,
 ) -> (i32, Vec<String>) {
+    run_with_flags(nodes, bench, target, program, "")
+}
+
+/// Like [`run_target`], with more flags. Each has a space before it.
+pub(crate) fn run_with_flags(
+    nodes: u32,
+    bench: &Bench,
+    target: &str,
+    program: &str,
+    flags: &str,
+) -> (i32, Vec<String>) {
     let files = [
         ("raft_store.py", include_str!("../targets/raft_store.py")),
         ("raft_variants.py", include_str!("../targets/raft_variants.py")),
@@ -84,7 +95,7 @@ pub(crate) fn run_target(
         ("it.faults", program),
     ];
     let line = &format!(
-        "run --deterministic --target t.toml --program it.faults --nodes {nodes} --seed 1 --rate 40 --clients 4 --keys 3"
+        "run --deterministic --target t.toml --program it.faults --nodes {nodes} --seed 1 --rate 40 --clients 4 --keys 3{flags}"
     );
     let outcome = recordings::run(bench, &files, line);
     eprintln!("{}{}", outcome.stderr, outcome.stdout);

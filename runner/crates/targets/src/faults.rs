@@ -24,6 +24,8 @@ pub(crate) const REPLACEMENT: &str = "replacement";
 pub const FIRST_START: &str = "first-start";
 /// The claim that a wiped node joins the cluster although it or its peers get faults meanwhile.
 pub const JOINING: &str = "joining";
+/// The claim that a member which has lost its disk does not vote until it has caught up. It includes `erase`.
+pub const ERASE_ALWAYS: &str = "erase-always";
 /// The claim to survive a power loss with only the guarantees of POSIX. It includes `power`.
 pub(crate) const POWER_STRICT: &str = "power-strict";
 
@@ -36,7 +38,9 @@ impl FaultPolicy {
 
     /// Whether the target claims to survive a family that is not injected by default.
     pub fn claims(&self, family: &str) -> bool {
-        self.claimed.contains(family) || family == "power" && self.claimed.contains(POWER_STRICT)
+        let stronger = [("power", POWER_STRICT), ("erase", ERASE_ALWAYS)];
+        self.claimed.contains(family)
+            || stronger.iter().any(|it| it.0 == family && self.claimed.contains(it.1))
     }
 
     /// Whether a removed node may be wiped and then added again under its old name.

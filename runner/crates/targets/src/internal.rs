@@ -7,7 +7,7 @@ pub use crate::catalogue::{
 };
 pub use crate::cluster_setup::{ClusterSetup, Service, SetupAttempt, SetupRequestError};
 pub use crate::description::known::known_entries;
-pub use crate::faults::{AdminFeatures, FIRST_START, JOINING};
+pub use crate::faults::{AdminFeatures, ERASE_ALWAYS, FIRST_START, JOINING};
 pub use crate::hosts::{CommandResult, HostCommands, HostEntry, HostsSection};
 #[cfg(feature = "grpc")]
 pub use crate::protobuf::draft_target_file;

@@ -1,4 +1,4 @@
-//! Makes one file call fail, as an error that passes does. The call then has no effect, and no data is lost.
+//! Makes file calls fail, once or for as long as the disk is full. Such a call then has no effect, and no data is lost.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,9 +26,12 @@ pub enum FailingCall {
 
 /// Gets a description of the call before the server gets its error. The mutex keeps [`Folder`] `Sync` and unwind safe.
 type Report = Mutex<Box<dyn FnOnce(String) + Send>>;
+/// The same for each call of a full disk.
+type Reports = Mutex<Box<dyn Fn(String) + Send>>;
 
 #[derive(Default)]
 pub(super) struct IoError {
+    full: Option<Reports>,
     armed: Option<(FailingCall, Report)>,
     /// The first of the two requests that one read needs to fail.
     bad_range: Option<(Inode, Range<u64>)>,
@@ -50,9 +53,24 @@ impl Folder {
         self.io_error.bad_range = None;
     }
 
-    /// Withdraws the error if no call has got it.
+    /// Makes every call fail that needs more space. `report` is called while the folder is locked.
+    #[doc(hidden)]
+    pub fn fill(&mut self, report: impl Fn(String) + Send + 'static) {
+        self.io_error.full = Some(Mutex::new(Box::new(report)));
+    }
+
+    fn fail_if_full(&self, verb: &str, file: &str) -> io::Result<()> {
+        let Some(report) = &self.io_error.full else { return Ok(()) };
+        report.lock().unwrap_or_else(PoisonError::into_inner)(format!(
+            "`{verb} {file}` failed with ENOSPC"
+        ));
+        Err(Errno::ENOSPC.into())
+    }
+
+    /// Frees the disk, and withdraws an error that no call has got.
     #[doc(hidden)]
     pub fn cancel_failure(&mut self) {
+        self.io_error.full = None;
         if let Some((FailingCall::Read, _)) = self.io_error.armed.take() {
             self.io_error.spared.clear();
         }
@@ -73,13 +91,17 @@ impl Folder {
     }
 
     pub(super) fn fail_step_if_due(&mut self, verb: &str, file: &str) -> io::Result<()> {
+        if ["create", "allocate"].contains(&verb) {
+            self.fail_if_full(verb, file)?;
+        }
         self.fail_if_due((FailingCall::Step, Errno::EIO), |_| format!("{verb} {file}"))
     }
 
     /// Linux ignores an error during readahead, and reads the page again when it is needed. Only that second error reaches the
     /// server.
     pub(super) fn fail_read_if_due(&mut self, inode: Inode, bytes: Range<u64>) -> io::Result<()> {
-        let IoError { armed: Some((FailingCall::Read, _)), bad_range, spared } = &mut self.io_error
+        let IoError { armed: Some((FailingCall::Read, _)), bad_range, spared, .. } =
+            &mut self.io_error
         else {
             return Ok(());
         };
@@ -100,11 +122,15 @@ impl Folder {
 
     /// A full disk refuses a write that needs new blocks. Any other write fails if its page cannot be read first.
     pub(crate) fn fail_write_if_due(&mut self, handle: u64, end: u64) -> io::Result<()> {
-        let Some(own) = self.handles.get(&handle).filter(|_| self.io_error.armed.is_some()) else {
+        let may_fail = self.io_error.armed.is_some() || self.io_error.full.is_some();
+        let Some(own) = self.handles.get(&handle).filter(|_| may_fail) else {
             return Ok(());
         };
         let errno = if end > own.file.metadata()?.len() { Errno::ENOSPC } else { Errno::EIO };
         let name = self.tree.file_name(own.inode);
+        if errno == Errno::ENOSPC {
+            self.fail_if_full("write", &name)?;
+        }
         self.fail_if_due((FailingCall::Write, errno), |_| format!("write {name}"))
     }
 }

@@ -151,6 +151,8 @@ struct ClusterNode {
     exit_allowed_by: Arc<Mutex<Option<String>>>,
     /// Whether the latest process may exit because its removal has been requested.
     is_leaving: Arc<AtomicBool>,
+    /// Whether it has lost its data as a member, and has not been started since.
+    is_erased: AtomicBool,
     /// The length of the log when the latest process was asked to stop or to leave the cluster.
     asked_at: Arc<Mutex<Option<u64>>>,
     swaps: AtomicU32,
@@ -178,6 +180,7 @@ impl ClusterNode {
             failure: Arc::default(),
             exit_allowed_by: Arc::default(),
             is_leaving: Arc::default(),
+            is_erased: AtomicBool::default(),
             asked_at: Arc::default(),
             swaps: AtomicU32::default(),
             output: Mutex::new(output),
@@ -197,6 +200,13 @@ impl ClusterNode {
 
     fn setup(&self) -> NodeSetup {
         locked(&self.setup).clone()
+    }
+
+    fn forget_last_process(&self) {
+        for text in [&self.wrote, &self.failure, &self.exit_allowed_by] {
+            *locked(text) = None;
+        }
+        *locked(&self.asked_at) = None;
     }
 }
 
@@ -296,11 +306,15 @@ impl Cluster {
 
     /// Injects a disk fault into a node. Only a failing call can wait for a node that is down.
     pub(crate) fn fail_disk(&self, number: u32, fault: DiskFault) -> Result<(), ControlError> {
-        if let DiskFault::FailsOnce(call) = fault {
+        if fault.refuses_calls() {
             let power = self.power.as_ref().ok_or(ControlError::NoEmulatedDisk)?;
             let disk = self.node(number).disk.clone();
             disk.inject(fault, || ());
-            power.folder(number).fail_once(call, move |it| disk.note_failed_call(it));
+            let report = move |it| disk.note_failed_call(it);
+            match fault {
+                DiskFault::FailsOnce(call) => power.folder(number).fail_once(call, report),
+                _ => power.folder(number).fill(report),
+            }
             return Ok(());
         }
         let child = self.running(number)?;
@@ -434,12 +448,11 @@ impl Cluster {
         let setup = node.setup();
         let mut output = locked(&node.output);
         output.end_boot(&node.excuses);
-        for of_last_process in [&node.wrote, &node.failure, &node.exit_allowed_by] {
-            *locked(of_last_process) = None;
-        }
-        self.set_leaving(number, false);
-        *locked(&node.asked_at) = None;
-        let is_wiped = setup.is_first_start && setup.joins;
+        node.forget_last_process();
+        let is_erased = node.is_erased.swap(false, Ordering::SeqCst);
+        let is_wiped = is_erased || setup.is_first_start && setup.joins;
+        // A node that is being removed may still exit once it hears of that.
+        self.set_leaving(number, !is_wiped && node.is_leaving.load(Ordering::SeqCst));
         if is_wiped || node.disk.is_corrupted() {
             output.record_data_loss();
         }
@@ -452,7 +465,9 @@ impl Cluster {
         }
         node.excuses.end();
         node.disk.start();
-        let is_first_start = setup.is_first_start || self.is_founding.load(Ordering::SeqCst);
+        // Nobody tells a process manager that a disk was lost, so it uses the usual arguments.
+        let is_first_start =
+            setup.is_first_start && !is_erased || self.is_founding.load(Ordering::SeqCst);
         let mut launch = self.target.launch(&NodeSetup { is_first_start, ..setup });
         let host = self.hosts.of(number);
         // The target's own variables come later, so they take precedence.
@@ -777,10 +792,21 @@ impl Cluster {
     /// Deletes all data of a stopped node. From then on the node is started as a joining member,
     /// and learns its membership from the Raft log.
     pub(crate) fn wipe(&self, number: u32) -> Result<(), ControlError> {
+        locked(&self.node(number).setup).joins = true;
+        self.delete_data(number)
+    }
+
+    /// Deletes all data of a stopped node that remains a member.
+    pub(crate) fn erase(&self, number: u32) -> Result<(), ControlError> {
+        self.node(number).is_erased.store(true, Ordering::SeqCst);
+        self.delete_data(number)
+    }
+
+    fn delete_data(&self, number: u32) -> Result<(), ControlError> {
         // Whatever an unused preparation has written is deleted too.
         let _ = locked(&self.node(number).preparing).take().map(first_boot::Preparing::finish);
         let mut setup = locked(&self.node(number).setup);
-        (setup.joins, setup.is_first_start) = (true, true);
+        setup.is_first_start = true;
         // The boot counter was on the wiped disk, so the journal needs a new name to avoid
         // overwriting the old ones.
         setup.journal = setup.journal.as_deref().map(journal_after_wipe);

@@ -395,6 +395,11 @@ impl FaultBackend for &RealBackend {
         Ok(self.cluster.wipe(node)?)
     }
 
+    fn erase(&mut self, node: u32) -> Result<(), BackendError> {
+        self.cluster.recorder().event(ClusterFact::Wiped { nodes: NodeSet::of(node) }.event());
+        Ok(self.cluster.erase(node)?)
+    }
+
     fn poll_prepared(&mut self, node: u32) -> bool {
         self.cluster.poll_prepared(node)
     }

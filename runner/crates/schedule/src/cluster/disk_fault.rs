@@ -11,6 +11,8 @@ pub enum DiskFault {
     Fails(Errno),
     /// One call fails. No data is lost, and the node is restarted only if it exits.
     FailsOnce(FailingCall),
+    /// The same for every call that needs more space, until the fault ends.
+    Full,
     /// Each fsync is slow.
     Slow,
     /// Every durability step waits until the fault ends.
@@ -31,7 +33,12 @@ const FIRST_BYTES: usize = 75;
 
 impl DiskFault {
     pub fn ends_node(self) -> bool {
-        !matches!(self, DiskFault::Slow | DiskFault::FailsOnce(_)) && !self.holds_calls()
+        self != DiskFault::Slow && !self.refuses_calls() && !self.holds_calls()
+    }
+
+    /// Whether the emulated disk refuses calls, without losing any data.
+    pub fn refuses_calls(self) -> bool {
+        matches!(self, DiskFault::FailsOnce(_) | DiskFault::Full)
     }
 
     pub(crate) fn holds_calls(self) -> bool {

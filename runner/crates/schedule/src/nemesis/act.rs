@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use whitewater_checker::internal::timeline::MemberChange;
 use whitewater_disk::LossKind;
 
 use super::membership::{Membership, Place};
@@ -27,6 +28,8 @@ pub enum Act {
     Pause(u32),
     /// SIGKILL; undone by a restart with the other server build, which the node then keeps.
     Swap(u32),
+    /// SIGKILL, and the loss of all data; undone by a restart as the same member.
+    Erase(u32),
     /// Power loss, which discards unsynced writes; undone by a restart.
     CutPower(u32, LossKind),
     /// A disk fault. Undoing it restarts the node if writes were lost.
@@ -79,8 +82,12 @@ impl Act {
     /// Whether this new act and an active one would undo each other, or leave a state that neither of them models.
     pub(super) fn conflicts_with(&self, other: &Act) -> bool {
         match (self, other) {
-            (Act::Disk(one, _), Act::Disk(two, _)) | (Act::Custom(one, _), Act::Custom(two, _)) => {
+            (Act::Disk(one, _), Act::Disk(two, _) | Act::Erase(two))
+            | (Act::Erase(one), Act::Disk(two, _)) => one == two,
+            // The end of one would end the other too, or its node's excuse for an exit.
+            (Act::Custom(one, first), Act::Custom(two, second)) => {
                 one == two
+                    && (first.has_stop && first == second || first.may_exit && second.may_exit)
             }
             // Each would roll the files back in its own way.
             (Act::Disk(one, fault), Act::CutPower(two, _))
@@ -93,8 +100,10 @@ impl Act {
             // A wipe must not meet another request.
             (Act::Admin(AdminOperation::Replace(_)), _)
             | (_, Act::Admin(AdminOperation::Replace(_))) => self.member() == other.member(),
-            (Act::Admin(AdminOperation::RequestMove(..)), _)
-            | (_, Act::Admin(AdminOperation::RequestMove(..))) => false,
+            (Act::Admin(AdminOperation::RequestMove(..) | AdminOperation::RequestJoin(..)), _)
+            | (_, Act::Admin(AdminOperation::RequestMove(..) | AdminOperation::RequestJoin(..))) => {
+                false
+            }
             (
                 Act::Admin(AdminOperation::Move(_, Place::Removed)),
                 Act::Admin(AdminOperation::Move(_, Place::Learner)),
@@ -135,6 +144,8 @@ pub enum AdminOperation {
     Move(u32, Place),
     /// Asks for that several times, and does not wait for it.
     RequestMove(u32, Place),
+    /// The same for adding or promoting the node, whatever its place. Some servers then demote a voter.
+    RequestJoin(u32, MemberChange),
     /// Removes the node, wipes its disk and starts it as a joining node.
     Replace(u32),
     /// Restarts a member at a new address, and informs the leader. It stays there.
@@ -152,6 +163,7 @@ impl AdminOperation {
     fn placement(self) -> Option<(u32, Place)> {
         match self {
             Self::Move(node, place) | Self::RequestMove(node, place) => Some((node, place)),
+            Self::RequestJoin(node, _) => Some((node, Place::Voter)),
             Self::Replace(node) | Self::RemoveUncommitted { node, .. } => {
                 Some((node, Place::Removed))
             }
@@ -228,7 +240,11 @@ impl ActiveActs {
     /// The same without regard to the node's membership.
     pub(super) fn state_by_faults(&self, node: u32) -> DesiredState {
         let wanted = self.acts.iter().map(|(_, act)| match act {
-            Act::Kill(it) | Act::Swap(it) | Act::Terminate(it) | Act::CutPower(it, _)
+            Act::Kill(it)
+            | Act::Erase(it)
+            | Act::Swap(it)
+            | Act::Terminate(it)
+            | Act::CutPower(it, _)
                 if *it == node =>
             {
                 DesiredState::Down

@@ -102,6 +102,7 @@ impl ActiveFault {
             && !resolved.acts.iter().any(wipes);
         let is_delicate = resolved.acts.iter().any(|act| match act {
             Act::Disk(_, fault) => fault.is_corruption(),
+            Act::Erase(_) => true,
             _ => act.member().is_some() && !backend.disturbs_joins(),
         });
         Self {
@@ -388,7 +389,9 @@ impl ActiveFault {
         if now_ns >= self.until_ns {
             self.until_ns = now_ns;
             self.verify_pauses(context);
-            if !self.planned.is_wait() {
+            // Such a request may bring back a node that another fault has removed, at any time.
+            let is_join = |it: &Act| matches!(it, Act::Admin(AdminOperation::RequestJoin(..)));
+            if !self.planned.is_wait() && !self.acts.iter().any(is_join) {
                 let (fault, from_ns) = (self.record.id, self.installed_ns);
                 notes.push(FaultUpdate::Fact(ClusterFact::InForce {
                     fault,

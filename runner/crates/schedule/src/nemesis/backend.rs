@@ -153,6 +153,11 @@ pub trait FaultBackend {
     /// Deletes all data of a node that is down. It then starts as a joining node.
     fn wipe(&mut self, node: u32) -> Result<(), BackendError>;
 
+    /// Deletes all data of a node that is down. It then starts as before.
+    fn erase(&mut self, _: u32) -> Result<(), BackendError> {
+        Err(BackendError::NoDiskFaults)
+    }
+
     /// Prepares a wiped node in the background. Returns whether [`Self::start`] would return at once.
     fn poll_prepared(&mut self, _: u32) -> bool {
         true

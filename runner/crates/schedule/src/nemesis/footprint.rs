@@ -21,7 +21,7 @@ pub(super) fn footprint(acts: &[Act], nodes: &[u32], clients: u32) -> Footprint 
         }
         let Footprint { killed, paused, impaired, changing, .. } = &mut footprint;
         let (set, own) = match act {
-            Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
+            Act::Kill(node) | Act::Erase(node) | Act::Swap(node) | Act::CutPower(node, _) => {
                 (killed, NodeSet::of(*node))
             }
             Act::Pause(node) => (paused, NodeSet::of(*node)),

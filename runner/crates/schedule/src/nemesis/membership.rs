@@ -61,7 +61,8 @@ pub(super) fn voters_after_several_changes(
 /// How far a node has come that can only rejoin without its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rejoining {
-    /// Its removal has been requested, and may take effect at any time. It may exit then, and must not be restarted.
+    /// Its removal has been requested, and may take effect at any time. It may exit then, and is restarted only
+    /// while the leader lists it as a voter.
     Leaving,
     /// It is down and has no data.
     Wiped,

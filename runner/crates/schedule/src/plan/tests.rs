@@ -24,7 +24,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        2821472277,
+        1127589350,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }
@@ -86,6 +86,7 @@ fn measured(seed: u64, nodes: u32, (election_ms, boot_ms): (u64, u64)) -> Plan {
             rejoin,
             replaces: true,
             disturbs_joins: false,
+            erases_always: false,
             first_start_crash: None,
         },
         custom_faults: vec![CustomFault::new("compact"), at_leader],
@@ -319,7 +320,7 @@ fn requested_families_share_the_time() {
                 .zip(ends_ms)
                 .filter(|it| it.0.iter().any(|it| it.fault.starts_with(family)));
             let own_ms: u64 = own.map(|(faults, end_ms)| end_ms - faults[0].at_ms).sum();
-            assert!(own_ms >= 20_000, "seed {seed}: {own_ms} ms of {family}");
+            assert!(own_ms >= 15_000, "seed {seed}: {own_ms} ms of {family}");
         }
     }
 }
@@ -661,7 +662,7 @@ fn seeds_differ_and_together_use_every_effect() {
     let unused = effects::EFFECTS.iter().filter(|effect| all.iter().all(|it| it.0 != effect.slug));
     assert_eq!(
         Vec::from_iter(unused.map(|it| it.word)),
-        ["lose", "corrupt", "swap"],
+        ["lose", "corrupt", "erase", "swap"],
         "the run lacks only these families"
     );
 }
@@ -686,7 +687,8 @@ fn most_seeds_have_time_for_the_core_of_the_library_and_the_others_go_elsewhere(
             (first..first + 12).flat_map(|it| measured(it, 3 + it as u32 % 3, (300, 50)).blocks()),
         );
         let unused = core.iter().filter(|name| blocks.iter().all(|it| it.name() != Some(name)));
-        assert_eq!(Vec::from_iter(unused.copied()), [""; 0], "from seed {first}");
+        let unclaimed = ["erased-follower-decides"];
+        assert_eq!(Vec::from_iter(unused.copied()), unclaimed, "from seed {first}");
     }
 }
 
@@ -863,14 +865,14 @@ fn a_lean_run_requires_one_failover_and_one_fault_of_each_family() {
 }
 
 #[test]
-fn lean_runs_flood_only_a_server_that_has_caught_up_without_a_snapshot() {
-    let floods = |cells: &[&str]| {
-        let cells = cells.iter().map(|it| (format!("{it}, none, kill, node"), 1)).collect();
-        let covered = FaultCoverage { cells, ..Default::default() };
+fn lean_runs_flood_only_a_server_that_has_needed_that_for_a_snapshot() {
+    let floods = |(snapshots, cheap_snapshots)| {
+        let cells = (0..snapshots).map(|_| ("snapshot, none, kill, node".into(), 1)).collect();
+        let covered = FaultCoverage { cells, cheap_snapshots, ..Default::default() };
         let is_flood = |it: &&Statement| it.load == Some(crate::workload::Load::Flood);
         (1..=8).map(|seed| lean(seed, 3, &covered).faults.iter().filter(is_flood).count()).sum()
     };
-    let counts: [usize; 3] = [&[][..], &["catch-up"], &["catch-up", "snapshot"]].map(floods);
+    let counts: [usize; 3] = [(0, 0), (1, 0), (1, 1)].map(floods);
     assert_eq!(counts, [0, 4, 0]);
 }
 

@@ -207,6 +207,8 @@ fn an_inserted_bug_is_no_pass_unless_raft_allows_it_there() {
     let mut decided = std::collections::BTreeMap::<String, u32>::new();
     // No server can distinguish a truncated log from a short one.
     let faults = families.flat_map(|it| it.faults).filter(|it| it.slug != "corruption-cut-random");
+    // The bundled server does not claim to survive the loss of a disk.
+    let faults = faults.filter(|it| !it.slug.starts_with("erase"));
     for (seed, fault) in (1..).zip(faults) {
         let nodes = fault.nodes_min().max(3 + seed as u32 % 3);
         let Some(run) = Run::new(fault.slug, seed, nodes) else { continue };

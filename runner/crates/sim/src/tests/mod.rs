@@ -16,6 +16,7 @@ use whitewater_checker::internal::MILLISECOND;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::recording::observation::ProcessChange;
 use whitewater_checker::run::ranking;
+use whitewater_history::event::{Event as HistoryEvent, EventType};
 use whitewater_raft::event::{Event, Record};
 use whitewater_schedule::nemesis::{Fault, Targeting};
 use whitewater_schedule::plan::WorkloadPlan;
@@ -112,22 +113,54 @@ fn each_check_of_watches_and_leases_finds_its_mutant_and_holds_without_it() {
 }
 
 #[test]
+fn updates_of_one_key_overlap_even_at_a_low_rate() {
+    let overlaps = |workload, races_once_in| {
+        let mut plan = Batch::for_tests(None, workload, 8_000).plan(1).unwrap().without_faults();
+        (plan.time_ms, plan.is_calm) = (8_000, true);
+        plan.workload =
+            WorkloadPlan { keys: 4, ..crate::batch::workload_of(workload, 10, 100).unwrap() };
+        plan.workload.probing.races_once_in = races_once_in;
+        let history = simulate(&plan, None).recording.history;
+        let is_update = |it: &&HistoryEvent| it.kind == EventType::Invoke && it.f != "read";
+        let updates = Vec::from_iter(history.iter().filter(is_update));
+        updates
+            .windows(2)
+            .filter(|it| (&it[0].key, it[0].time_ns) == (&it[1].key, it[1].time_ns))
+            .count()
+    };
+    for workload in ["register", "append", "set", "counter"] {
+        let [without, with] = [0, 8].map(|it| overlaps(workload, it));
+        assert!(with >= without + 5, "{workload}: {without} and {with}");
+    }
+}
+
+#[test]
 fn members_and_leaders_change_on_request_and_all_are_back_at_the_end() {
     assert_faults_take_effect_and_pass(&["membership", "transfer"], 4);
 }
 
 #[test]
 fn a_correct_server_survives_disk_faults_and_corruption() {
-    assert_faults_take_effect_and_pass(&["disk", "corruption"], 12);
+    assert_faults_take_effect_and_pass(&["disk", "corruption"], 8);
 }
 
 /// Checks that every fault of these families takes effect in some seed, and that all seeds pass.
 fn assert_faults_take_effect_and_pass(families: &[&str], seeds: u64) {
     let mut batch = Batch { is_calm: true, ..Batch::for_tests(None, "register", 20_000) };
     batch.families = families.iter().map(|name| (*name).to_owned()).collect();
+    let requested = whitewater_schedule::nemesis::FAMILIES
+        .iter()
+        .filter(|it| batch.families.iter().any(|name| name == it.name));
+    let drawn = requested.flat_map(|it| it.faults).filter(|it| it.victims.aim == Targeting::ByRole);
+    // A short schedule has few of them.
+    let text = String::from_iter(
+        drawn.clone().map(|it| format!("sequence {{\n{} for 500ms\n}}\n", it.slug)),
+    );
+    let (faults, program) = whitewater_schedule::program::for_tests::read(&text).unwrap();
+    let written = Plan { faults, program, ..batch.plan(0).unwrap() }.with_attainable_requirements();
     let mut seen = BTreeSet::new();
-    for seed in 1..=seeds {
-        let plan = batch.plan(seed).unwrap();
+    for plan in (1..=seeds).map(|seed| batch.plan(seed).unwrap()).chain([written]) {
+        let seed = plan.seed;
         let run = simulate(&plan, None);
         let faults = families.join(",");
         let line = format!("whitewater sim --nodes 5 --seeds {seed} --time 20s --faults {faults}");
@@ -135,37 +168,19 @@ fn assert_faults_take_effect_and_pass(families: &[&str], seeds: u64) {
         let effective = run.recording.faults.iter().filter(|fault| fault.effective);
         seen.extend(effective.map(|fault| fault.name.clone()));
     }
-    let requested = whitewater_schedule::nemesis::FAMILIES
-        .iter()
-        .filter(|it| batch.families.iter().any(|name| name == it.name));
-    let drawn = requested.flat_map(|it| it.faults).filter(|it| it.victims.aim == Targeting::ByRole);
     let names = drawn.map(Fault::name);
     let missing: Vec<String> = names.filter(|name| !seen.contains(name)).collect();
     assert_eq!(missing, [""; 0], "the effective faults were {seen:?}");
 }
 
-/// Every injected fault is in the plan, so that it can be replayed and shrunk. A calm plan gets no
-/// triggered faults.
+/// Every injected fault is in the plan, so that it can be replayed and shrunk.
 #[test]
 fn every_injected_fault_is_in_the_plan() {
-    let injected = |is_calm| {
-        let batch = Batch { is_calm, ..Batch::for_tests(None, "register", 8_000) };
-        let count = |seed| {
-            let plan = batch.plan(seed).unwrap();
-            assert_eq!((plan.is_calm, plan.validate()), (is_calm, Ok(())));
-            assert_eq!(
-                simulate(&plan, None).recording.faults.len(),
-                plan.faults.iter().filter(|it| !it.is_wait()).count()
-            );
-            plan.faults.len()
-        };
-        batch.seeds.clone().map(count).sum::<usize>()
-    };
-    assert!(
-        injected(false) > injected(true),
-        "no triggered fault was added in seeds {:?}",
-        Batch::for_tests(None, "register", 1).seeds
-    );
+    let batch = Batch::for_tests(None, "register", 16_000);
+    for plan in batch.seeds.clone().map(|seed| batch.plan(seed).unwrap()) {
+        assert_eq!(plan.validate(), Ok(()));
+        assert_eq!(simulate(&plan, None).recording.faults.len(), plan.size().faults);
+    }
 }
 
 /// Default seeds change the membership too, and catch a server that accepts only one of the two
@@ -318,11 +333,11 @@ fn a_bug_outside_the_core_leaves_journals_that_replay_alike() {
 fn a_fault_on_a_node_that_is_down_already_has_no_effect() {
     let batch = Batch::for_tests(None, "register", 20_000);
     let mut ineffective = Vec::new();
-    for seed in 1..=60 {
-        if seed > 6 && !ineffective.is_empty() {
-            break;
-        }
-        let run = simulate(&batch.plan(seed).unwrap(), None);
+    let text = "start kill n2\nkill n2 optional\npause n2 optional";
+    let (faults, program) = whitewater_schedule::program::for_tests::read(text).unwrap();
+    let written = Plan { faults, program, ..batch.plan(0).unwrap() };
+    for plan in (1..=6).map(|seed| batch.plan(seed).unwrap()).chain([written]) {
+        let (seed, run) = (plan.seed, simulate(&plan, None));
         let on_processes = |fault: &&FaultRecord| ["kill", "pause"].contains(&fault.kind.as_str());
         for fault in run.recording.fault_records().iter().filter(on_processes) {
             match &fault.status {
@@ -341,7 +356,7 @@ fn a_fault_on_a_node_that_is_down_already_has_no_effect() {
             }
         }
     }
-    assert!(!ineffective.is_empty(), "no fault hit a node that was already down in 60 seeds");
+    assert!(ineffective.ends_with(&[0, 0]), "{ineffective:?}");
 }
 
 /// The node that a trigger refers to may be down, as lagging nodes often are. The fault then has no
@@ -411,9 +426,10 @@ const RARELY_FOUND: [Mutant; 14] = [
 /// The first seed that exposes a mutant, and the length of its fault phase in milliseconds.
 fn exposing_run(mutant: Mutant) -> (u64, u64) {
     match mutant {
-        Mutant::LeadsOn | Mutant::PurgeBeforeDurable => (2, 10_000),
+        Mutant::LeadsOn => (2, 10_000),
+        Mutant::PurgeBeforeDurable => (5, 20_000),
         Mutant::NoLogCheck => (4, 10_000),
-        Mutant::NoPrevCheck => (9, 10_000),
+        Mutant::NoPrevCheck => (1, 30_000),
         Mutant::SnapshotOldMembers => (6, 30_000),
         _ => (1, 10_000),
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_history::event::Process;
 use whitewater_schedule::plan::{PlanSettings, TargetFeatures};
 use whitewater_schedule::program::for_tests::read;
 use whitewater_schedule::program::print;
@@ -192,6 +193,30 @@ fn the_correct_server_survives_generated_first_starts() {
         healed.len()
     });
     assert!(early.min() >= Some(1), "each run has a fault before its first write");
+}
+
+#[test]
+fn a_printed_schedule_runs_exactly_like_its_plan() {
+    (1..=8).into_par_iter().for_each(|seed| {
+        let mut plan = Batch::for_tests(None, "register", 30_000).plan(seed).unwrap();
+        (plan.is_calm, plan.workload.rate) = (true, 60);
+        let text = print(&plan.faults, &plan.program);
+        let (faults, program) = read(&text).unwrap();
+        let printed = Plan { faults, program, ..plan.clone() };
+        // The statements may be numbered differently, and only a program's have their outcomes recorded.
+        let [first, second] = [plan, printed].map(|plan| {
+            let Recording { faults, history, .. } = simulate(&plan, None).recording;
+            let faults = faults.into_iter().map(|it| {
+                let it = it.record;
+                (it.name, it.nodes, it.started_at_ns, it.healed_at_ns)
+            });
+            let operations = history.into_iter().filter(|it| it.process != Process::Nemesis);
+            (Vec::from_iter(faults), Vec::from_iter(operations.map(|it| (it.time_ns, it.value))))
+        });
+        assert!(first.0.len() > 20);
+        assert_eq!(first.0, second.0, "seed {seed}:\n{text}");
+        assert!(first.1 == second.1, "seed {seed}: the clients have seen something else");
+    });
 }
 
 #[test]

@@ -400,9 +400,12 @@ impl FaultBackend for World<'_> {
     }
 
     fn wipe(&mut self, node: u32) -> Result<(), BackendError> {
-        let machine = &mut self.hosts[host_of(node)];
-        machine.volume.wipe();
-        machine.joins = true;
+        self.hosts[host_of(node)].joins = true;
+        self.erase(node)
+    }
+
+    fn erase(&mut self, node: u32) -> Result<(), BackendError> {
+        self.hosts[host_of(node)].volume.wipe();
         self.recording
             .at(self.now_ns)
             .event(ClusterFact::Wiped { nodes: NodeSet::of(node) }.event());
@@ -414,6 +417,7 @@ impl FaultBackend for World<'_> {
         // The server exits at its first error, so it makes no difference how long the disk fails.
         let fault = match fault {
             DiskFault::FailsOnce(_) => DiskFault::Fails(nix::errno::Errno::EIO),
+            DiskFault::Full => DiskFault::Fails(nix::errno::Errno::ENOSPC),
             other => other,
         };
         let mut disk = self.hosts[host].volume.state();

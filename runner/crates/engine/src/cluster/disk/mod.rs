@@ -50,7 +50,7 @@ pub struct NodeDisk {
     state: Mutex<FaultState>,
     /// Whether the current process has had an error after which no fault restarts it.
     may_exit_later: AtomicBool,
-    /// The call that [`DiskFault::FailsOnce`] has hit. It is not part of `state`, whose holder may be waiting for the file system.
+    /// The latest call that the emulated disk has refused. It is not part of `state`, whose holder may be waiting for the file system.
     failed_call: Mutex<Option<String>>,
 }
 
@@ -184,7 +184,7 @@ impl NodeDisk {
     /// Describes the fault's effects, or returns the reason why it has had none.
     pub fn effects(&self) -> Result<DiskEffect, NoDiskEffect> {
         let state = self.state();
-        if let Some(DiskFault::FailsOnce(_)) = state.fault {
+        if state.fault.is_some_and(DiskFault::refuses_calls) {
             let description = self.failed_call().clone().ok_or(NoDiskEffect::NoCall)?;
             return Ok(DiskEffect { description });
         }
@@ -255,6 +255,7 @@ impl Syncs for NodeDisk {
             DiskFault::Slow
             | DiskFault::Hangs
             | DiskFault::FailsOnce(_)
+            | DiskFault::Full
             | DiskFault::HaltsThread
             | DiskFault::Flipped
             | DiskFault::Truncated => Answer::default(),

@@ -1,8 +1,9 @@
 //! Faults that are requests to the server: membership changes, leadership transfers, and the faults
 //! that a target file defines.
 
+use whitewater_checker::internal::timeline::MemberChange;
 use whitewater_target::CustomFaultNodes;
-use whitewater_target::internal::{AdminFeatures, FIRST_START, JOINING};
+use whitewater_target::internal::{AdminFeatures, ERASE_ALWAYS, FIRST_START, JOINING};
 
 use super::*;
 use crate::nemesis::Statement;
@@ -16,6 +17,8 @@ pub const DEMOTE: &str = "membership-demote";
 pub const READDRESS: &str = "membership-readdress";
 pub(super) const REQUEST_REMOVE: &str = "membership-request-remove";
 pub(super) const REQUEST_DEMOTE: &str = "membership-request-demote";
+pub(crate) const REQUEST_ADD: &str = "membership-request-add";
+pub(super) const REQUEST_PROMOTE: &str = "membership-request-promote";
 pub(super) const REQUEST_TRANSFER: &str = "transfer-request";
 pub const TRANSFER_ANY: &str = "transfer-any";
 pub const TRANSFER_CHOSEN: &str = "transfer-follower";
@@ -95,6 +98,20 @@ pub static MEMBERSHIP: Family = Family {
             victims: ANY_FOLLOWER,
             effect: each(3, "ask repeatedly to demote {}", |node| {
                 Act::Admin(AdminOperation::RequestMove(node, Place::Learner))
+            }),
+        },
+        Fault {
+            slug: REQUEST_ADD,
+            victims: ANY_FOLLOWER,
+            effect: each(3, "ask repeatedly to add {}", |node| {
+                Act::Admin(AdminOperation::RequestJoin(node, MemberChange::Add))
+            }),
+        },
+        Fault {
+            slug: REQUEST_PROMOTE,
+            victims: ANY_FOLLOWER,
+            effect: each(3, "ask repeatedly to promote {}", |node| {
+                Act::Admin(AdminOperation::RequestJoin(node, MemberChange::Promote))
             }),
         },
     ],
@@ -245,6 +262,8 @@ pub struct FaultSupport {
     pub replaces: bool,
     /// Whether other faults may hit while a node returns. An empty one may give up if its peers are away, so that takes a claim.
     pub disturbs_joins: bool,
+    /// Whether a member may lose its data among other faults, because it then does not vote until it has caught up.
+    pub erases_always: bool,
     pub features: AdminFeatures,
     /// The effect with which a node crashes in its first start, or `None` if the target does not claim to survive faults then.
     pub first_start_crash: Option<&'static str>,
@@ -259,6 +278,7 @@ impl Default for FaultSupport {
             rejoin: Rejoin::WithData,
             replaces: true,
             disturbs_joins: true,
+            erases_always: false,
             features: AdminFeatures::default(),
             first_start_crash: None,
         }
@@ -269,8 +289,9 @@ impl FaultSupport {
     pub fn for_target(target: &dyn Target) -> Self {
         let crash = if target.syncs_first_boot() { "kill" } else { "crash" };
         let first_start_crash = target.fault_policy().claims(FIRST_START).then_some(crash);
+        let erases_always = target.fault_policy().claims(ERASE_ALWAYS);
         let Some(admin) = target.operator(BTreeMap::new()) else {
-            return Self { first_start_crash, ..Self::default() };
+            return Self { first_start_crash, erases_always, ..Self::default() };
         };
         Self {
             has_failing_requests: target.profile().traces,
@@ -281,6 +302,7 @@ impl FaultSupport {
                 || target.fault_policy().claims(JOINING),
             features: admin.features(),
             first_start_crash,
+            erases_always,
             replaces: replacement_omitted_reason(target).is_none(),
         }
     }
@@ -299,7 +321,7 @@ impl FaultSupport {
             TRANSFER_ANY => self.transfers_to_any,
             REPLACE => self.replaces,
             READDRESS => self.features.readdresses,
-            DEMOTE | REQUEST_DEMOTE => self.features.has_learners,
+            DEMOTE | REQUEST_DEMOTE | REQUEST_PROMOTE => self.features.has_learners,
             "membership-remove-leader" => self.features.removes_leader,
             _ => true,
         }

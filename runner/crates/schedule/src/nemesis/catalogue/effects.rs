@@ -1,7 +1,10 @@
 //! The effects of the fault language. Each can hit any nodes, and is stored in a plan under the slug of
 //! one fault that has it. The catalogue's other faults are shorthands for an effect with a choice of nodes.
 
-use super::admin::{DEMOTE, READDRESS, REQUEST_DEMOTE, REQUEST_REMOVE, REQUEST_TRANSFER};
+use super::admin::{
+    DEMOTE, READDRESS, REQUEST_ADD, REQUEST_DEMOTE, REQUEST_PROMOTE, REQUEST_REMOVE,
+    REQUEST_TRANSFER,
+};
 use super::process::PLAIN_KILL;
 use Impact::*;
 
@@ -35,6 +38,7 @@ pub enum Impact {
 pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
 pub(crate) const TERMINATE: &str = "kill-terminate";
 pub(crate) const DELAY: &str = "link-delay-random";
+pub(crate) const ERASE_ANY: &str = "erase-any";
 pub const HALT: &str = "disk-halt-thread";
 pub(crate) const STALL: &str = "link-stall-transfer";
 pub const POWER_LOSS: &str = "power-random";
@@ -75,6 +79,7 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("fail-one-sync", "io-sync", Disruption),
     effect("fail-one-step", "io-step", Disruption),
     effect("fail-one-read", "io-read", Disruption),
+    effect("keep-disk-full", "io-full", Disruption),
     effect("clock-jump", "clock-jump-random", Degradation),
     effect("clock-back", "clock-jump-back", Degradation),
     effect("clock-speed", "clock-speed-random", Degradation),
@@ -82,12 +87,15 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("demote", DEMOTE, Request),
     effect("request-remove", REQUEST_REMOVE, Request),
     effect("request-demote", REQUEST_DEMOTE, Request),
+    effect("request-add", REQUEST_ADD, Request),
+    effect("request-promote", REQUEST_PROMOTE, Request),
     effect("request-transfer", REQUEST_TRANSFER, Request),
     effect("transfer-to", "transfer-follower", Request),
     effect("custom", "custom-random", Request),
     effect("replace", "membership-replace-follower", Exclusive),
     effect("readdress", READDRESS, Exclusive),
     effect("corrupt", "corruption-flip-random", Exclusive),
+    effect("erase", ERASE_ANY, Exclusive),
     effect("swap", "swap-random", Exclusive),
 ];
 

@@ -40,10 +40,11 @@ pub(super) use roster::{ResolvedFault, Roster, SkipReason};
 use selectors::*;
 pub(crate) use storage::DISK;
 pub use storage::POWER_STRICT;
-use storage::{CORRUPTION, IO, POWER};
+use storage::{CORRUPTION, ERASE, IO, POWER};
 
 /// The faults that scenarios and `whitewater try` inject by name.
 pub mod slugs {
+    pub(crate) use super::admin::REQUEST_ADD;
     pub use super::admin::{
         CUSTOM_BY_ROLE, CUSTOM_RANDOM, DEMOTE, READDRESS, REMOVE, TRANSFER_ANY, TRANSFER_CHOSEN,
     };
@@ -174,7 +175,7 @@ const fn whole(
 }
 
 /// All families, in the order in which they are listed to users.
-pub static FAMILIES: [&Family; 14] = [
+pub static FAMILIES: [&Family; 15] = [
     &KILL,
     &PAUSE,
     &PARTITION,
@@ -187,6 +188,7 @@ pub static FAMILIES: [&Family; 14] = [
     &DISK,
     &IO,
     &CORRUPTION,
+    &ERASE,
     &CLOCK,
     &CUSTOM,
 ];
@@ -253,7 +255,7 @@ impl Family {
 
     /// Whether a node loses or changes data that it has synced.
     pub(crate) fn damages_data(&self) -> bool {
-        self.name == CORRUPTION.name
+        self.name == CORRUPTION.name || self.name == ERASE.name
     }
 
     /// Why a run without `--faults` leaves this family out, although the target could have it.

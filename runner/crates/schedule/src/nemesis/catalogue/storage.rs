@@ -1,4 +1,4 @@
-//! Faults of the nodes' disks: power loss, I/O errors and corruption.
+//! Faults of the nodes' disks: power loss, I/O errors, corruption and the loss of a whole disk.
 
 use nix::errno::Errno;
 use whitewater_disk::{FailingCall, LossKind};
@@ -104,7 +104,7 @@ const FULL: Effect = each(1, "fail fsync on {} with ENOSPC", |node| {
 });
 const SLOW: Effect = each(1, "slow down fsync on {}", |node| Act::Disk(node, DiskFault::Slow));
 
-/// Errors that pass: one call fails, and the node keeps running. Some correct servers then wait for their operator.
+/// Errors that pass: one call fails, or the disk is full for a while, and the node keeps running. Some correct servers then wait for their operator.
 ///
 /// Evidence of its effect: the call and its file.
 pub(super) static IO: Family = Family {
@@ -127,6 +127,11 @@ pub(super) static IO: Family = Family {
             effect: each(1, "fail one file operation on {}", |node| {
                 fail_once(node, FailingCall::Step)
             }),
+        },
+        Fault {
+            slug: "io-full",
+            victims: BY_ROLES,
+            effect: each(1, "keep the disk of {} full", |node| Act::Disk(node, DiskFault::Full)),
         },
         Fault {
             slug: "io-read",
@@ -169,3 +174,24 @@ pub(super) static CORRUPTION: Family = Family {
 
 const FLIPPED: Effect =
     each(1, "corrupt a byte on the disk of {}", |node| Act::Disk(node, DiskFault::Flipped));
+
+/// A member loses its disk, and is restarted without having been removed. It has forgotten its votes and its
+/// acknowledgements, which Raft tolerates only if every other node has all entries.
+///
+/// Evidence of its effect: as for `kill`, and the emptied folder.
+pub(super) static ERASE: Family = Family {
+    name: "erase",
+    is_default: false,
+    scope: Scope::ProcessDown,
+    needs: Requirement::Signals,
+    faults: &[
+        Fault {
+            slug: "erase-follower",
+            victims: NodeSelector { nodes_min: 3, ..FOLLOWER },
+            effect: ERASED,
+        },
+        Fault { slug: effects::ERASE_ANY, victims: BY_ROLES, effect: ERASED },
+    ],
+};
+
+const ERASED: Effect = each(3, "erase the disk of {}", Act::Erase);

@@ -84,8 +84,8 @@ fn every_fault_finds_a_target_with_few_voters() {
 #[test]
 fn every_family_can_hit_and_spare_a_leader_of_three_nodes() {
     for (family, is_match) in FAMILIES.iter().flat_map(|it| [(it, true), (it, false)]) {
-        // The target file decides the role.
-        if family.name == CUSTOM.name {
+        // The target file decides the role, and only an idle leader may lose its disk.
+        if family.name == CUSTOM.name || family.name == ERASE.name && is_match {
             continue;
         }
         let is_it = |it: &Fault| it.nodes_min() <= 3 && it.victims.has_leader == Some(is_match);

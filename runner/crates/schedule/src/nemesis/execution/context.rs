@@ -69,9 +69,16 @@ impl Context<'_> {
         change.takes_vote() && !self.backend.admin_features().removes_leader
     }
 
+    /// The state that a node's process should have. A node whose removal is not known to be committed may be needed to commit it.
+    pub(super) fn desired_state(&self, node: u32) -> DesiredState {
+        let is_needed = self.active.members.is(node, Rejoining::Leaving)
+            && self.backend.view().voters.1.contains(node);
+        if is_needed { self.active.state_by_faults(node) } else { self.active.desired_state(node) }
+    }
+
     /// Starts the node, or leaves that to the fault that keeps it down.
     pub(super) fn start_unless_held(&mut self, node: u32) -> Result<(), BackendError> {
-        if self.active.desired_state(node) != DesiredState::Up {
+        if self.desired_state(node) != DesiredState::Up {
             self.active.deferred_restarts.insert(node);
             return Ok(());
         }

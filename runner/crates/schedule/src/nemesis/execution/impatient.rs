@@ -19,7 +19,8 @@ pub(super) enum Subject {
     Transfer(Option<u32>),
 }
 
-/// An operator who repeats a request, and sends it to a follower and to every node that says that it leads.
+/// An operator who repeats a request, and sends it to every node: each time to those that say that they lead, and once to
+/// each of the others, even to one that is no member.
 #[derive(Debug)]
 pub(super) struct Impatient {
     subject: Subject,
@@ -37,8 +38,8 @@ impl Impatient {
         let view = context.backend.view();
         let (leaders, others): (Vec<_>, Vec<_>) =
             view.fresh(context.backend.now_ns()).partition(|it| it.1.is_leader());
-        let follower = others.iter().cycle().nth(self.rounds);
-        for (node, _) in leaders.iter().chain(follower) {
+        let others = others.iter().skip(self.rounds).step_by(ROUNDS_MS.len());
+        for (node, _) in leaders.iter().chain(others) {
             let mut requests = Requests::new(context.backend);
             match self.subject {
                 Subject::Transfer(to) => requests.transfer(*node, to, context.backend),

@@ -3,6 +3,7 @@
 
 mod address;
 mod context;
+mod erasure;
 mod healer;
 mod impatient;
 mod join;
@@ -29,6 +30,7 @@ use crate::cluster::{DiskFault, ProcessState};
 use address::Readdress;
 use context::Operation;
 pub(super) use context::{Context, Observation};
+use erasure::Erasure;
 pub use healer::Healer;
 use impatient::{Impatient, Subject, UncommittedRemoval};
 use member::Move;
@@ -88,6 +90,9 @@ impl Execution {
             Act::Rule(..) => return Execution::apply_rules(act, context),
             Act::Clock(node, warp) => return Execution::warped(*node, *warp, context),
             Act::Terminate(node) => return Execution::terminate(*node, context),
+            Act::Erase(node) => {
+                return Execution::Request(Box::new(Erasure::begin(*node, context)));
+            }
             Act::Admin(request) => return Execution::request(*request, context),
             Act::Custom(node, fault) => return Execution::custom(*node, fault, true, context),
             Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
@@ -130,12 +135,12 @@ impl Execution {
     pub(super) fn undo(act: &Act, context: &mut Context<'_>) -> Execution {
         context.active.remove(context.fault, act);
         match act {
-            Act::Kill(node) | Act::Swap(node) | Act::CutPower(node, _) => {
+            Act::Kill(node) | Act::Erase(node) | Act::Swap(node) | Act::CutPower(node, _) => {
                 Execution::release(*node, true, context)
             }
             Act::Pause(node) => Execution::release(*node, false, context),
             Act::Disk(node, _) if context.backend.heal_disk(*node) => {
-                let may_exit = matches!(act, Act::Disk(_, DiskFault::FailsOnce(_)));
+                let may_exit = matches!(act, Act::Disk(_, fault) if fault.refuses_calls());
                 let is_down = matches!(context.backend.process(*node), ProcessState::Down(_));
                 Execution::release(*node, may_exit && is_down, context)
             }
@@ -207,7 +212,7 @@ impl Execution {
         let is_down = matches!(state, ProcessState::Down(_));
         // A node that must not be started may still be resumed. The cluster may need it to commit its own removal.
         let desired = if is_down {
-            context.active.desired_state(node)
+            context.desired_state(node)
         } else {
             context.active.state_by_faults(node)
         };
@@ -296,6 +301,9 @@ impl Execution {
             }
             AdminOperation::RequestTransfer(to) => {
                 Box::new(Impatient::new(Subject::Transfer(to), backend))
+            }
+            AdminOperation::RequestJoin(node, change) => {
+                Box::new(Impatient::new(Subject::Change(change, node), backend))
             }
             AdminOperation::RequestMove(node, place) => {
                 let change = Place::Voter.next_change(place, backend.admin_features().demotes);
@@ -511,6 +519,7 @@ fn check_process(
                     | DiskFault::Slow
                     | DiskFault::Hangs
                     | DiskFault::FailsOnce(_)
+                    | DiskFault::Full
                     | DiskFault::HaltsThread,
                     _,
                 ) => {

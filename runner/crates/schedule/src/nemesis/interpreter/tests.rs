@@ -1,10 +1,13 @@
 //! Programs against the fake backend. `sim/tests/programs.rs` compares random ones with their documented meaning.
 
 use whitewater_checker::internal::{CrashPoint, Side, StatementOutcome};
+use whitewater_target::Rejoin;
 
 use super::*;
 use crate::nemesis::TriggerEventKind;
-use crate::nemesis::tests::{FakeBackend, execute_with, interpreting, times};
+use crate::nemesis::tests::{
+    Evidence, FakeBackend, FakeMembership, execute_with, interpreting, times,
+};
 
 /// A cluster in which n1 acknowledges writes from this time on.
 fn serving_from(at_ms: u64) -> FakeBackend {
@@ -81,6 +84,19 @@ fn only_the_end_of_its_sequence_waits_for_a_meanwhile_and_not_for_its_event() {
     assert_eq!(with("meanwhile pause n3 for 500ms"), [(0, 500), (0, 10), (500, 510)]);
     assert_eq!(with("start a: kill n3\nmeanwhile stop a"), [(0, 300), (0, 10), (300, 310)]);
     assert_eq!(with("meanwhile kill on vote optional"), [(0, 0), (0, 10), (10, 20)]);
+}
+
+#[test]
+fn a_node_that_is_being_removed_is_restarted_for_as_long_as_it_is_listed_as_a_voter() {
+    let is_restarted = |voters: &[u32]| {
+        let membership = FakeMembership::new(Rejoin::AddThenStartEmpty, Evidence::Commit, 0);
+        let mut backend = FakeBackend::with_membership(membership);
+        backend.voters = voters.iter().copied().collect();
+        let program = "sequence (at-once) {\nstart a: kill n2\nstart request-remove n2\nstop a\nwait for 1s\n}";
+        let (backend, _) = execute_with(backend, &mut interpreting(program), &[]);
+        backend.starts[0].0 < 1_000
+    };
+    assert_eq!([is_restarted(&[1, 2]), is_restarted(&[1])], [true, false]);
 }
 
 #[test]

@@ -14,8 +14,8 @@ use crate::nemesis::{CUSTOM, find, slugs};
 use crate::rng::SeededRng;
 use crate::workload::Load;
 
-/// How often a step is drawn before the walk goes on without it.
-const TRIES: usize = 20;
+/// How many effects a step tries before the walk goes on without it, and how often it tries each.
+const TRIES: (usize, usize) = (4, 6);
 /// Even a server with its own settings has compacted its log after so many writes.
 const FLOOD_WRITES: (u64, u64) = (6_000, 8_000);
 /// Each role, and how likely a step is to begin with it.
@@ -40,13 +40,11 @@ const ROLES: [(&[Role], u64); 15] = {
     ]
 };
 /// The events that a working cluster has all the time.
-const ROUTINE: [TriggerKind; 7] = {
-    use TriggerKind::*;
-    [Append, Sync, Step, NextStep, NewFile, RenamedFile, RemovedFile]
-};
+const ROUTINE: [TriggerKind; 4] =
+    [TriggerKind::Append, TriggerKind::Sync, TriggerKind::Step, TriggerKind::NextStep];
 
 /// Steps that are taken together or not at all.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Lines {
     faults: Vec<Statement>,
     steps: Vec<Step>,
@@ -98,10 +96,10 @@ impl<'a> Episode<'a> {
         while left > 0 {
             let is_flood = |it: &Statement| it.load == Some(Load::Flood);
             let before = self.taken.faults.len();
-            (0..TRIES).any(|_| self.step());
+            (0..TRIES.0).any(|_| self.step());
             // The state after a flood has cost so much that it gets more steps.
             if self.taken.faults[before..].iter().any(is_flood) {
-                (self.weights.floods, left) = (self.weights.floods - 1, left + 10);
+                (self.weights.floods, left) = (self.weights.floods - 1, left + 7);
             }
             left -= 1;
         }
@@ -154,32 +152,73 @@ impl<'a> Episode<'a> {
         self.weights.effects.iter().copied().filter(|it| CRASH.contains(&it.0)).collect()
     }
 
-    /// Draws one step. Returns whether it was allowed.
+    /// Draws an effect, and then the rest of a step until that is allowed. Otherwise an effect would be the rarer, the more is
+    /// forbidden beside it.
     fn step(&mut self) -> bool {
-        let (stopped, mut lines) = (self.stops(), Lines::default());
+        let mut stopped = self.stops();
         let mut events = self.model.events.clone();
         events.extend(stopped.iter().flat_map(|it| self.model.events_of_stop(it.id)));
-        let focus = stopped.last().map_or(self.focus.clone(), |it| it.roles.clone());
-        let event = (!events.is_empty() && !self.rng.one_in(4))
+        let mut event = (!events.is_empty() && self.rng.below(100) < 65)
             .then(|| events.swap_remove(self.rng.index(events.len())));
-        let mut fault = self.action(event.as_ref(), &focus, !stopped.is_empty());
-        self.lead_in(&mut fault, event);
-        fault.load = self.load();
+        let slug = self.effect(event.as_ref(), !stopped.is_empty());
+        (0..TRIES.1).any(|tries| {
+            let heals_first = 2 * tries >= TRIES.1;
+            if heals_first {
+                (stopped, event) = (Self::kept(&self.model, false), None);
+            }
+            self.try_step(slug, (&stopped, heals_first), event.clone())
+        })
+    }
+
+    /// Unless the step `heals_first`, its fault begins before the `stopped` ones end.
+    fn try_step(
+        &mut self,
+        slug: &str,
+        (stopped, heals_first): (&[Active], bool),
+        event: Option<Event>,
+    ) -> bool {
         // A request may be unable to finish until other faults are healed, so the walk does not wait for its end.
         let is_request = |it: &&Active| match it.kind {
             Kind::Change => self.repertoire.cluster.admin.disturbs_joins,
             kind => kind == Kind::Request,
         };
-        let requests = stopped.iter().filter(is_request).map(|it| Step::Stop(it.id));
-        lines.steps.extend(requests.map(|it| Step::Meanwhile(vec![it])));
-        let replaced = Vec::from_iter(stopped.iter().filter(|it| !is_request(it)).map(|it| it.id));
-        let roles = fault.roles.clone();
-        let is_wait = fault.is_wait();
-        if self.place(fault, &replaced, &mut lines).is_none() || !self.take(lines) {
-            return false;
+        let (requests, others): (Vec<_>, Vec<_>) = stopped.iter().partition(is_request);
+        let steps = requests.iter().map(|it| Step::Meanwhile(vec![Step::Stop(it.id)])).collect();
+        let (mut lines, mut replaced) = (Lines { faults: Vec::new(), steps }, ids(others));
+        // An idle cluster shows at once whether it has healed, which the next fault or write could hide.
+        let is_stopped = |it: &Active| stopped.iter().any(|own| own.id == it.id);
+        let is_healed = self.model.load == Load::Stopped
+            && event.is_none()
+            && Self::kept(&self.model, false).iter().all(is_stopped);
+        if heals_first || is_healed {
+            self.stop_all(&std::mem::take(&mut replaced), is_healed, &mut lines);
         }
-        self.focus = if is_wait { focus } else { Model::one_of(&roles) };
-        true
+        let focus = stopped.last().map_or(self.focus.clone(), |it| it.roles.clone());
+        let mut fault = self.statement(slug, event.as_ref(), &focus);
+        self.lead_in(&mut fault, event);
+        fault.load = self.load();
+        if slug == effects::ERASE_ANY && !self.repertoire.cluster.admin.erases_always {
+            self.await_idle_cluster(&mut fault);
+        }
+        let focus = if fault.is_wait() { focus } else { Model::one_of(&fault.roles) };
+        let is_taken = self.place(fault, &replaced, &mut lines).is_some() && self.take(lines);
+        if is_taken {
+            self.focus = focus;
+        }
+        is_taken
+    }
+
+    /// Ends faults. If the cluster `idles`, every member must then catch up without a write.
+    fn stop_all(&self, ids: &[u32], idles: bool, lines: &mut Lines) {
+        let cluster = self.repertoire.cluster;
+        if idles && cluster.reports_leader {
+            let within_ms = cluster.timing.boot_ms + 3 * cluster.timing.election_ms;
+            let trigger = Some(self.trigger(TriggerKind::CaughtUp, within_ms, 0));
+            let load = Some(Load::Stopped).filter(|it| *it != self.model.load);
+            self.push(lines, Statement { trigger, load, ..Statement::wait() }, ids, false);
+        } else if !ids.is_empty() {
+            lines.steps.push(Step::together(ids.iter().copied().map(Step::Stop).collect()));
+        }
     }
 
     /// The faults that end in this step. Slow nodes and non-voters are a setting for other faults, so they tend to stay.
@@ -198,22 +237,29 @@ impl<'a> Episode<'a> {
         stopped
     }
 
-    /// An effect and its nodes, or a wait.
-    fn action(&mut self, event: Option<&Event>, focus: &[Role], has_stops: bool) -> Statement {
-        // Only a crash is quick enough for a durability step.
-        let is_step = event.is_some_and(|it| it.0.is_step());
-        let earlier =
-            Vec::from_iter(self.taken.faults.iter().filter_map(|it| effects::of_slug(&it.fault)));
+    /// The slug of the next fault, or of a wait.
+    fn effect(&mut self, event: Option<&Event>, has_stops: bool) -> &'static str {
+        let earlier = Vec::from_iter(self.taken.faults.iter().filter_map(|it| find(&it.fault)));
         let slug = match self.rng.below(100) {
             ..10 if has_stops || !self.model.active.is_empty() => Some(WAIT),
-            ..70 if is_step => draw(self.rng, &self.crashes()),
-            ..35 if event.is_some() => draw(self.rng, &self.crashes()),
-            70..80 if !earlier.is_empty() => Some(self.rng.choose(&earlier).slug),
-            // Most of these wait for a leader.
-            80..86 if self.model.serves() => draw(self.rng, &self.weights.shorthands),
+            // Only a crash is quick enough for a durability step.
+            ..60 if event.is_some_and(|it| it.0.is_step()) => draw(self.rng, &self.crashes()),
+            ..30 if event.is_some() => draw(self.rng, &self.crashes()),
+            // Faults of one family use the same code of the server, and so are the likeliest to interfere.
+            60..80 if !earlier.is_empty() => {
+                let family = self.rng.choose(&earlier).0.name;
+                let own = self.weights.effects.iter().filter(|it| it.0.starts_with(family));
+                draw(self.rng, &Vec::from_iter(own.copied()))
+            }
+            // These wait for a leader, and select their nodes without regard to other faults.
+            80..92 if self.model.active.is_empty() => draw(self.rng, &self.weights.shorthands),
             _ => None,
         };
-        let slug = slug.or_else(|| draw(self.rng, &self.weights.effects)).unwrap_or(WAIT);
+        slug.or_else(|| draw(self.rng, &self.weights.effects)).unwrap_or(WAIT)
+    }
+
+    /// A fault with its nodes.
+    fn statement(&mut self, slug: &str, event: Option<&Event>, focus: &[Role]) -> Statement {
         let effect = effects::of_slug(slug);
         let has_non_voters = !self.model.with(Kind::Change).is_empty();
         let usable = ROLES.map(|(roles, weight)| {
@@ -221,7 +267,7 @@ impl<'a> Episode<'a> {
         });
         let roles = match (event, self.rng.below(100)) {
             _ if effect.is_none() => &[][..],
-            (Some((_, own)), _) if is_step => own,
+            (Some((on, own)), _) if on.is_step() => own,
             // The node of the event.
             (Some((_, own)), ..40) if own == &[Role::Followers] => &[],
             (Some((_, own)), ..50) => own,
@@ -229,10 +275,13 @@ impl<'a> Episode<'a> {
             (None, ..40) if !focus.is_empty() => focus,
             _ => draw(self.rng, &usable).unwrap_or_default(),
         };
-        let is_exclusive = effect.is_none_or(|it| it.impact == Impact::Exclusive)
-            && !matches!(Kind::of(slug), Some(Kind::Change | Kind::Down | Kind::Away | Kind::Mild));
-        let mut fault =
-            Statement { is_started: !is_exclusive, ..Statement::new(slug, roles, self.rng) };
+        // These end by themselves, or must not be overlapped.
+        let is_started = match Kind::of(slug) {
+            None | Some(Kind::Damage) => false,
+            Some(Kind::Request) => effect.is_some_and(|it| it.impact != Impact::Exclusive),
+            _ => effect.is_some() || find(slug).is_some_and(|it| !it.0.damages_data()),
+        };
+        let mut fault = Statement { is_started, ..Statement::new(slug, roles, self.rng) };
         self.add_details(&mut fault);
         fault
     }
@@ -268,9 +317,13 @@ impl<'a> Episode<'a> {
         let timing = self.repertoire.cluster.timing;
         match on {
             Some(on) => {
-                // A leader backs off from a follower that was away, for up to about an election.
-                let is_vote = matches!(on, TriggerKind::Election | TriggerKind::NewLeader);
-                let within_ms = timing.boot_ms + timing.election_ms * if is_vote { 2 } else { 1 };
+                let half_elections = match on {
+                    TriggerKind::Election | TriggerKind::NewLeader | TriggerKind::Vote => 3,
+                    // A leader backs off from a follower that was away, for up to about an election.
+                    _ if self.model.active.iter().any(|it| it.needs_snapshot) => 2,
+                    _ => 1,
+                };
+                let within_ms = timing.boot_ms + timing.election_ms * half_elections / 2;
                 // Races have windows of every size. A transfer of a snapshot takes the longest.
                 let most = if on == TriggerKind::CatchUp { 0.5 } else { 0.1 };
                 let after_ms = self.scaled_ms(0.001, most) - 1;
@@ -280,6 +333,13 @@ impl<'a> Episode<'a> {
             None if self.rng.one_in(2) => fault.after_ms = self.scaled_ms(0.003, 0.7),
             None => {}
         }
+    }
+
+    /// Leaves a fault out unless every node has all entries, and the last requests have had time to end.
+    fn await_idle_cluster(&mut self, fault: &mut Statement) {
+        let trigger = self.trigger(TriggerKind::CaughtUp, 3 * self.model.election_ms(), 300);
+        fault.trigger = Some(Trigger { injects_on_timeout: false, ..trigger });
+        (fault.load, fault.is_started) = (Some(Load::Stopped), false);
     }
 
     /// Another load, if it changes in this step.
@@ -294,9 +354,12 @@ impl<'a> Episode<'a> {
 
     /// Adds the lines of a fault, and of the stay after it. Returns `None` if it has to be drawn again.
     fn place(&mut self, mut fault: Statement, replaced: &[u32], lines: &mut Lines) -> Option<()> {
-        let (mut after, mut trial) = (self.model.clone(), Lines::default());
+        let (mut after, mut trial) = (self.model.clone(), lines.clone());
         self.push(&mut trial, fault.clone(), replaced, false);
-        after.run(&trial.steps[0], &trial.faults).ok()?;
+        trial.steps.iter().try_for_each(|it| after.run(it, &trial.faults)).ok()?;
+        if after.hits_only_down_nodes(trial.faults.last()?.id) {
+            return None;
+        }
         let is_request = matches!(Kind::of(&fault.fault), Some(Kind::Change | Kind::Request));
         // Such a request waits for a leader, and then for its result.
         let may_block = !after.serves() || !self.model.serves();
@@ -351,8 +414,9 @@ impl<'a> Episode<'a> {
             Stay::Long => wait.duration_ms = self.scaled_ms(3.0, 8.0),
             // Clients then have time to read the keys in use.
             Stay::Write => {
+                let until = UntilFailover::usual(election_ms, self.rng.between(40, 250));
                 wait.until_failover =
-                    Some(UntilFailover::usual(election_ms, self.rng.between(40, 250)))
+                    Some(UntilFailover { within_ms: 5 * election_ms / 2, ..until });
             }
             Stay::Snapshot => {
                 let floods = self.weights.floods > 0 && after.active.iter().any(lags);
@@ -371,15 +435,15 @@ impl<'a> Episode<'a> {
     }
 
     /// The kept faults that are membership changes, or the others.
-    fn kept(model: &Model<'_>, are_changes: bool) -> Vec<u32> {
+    fn kept(model: &Model<'_>, are_changes: bool) -> Vec<Active> {
         let is_it = |it: &&Active| it.is_kept && (it.kind == Kind::Change) == are_changes;
-        model.active.iter().filter(is_it).map(|it| it.id).collect()
+        model.active.iter().filter(is_it).cloned().collect()
     }
 
     /// Members return last, because they need a working cluster for that.
     fn try_healing(mut model: Model<'_>) -> Result<(), Forbidden> {
         [false, true].into_iter().try_for_each(|are_changes| {
-            let stops = Self::kept(&model, are_changes).into_iter().map(Step::Stop);
+            let stops = ids(&Self::kept(&model, are_changes)).into_iter().map(Step::Stop);
             model.run(&Step::Parallel(stops.collect()), &[])
         })
     }
@@ -387,7 +451,8 @@ impl<'a> Episode<'a> {
     /// Heals in a way that shows damage. A new entry, a promotion or another node's log would usually repair it first.
     fn heal(&mut self, ends_with_takeover: bool) {
         let (cluster, mut lines) = (self.repertoire.cluster, Lines::default());
-        let (faults, changes) = (Self::kept(&self.model, false), Self::kept(&self.model, true));
+        let (faults, changes) =
+            (ids(&Self::kept(&self.model, false)), ids(&Self::kept(&self.model, true)));
         let can_idle =
             cluster.reports_leader && cluster.clients > 0 && self.model.stage != Stage::FirstStart;
         let idles = can_idle && (!self.model.load.has_writes() || self.rng.one_in(2));
@@ -406,14 +471,7 @@ impl<'a> Episode<'a> {
                 false,
             );
         }
-        if idles {
-            let within_ms = cluster.timing.boot_ms + 3 * cluster.timing.election_ms;
-            let trigger = Some(self.trigger(TriggerKind::CaughtUp, within_ms, 0));
-            let wait = Statement { trigger, load: Some(Load::Stopped), ..Statement::wait() };
-            self.push(&mut lines, wait, &faults, false);
-        } else if !faults.is_empty() {
-            lines.steps.push(Step::together(faults.into_iter().map(Step::Stop).collect()));
-        }
+        self.stop_all(&faults, idles, &mut lines);
         if !changes.is_empty() || ends_with_takeover {
             // The takeover makes this node the leader.
             let roles = if ends_with_takeover { self.focus.clone() } else { Vec::new() };
@@ -437,4 +495,8 @@ impl<'a> Episode<'a> {
         let from_ms = least_ms << self.rng.below(u64::from(doublings) + 1);
         self.rng.between(from_ms, (2 * from_ms).min(most_ms).max(from_ms))
     }
+}
+
+fn ids<'a>(faults: impl IntoIterator<Item = &'a Active>) -> Vec<u32> {
+    faults.into_iter().map(|it| it.id).collect()
 }

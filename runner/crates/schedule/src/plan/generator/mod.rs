@@ -157,8 +157,8 @@ impl<'a> Generator<'a> {
     }
 
     fn walk(&mut self, stage: Stage, start: Option<Chain>) -> Chain {
-        let has_takeover = stage == Stage::Middle && self.rng.one_in(3);
-        let takeover = has_takeover.then(|| self.read("run takeover").concat()).unwrap_or_default();
+        let has_takeover = stage == Stage::Middle && self.rng.one_in(6);
+        let takeover = if has_takeover { self.read("run takeover").concat() } else { Vec::new() };
         // A server that keeps many entries after a snapshot needs a flood, and so does one with a long interval.
         let writes =
             self.brief.snapshot_entries.filter(|it| *it <= 1_000).map_or(150, |it| 3 * it / 2);

@@ -9,7 +9,7 @@ use whitewater_checker::recording::fault::Scope;
 use whitewater_target::{CustomFault, Rejoin};
 
 use crate::nemesis::effects::{self, Impact};
-use crate::nemesis::{Block, Family, Role, Roles, Statement, Step, TriggerKind};
+use crate::nemesis::{Block, Family, Role, Roles, Statement, Step, Trigger, TriggerKind};
 use crate::nemesis::{find, slugs, voters_min};
 use crate::plan::pools::ClusterTraits;
 use crate::workload::Load;
@@ -50,6 +50,9 @@ pub(super) enum Forbidden {
     BeforeCluster,
     /// Raft assumes that stable storage is reliable. A server may refuse to start, so the others must be a majority.
     DamageAmongFaults,
+    /// A member that has lost its disk can vote for a node that lacks committed entries. So all nodes must have them, unless the
+    /// target claims `erase-always`. Even then, the others must be a majority that keeps its data.
+    UnsafeErasure,
     /// A server need not protect its operator from removing the voters that it needs to grow again.
     LastVoter,
     /// A fault while two voters become one can stop a correct cluster for good, unless the removed node keeps campaigning (Raft
@@ -87,7 +90,7 @@ impl Kind {
         let is_mild =
             |it: &effects::NamedEffect| it.impact == Impact::Prolongation && !it.suspends();
         Some(match family.scope {
-            _ if family.damages_data() => Self::Damage,
+            Scope::Disk if family.damages_data() => Self::Damage,
             Scope::Members if slug != slugs::READDRESS => Self::Change,
             Scope::Members | Scope::Leadership | Scope::Other => Self::Request,
             Scope::ProcessDown => Self::Down,
@@ -118,6 +121,12 @@ pub(super) struct Active {
 /// An event that a step is about to cause, and the nodes that it concerns.
 pub(super) type Event = (TriggerKind, Vec<Role>);
 
+/// The events of a node that gets a snapshot.
+const LATE_EVENTS: [TriggerKind; 7] = {
+    use TriggerKind::*;
+    [CatchUp, CatchUp, CatchUp, NextStep, NextStep, NextStep, SnapshotSent]
+};
+
 /// These invariants hold after every step, and [`Self::assert_invariants`] checks them:
 ///
 /// - Enough voters are left for the cluster to grow again.
@@ -133,6 +142,8 @@ pub(super) struct Model<'a> {
     pub(super) load: Load,
     /// Whether a crash may come at any time.
     is_armed: bool,
+    /// The slugs of all faults so far.
+    history: Vec<&'static str>,
     /// What the latest steps are about to cause. The more telling events are listed more often.
     pub(super) events: Vec<Event>,
 }
@@ -142,8 +153,8 @@ impl<'a> Model<'a> {
     pub(super) fn new(repertoire: &'a Repertoire<'a>, stage: Stage) -> Self {
         let last_node = repertoire.cluster.nodes;
         let (roles, load) = (Roles::in_order(last_node), Load::Usual);
-        let (active, events) = Default::default();
-        Self { repertoire, stage, roles, last_node, active, load, is_armed: false, events }
+        let (active, history, events) = Default::default();
+        Self { repertoire, stage, roles, last_node, active, load, is_armed: false, history, events }
     }
 
     /// Takes all steps of an outermost sequence, and its end.
@@ -174,7 +185,7 @@ impl<'a> Model<'a> {
         self.load = fault.load.unwrap_or(self.load);
         let nodes = self.nodes_of(fault);
         self.roles.previous = nodes.first().copied().or(self.roles.previous);
-        let makes_learner = fault.fault.ends_with("demote");
+        let makes_learner = fault.fault.ends_with("demote") || fault.fault == slugs::REQUEST_ADD;
         let is_armed = is_beside && fault.trigger.is_some();
         let own = Kind::of(&fault.fault).filter(|_| !is_armed).map(|kind| Active {
             id: fault.id,
@@ -189,6 +200,7 @@ impl<'a> Model<'a> {
         self.is_armed |= is_armed;
         self.active.extend(own.clone());
         self.forbids(Some((fault, is_beside)), &[]).map_or(Ok(()), Err)?;
+        self.history.extend(find(&fault.fault).map(|it| it.1.slug).filter(|_| !is_armed));
         let is_awaited = !is_beside && [slugs::REMOVE, slugs::DEMOTE].contains(&&*fault.fault);
         self.active.iter_mut().for_each(|it| it.is_settled |= is_awaited && it.id == fault.id);
         if fault.until_failover.is_some_and(|it| it.writes.is_some()) {
@@ -208,7 +220,10 @@ impl<'a> Model<'a> {
         self.forbids(None, &Vec::from_iter(ids.iter().map(|it| (*it, is_beside))))
             .map_or(Ok(()), Err)?;
         for id in ids {
-            self.events.extend(self.events_of_stop(*id));
+            // If a step has waited for the end, only a long catch-up is still to come.
+            let is_long = self.active.iter().any(|it| it.id == *id && it.needs_snapshot);
+            let is_pending = |it: &Event| is_beside || is_long && LATE_EVENTS.contains(&it.0);
+            self.events.extend(self.events_of_stop(*id).into_iter().filter(is_pending));
             self.active.retain(|it| it.id != *id || is_beside);
             self.active.iter_mut().for_each(|it| it.is_kept &= it.id != *id);
         }
@@ -246,6 +261,7 @@ impl<'a> Model<'a> {
                 Forbidden::BeforeCluster
             }
             () if has(Kind::Damage) && !self.has_one_fault() => Forbidden::DamageAmongFaults,
+            () if !self.is_safe_from_erasure(fault) => Forbidden::UnsafeErasure,
             () if has(Kind::Change) && self.voters() < voters_min(admin.rejoin, admin.features) => {
                 Forbidden::LastVoter
             }
@@ -253,7 +269,7 @@ impl<'a> Model<'a> {
                 Forbidden::MayStopForGood
             }
             () if has_one_learner
-                && changes().count() > 1
+                && (changes().count() > 1 || self.with(Kind::Change).len() > 1)
                 && changes().any(|it| it.makes_learner) =>
             {
                 Forbidden::SecondLearner
@@ -265,6 +281,24 @@ impl<'a> Model<'a> {
             }
             () => return None,
         })
+    }
+
+    /// `fault` has just started.
+    fn is_safe_from_erasure(&self, fault: &Statement) -> bool {
+        let is_erasure = |slug: &str| slug.starts_with("erase");
+        let (earlier, erases) =
+            (self.history.iter().any(|it| is_erasure(it)), is_erasure(&fault.fault));
+        let has_one_node = || self.active.last().is_some_and(|it| it.nodes.len() == 1);
+        if self.repertoire.cluster.admin.erases_always {
+            let has_change = self.history.iter().any(|it| Kind::of(it) == Some(Kind::Change))
+                || Kind::of(&fault.fault) == Some(Kind::Change);
+            return !(has_change && (earlier || erases)) && (!erases || !earlier && has_one_node());
+        }
+        let is_awaited = |it: Trigger| it.on == TriggerKind::CaughtUp && !it.injects_on_timeout;
+        let is_caught_up = self.load == Load::Stopped && fault.trigger.is_some_and(is_awaited);
+        // Under load, the leader has every entry, and soon gives it to the other followers.
+        let spares_leader = self.history.is_empty() && fault.fault != effects::ERASE_ANY;
+        !erases || self.has_one_fault() && !fault.is_started && (is_caught_up || spares_leader)
     }
 
     fn suits_first_start(&self, fault: &Statement) -> bool {
@@ -337,6 +371,14 @@ impl<'a> Model<'a> {
         2 * absent.len() < self.voters() && self.stage != Stage::FirstStart
     }
 
+    /// Whether a fault needs a process, and other faults keep all of its nodes down. It would have no effect.
+    pub(super) fn hits_only_down_nodes(&self, id: u32) -> bool {
+        let others = self.active.iter().filter(|it| it.kind == Kind::Down && it.id != id);
+        let down = BTreeSet::from_iter(others.flat_map(|it| it.nodes.iter().copied()));
+        let is_idle = |it: &Active| it.kind != Kind::Change && it.nodes.is_subset(&down);
+        self.active.iter().any(|it| it.id == id && is_idle(it))
+    }
+
     pub(super) fn election_ms(&self) -> u64 {
         self.repertoire.cluster.timing.election_ms
     }
@@ -371,7 +413,7 @@ impl<'a> Model<'a> {
             Kind::Mild | Kind::Request => return Vec::new(),
         };
         if fault.needs_snapshot {
-            events.extend([CatchUp, CatchUp, CatchUp, NextStep, NextStep, NextStep, SnapshotSent]);
+            events.extend(LATE_EVENTS);
         }
         events.into_iter().map(|on| (on, fault.roles.clone())).collect()
     }

@@ -15,7 +15,12 @@ use crate::timing::Timing;
 /// A server that supports and survives everything.
 fn versatile() -> FaultSupport {
     let features = AdminFeatures { readdresses: true, demotes: true, ..AdminFeatures::default() };
-    FaultSupport { features, first_start_crash: Some("kill"), ..FaultSupport::default() }
+    FaultSupport {
+        features,
+        first_start_crash: Some("kill"),
+        erases_always: true,
+        ..FaultSupport::default()
+    }
 }
 
 fn repertoire(nodes: u32, admin: FaultSupport, custom_faults: &[CustomFault]) -> Repertoire<'_> {
@@ -68,6 +73,21 @@ fn each_reason_forbids_one_sequence_and_allows_its_neighbour() {
         (usual, FirstStart, "kill chosen until write", BeforeCluster, "hold chosen for 1s"),
         (usual, Middle, "start delay\ncorrupt chosen", DamageAmongFaults, "delay\ncorrupt chosen"),
         (usual, Middle, "corrupt followers", DamageAmongFaults, "corrupt leader"),
+        (wiping, Middle, "erase leader", UnsafeErasure, "load stopped\nerase leader on caught-up"),
+        (
+            wiping,
+            Middle,
+            "pause chosen\nerase-follower",
+            UnsafeErasure,
+            "erase-follower\npause chosen",
+        ),
+        (
+            usual,
+            Middle,
+            "erase leader\nerase chosen",
+            UnsafeErasure,
+            "start kill leader\nerase chosen",
+        ),
         (usual, Last, "remove all", LastVoter, two_changes),
         (usual, Middle, two_changes, MayStopForGood, "start remove followers\nkill leader"),
         (

@@ -66,14 +66,14 @@ impl Weights {
         if effects.iter().all(|it| it.1 == 0) {
             effects.iter_mut().for_each(|it| it.1 = 1);
         }
-        // A heavy load has not been enough for this server. It may also be unable to show its snapshots, so this is no rule.
-        let lacks_snapshots =
-            covered.reached("catch-up").count() > 0 && covered.reached("snapshot").count() == 0;
-        let floods = (lacks_snapshots || !is_lean) && stratified(seed, "flood", &[false, true]);
+        // Only a full run can afford to find out whether the server needs a flood.
+        let has_snapshots = covered.reached("snapshot").count() > 0;
+        let may_flood = covered.cheap_snapshots == 0 && (has_snapshots || !is_lean);
+        let floods = may_flood && stratified(seed, "flood", &[false, true]);
         // A campaign that has had most of the library has little to gain from it.
         let tried = covered.sequences.keys().filter(|it| covered.aimed.contains_key(*it)).count();
         let divisor = if 2 * tried > covered.sequences.len() { 2 } else { 1 };
-        let library: &[_] = if is_lean { &[15, 35] } else { &[70, 70, 50, 30] };
+        let library: &[_] = if is_lean { &[10, 25] } else { &[70, 70, 50, 30] };
         let mut vary = |weight: u64| weight * rng.choose(&[1, 1, 3]);
         Self {
             library_percent: stratified(seed, "library", library) / divisor,
@@ -100,7 +100,8 @@ impl Weights {
 fn usual_weight(family: &Family) -> u64 {
     match family.scope {
         Scope::LinksCut | Scope::Members => 5,
-        Scope::ProcessDown => 3,
+        Scope::ProcessDown if !family.damages_data() => 3,
+        Scope::ProcessDown => 2,
         Scope::LinksDegraded | Scope::Other => 2,
         _ => 1,
     }

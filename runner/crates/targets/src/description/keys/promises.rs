@@ -5,10 +5,9 @@ use whitewater_history::txn::Level;
 
 use super::declare::*;
 use super::forms::*;
-use crate::faults::{FIRST_START, JOINING, POWER_STRICT, REPLACEMENT};
+use crate::faults::{ERASE_ALWAYS, FIRST_START, JOINING, POWER_STRICT, REPLACEMENT};
 
-const FAMILIES: &str =
-    "kill pause partition link loss membership transfer swap power disk io corruption clock custom";
+const FAMILIES: &str = "kill pause partition link loss membership transfer swap power disk io corruption erase clock custom";
 
 fn family_keys() -> Vec<KeySpec> {
     FAMILIES
@@ -21,7 +20,7 @@ words! {
     ReadGuarantee: Reads = [("linearizable", Reads::Linearizable), ("stale", Reads::Stale)];
     Isolation: Level = Level::ALL.iter().map(|level| (level.name(), *level));
     OptionalFault: &'static str =
-        ["power", POWER_STRICT, "clock", REPLACEMENT, "io", FIRST_START, JOINING].map(|it| (it, it));
+        ["power", POWER_STRICT, "clock", REPLACEMENT, "io", FIRST_START, JOINING, "erase", ERASE_ALWAYS].map(|it| (it, it));
 }
 
 named_forms! { PROMISE_FORMS:
@@ -42,7 +41,8 @@ sections! { PROMISE_SECTIONS:
         ONE_LEADER_PER_TERM "one_leader_per_term": bool = true;
         /// Adds faults to a default run. `power`, `clock` and `io` are those families. `power-strict` gives a power loss only the
         /// guarantees of POSIX. `replacement` wipes a removed node before it is added again. `first-start` adds late starts, and
-        /// faults before the first write. `joining` adds faults while a wiped node joins.
+        /// faults before the first write. `joining` adds faults while a wiped node joins. `erase` empties the disk of a member of a healthy
+        /// cluster, and `erase-always` does that among other faults too.
         SURVIVES "survives": Vec<OptionalFault>;
         /// The isolation level of transactions. The default is `strict-serializable`, or `serializable` if reads are stale.
         CONSISTENCY "consistency": Isolation;
