@@ -48,7 +48,7 @@ class Benchmark(unittest.TestCase):
         self.assertEqual({it.stem for it in tool.DATA.glob("*.faults")}, {it.id for it in bugs})
         for bug in bugs:
             self.assertTrue((tool.ROOT / packages[bug.package].target).is_file(), bug.id)
-            self.assertIn(bug.proof_promise, tool.proof_target(bug, packages[bug.package]).read_text())
+            self.assertIn(bug.proof_promise, tool.target_file(packages[bug.package], bug.id, bug.proof_promise).read_text())
 
     def test_another_finding_is_marked_as_known_and_a_wanted_one_never(self):
         series = self.series({1: ["terms/back", ""], 2: ["liveness/a", "x"], 3: ["liveness/a", "x x"]})
