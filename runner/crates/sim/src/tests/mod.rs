@@ -13,6 +13,7 @@ use rayon::prelude::*;
 use serde_json::json;
 use whitewater_checker::Verdict;
 use whitewater_checker::internal::MILLISECOND;
+use whitewater_checker::internal::coordination::Entry;
 use whitewater_checker::recording::fault::{FaultRecord, FaultStatus};
 use whitewater_checker::recording::observation::ProcessChange;
 use whitewater_checker::run::ranking;
@@ -132,6 +133,28 @@ fn updates_of_one_key_overlap_even_at_a_low_rate() {
         let [without, with] = [0, 8].map(|it| overlaps(workload, it));
         assert!(with >= without + 5, "{workload}: {without} and {with}");
     }
+}
+
+#[test]
+fn watched_keys_and_free_locks_get_several_requests_at_one_instant() {
+    let overlaps = |races_once_in| {
+        let mut plan = Batch::for_tests(None, "register", 8_000).plan(1).unwrap().without_faults();
+        (plan.time_ms, plan.is_calm) = (16_000, true);
+        plan.workload = crate::batch::workload_of("watch,lease", 10, 100).unwrap();
+        plan.workload.probing.races_once_in = races_once_in;
+        let (mut seen, mut counts) = (BTreeSet::new(), [0, 0]);
+        for record in simulate(&plan, None).recording.coordination {
+            let (kind, key) = match record.entry {
+                Entry::Put { key, .. } => (0, key),
+                Entry::Acquire { key, .. } => (1, key),
+                _ => continue,
+            };
+            counts[kind] += usize::from(!seen.insert((key, record.time_ns)));
+        }
+        counts
+    };
+    let [without, with] = [0, 8].map(overlaps);
+    assert!((0..2).all(|it| with[it] >= without[it] + 3), "{without:?} and {with:?}");
 }
 
 #[test]

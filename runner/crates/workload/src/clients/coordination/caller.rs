@@ -26,6 +26,10 @@ pub(super) struct Caller {
     pub(super) request: &'static str,
     pub(super) timeout_ns: u64,
     pub(super) rng: SeededRng,
+    /// The number of usual pauses between two races, or 0 if there are none.
+    pub(super) races_once_in: u64,
+    /// The number of the race that its next request belongs to.
+    pub(super) race: Option<u64>,
 }
 
 /// What a client can use during one step.
@@ -51,6 +55,16 @@ impl Turn<'_> {
 
     pub(super) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.caller.rng.index(choices.len())]
+    }
+
+    /// A random pause. It ends early if a race begins during it. Races begin at fixed times, so that clients meet without
+    /// knowing of each other.
+    pub(super) fn pause_or_race(&mut self, least_ns: u64, most_ns: u64) -> u64 {
+        let pause_ns = self.between(least_ns, most_ns);
+        let period_ns = self.caller.races_once_in * least_ns.midpoint(most_ns);
+        let next = self.now_ns.checked_div(period_ns).map(|it| it + 1);
+        self.caller.race = next.filter(|it| it * period_ns <= self.now_ns + pause_ns);
+        self.caller.race.map_or(pause_ns, |it| it * period_ns - self.now_ns)
     }
 
     /// The revision of a recent write that has not been compacted.

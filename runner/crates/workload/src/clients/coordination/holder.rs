@@ -18,7 +18,7 @@ use crate::clients::Instruction;
 const LOCKS: u64 = 48;
 const RENEWALS_MAX: u64 = 12;
 /// The pause between two requests for a lock.
-const CONTEND_PAUSE_MS: (u64, u64) = (20, 200);
+const CONTEND_PAUSE_NS: (u64, u64) = (20 * MILLISECOND, 200 * MILLISECOND);
 /// How often a lease is renewed after it was reported as expired.
 const PROBES: u32 = 5;
 /// Clients wait as if no longer time to live had been granted, so that a run ends in a known time.
@@ -91,8 +91,10 @@ impl Holder {
     }
 
     fn choose_lock(&mut self, turn: &mut Turn<'_>) {
+        let race = turn.caller.race.take();
         let wanted: Vec<u64> = match self.rivalry {
             _ if self.is_final => turn.shared.unfreed.iter().copied().collect(),
+            _ if let Some(number) = race => vec![1 + number % LOCKS],
             Rivalry::Rival => turn.shared.contested.values().copied().collect(),
             Rivalry::Contested | Rivalry::Alone => Vec::new(),
         };
@@ -231,10 +233,7 @@ impl Role for Holder {
             (State::Confirming, _) => (State::Contending, 0),
             (State::ReleasingLate, _) => (State::Retaking, 0),
             (state @ (State::Holding { .. } | State::Contending), None) => (state, RETRY_PAUSE_NS),
-            _ => (
-                State::Contending,
-                turn.between(CONTEND_PAUSE_MS.0, CONTEND_PAUSE_MS.1) * MILLISECOND,
-            ),
+            _ => (State::Contending, turn.pause_or_race(CONTEND_PAUSE_NS.0, CONTEND_PAUSE_NS.1)),
         };
         self.enter(state);
         self.due_ns = turn.now_ns + pause_ns;

@@ -99,6 +99,8 @@ pub(super) fn participants(plan: ClientPlan<'_>) -> impl Iterator<Item = Box<dyn
             request: "",
             timeout_ns,
             rng,
+            races_once_in: plan.workload.probing.races_once_in.into(),
+            race: None,
         };
         Box::new(Participant { caller, start, role: Some(role) }) as _
     })

@@ -56,7 +56,8 @@ impl Role for Writer {
         if turn.is_quiet {
             return turn.wait(RETRY_PAUSE_NS);
         }
-        self.key = restored.unwrap_or_else(|| turn.pick(&KEYS));
+        let contested = turn.caller.race.take().map(|it| KEYS[it as usize % KEYS.len()]);
+        self.key = restored.or(contested).unwrap_or_else(|| turn.pick(&KEYS));
         self.is_deleting = ending.is_none() && self.has_deletes && turn.one_in(DELETE_ONCE_IN);
         self.deleted.extend(self.is_deleting.then_some(self.key));
         turn.write(self.key.to_owned(), self.is_deleting)
@@ -76,7 +77,7 @@ impl Role for Writer {
                 turn.shared.recent.pop_front();
             }
         }
-        turn.between(0, 2 * self.mean_pause_ns)
+        turn.pause_or_race(0, 2 * self.mean_pause_ns)
     }
 }
 
