@@ -247,6 +247,28 @@ fn plain_raft_survives_a_lost_disk_only_if_every_other_node_has_all_entries() {
 
 #[test]
 #[ignore = "in .ci/run"]
+fn disk_faults_hit_the_writes_of_a_server_that_never_syncs() {
+    let Some(bench) = bench().filter(|it| it.has_family("disk")) else { return };
+    let script = "import builtins, io, os, runpy, sys\n\
+        durable = lambda name, flags: os.open(name, flags | os.O_DSYNC * (name == 'journal'))\n\
+        builtins.open = lambda *arguments, **options: io.open(*arguments, **options, opener=durable)\n\
+        os.fsync = lambda descriptor: None\n\
+        runpy.run_path(sys.path[0] + '/raft_variants.py')";
+    std::fs::write(bench.path("durable.py"), script).unwrap();
+    let target = TARGET.replace("raft_variants", "durable").replace("VARIANT", "correct");
+    assert_eq!(run_target(3, &bench, &target, "slow-disk chosen for 500ms").0, 3);
+    assert!(bench.read("faults.jsonl").contains("only intercepted from its next start on"));
+    let program = "kill all for 100ms then 2s\n\
+        slow-disk leader for 500ms\nhang-disk chosen for 500ms then 1s\nfail-sync chosen for 500ms";
+    assert_eq!(run_target(3, &bench, &target, program), PASS);
+    let faults = bench.read("faults.jsonl");
+    for effect in ["100 ms longer", "calls waited", "failed with EIO"] {
+        assert!(faults.contains(effect), "{effect}: {faults}");
+    }
+}
+
+#[test]
+#[ignore = "in .ci/run"]
 fn a_node_must_not_take_a_failed_read_for_an_empty_log() {
     let Some(bench) = bench().filter(|it| it.has_family("io")) else { return };
     assert_eq!(run(&bench, "correct", IO, "run read-error-decides"), PASS);

@@ -250,11 +250,13 @@ impl Spawner {
         let mut command = self.tied_command();
         command.stdin(Stdio::null());
         let calls = answers.calls();
+        let has_writes = answers.syncs.as_ref().is_some_and(|it| it.watches_writes());
         if calls.dials || calls.syncs {
             let (ours, theirs) = whitewater_redirect::pair()?;
             whitewater_redirect::supervise(ours, answers)?;
             command.args(calls.dials.then_some("--redirect")).stdin(theirs);
             command.args(calls.syncs.then_some("--answer-syncs"));
+            command.args(has_writes.then_some("--answer-writes"));
         }
         fill(&mut command, launch);
         self.spawn_command(command, &launch.log, None, on_exit)

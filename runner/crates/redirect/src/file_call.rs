@@ -11,6 +11,11 @@ use std::path::{Path, PathBuf};
 use crate::filter::FileSyscall;
 use crate::kernel::Notification;
 
+/// `IOCB_CMD_PWRITE`, `IOCB_CMD_FSYNC`, `IOCB_CMD_FDSYNC` and `IOCB_CMD_PWRITEV`.
+const AIO_CHANGES: [u16; 4] = [1, 2, 3, 8];
+/// How many requests of one `io_submit` are looked at. All other intercepted calls wait meanwhile.
+const SUBMISSIONS_MAX: u64 = 64;
+
 /// The effect that a system call, other than a sync that can be failed, is about to have on a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -25,7 +30,7 @@ pub enum FileEffect {
     Allocate(u64),
     /// `fallocate` punches, zeroes, inserts or removes a range.
     EditRange,
-    /// `io_setup` starts Linux AIO, whose writes and syncs are not intercepted.
+    /// `io_setup` starts Linux AIO, whose writes and syncs cannot be failed.
     AsyncIo,
 }
 
@@ -34,6 +39,10 @@ pub enum FileEffect {
 pub(crate) enum FileCall {
     /// A sync, which the supervisor may delay or fail.
     Sync(Option<PathBuf>),
+    /// A write that ends only when its data is durable.
+    Write(PathBuf),
+    /// A write or sync of Linux AIO. It can be delayed, but its errors would have to arrive as results.
+    Submit(PathBuf),
     /// A call that is reported and then executed normally.
     Effect(Option<PathBuf>, FileEffect),
     /// An `open` that creates this file, with its other effect.
@@ -48,6 +57,7 @@ impl FileCall {
     pub(crate) fn step(&self) -> Option<(&'static str, &Path)> {
         match self {
             FileCall::Sync(file) => Some(("sync", file.as_ref()?)),
+            FileCall::Write(file) | FileCall::Submit(file) => Some(("sync", file)),
             FileCall::Effect(Some(file), FileEffect::SetLength(_)) => {
                 file.exists().then_some(("truncate", file))
             }
@@ -72,7 +82,15 @@ pub(crate) fn decode(syscall: FileSyscall, call: &Notification) -> Option<FileCa
         FileSyscall::Msync => caller.msync(first, second),
         FileSyscall::Sync => Some(FileCall::Effect(None, FileEffect::Writeback)),
         FileSyscall::SyncFileRange => by_descriptor(FileEffect::Writeback),
-        FileSyscall::Pwritev2 => by_descriptor(FileEffect::SynchronousWrites),
+        FileSyscall::Pwritev2
+            if call.arguments[5] as i32 & (libc::RWF_SYNC | libc::RWF_DSYNC) != 0 =>
+        {
+            Some(FileCall::Write(caller.descriptor(first)))
+        }
+        FileSyscall::Write | FileSyscall::Pwritev2 => {
+            caller.is_synchronous(first).then(|| FileCall::Write(caller.descriptor(first)))
+        }
+        FileSyscall::IoSubmit => caller.submission(second, third).map(FileCall::Submit),
         FileSyscall::IoSetup => Some(FileCall::Effect(None, FileEffect::AsyncIo)),
         FileSyscall::Ftruncate => by_descriptor(FileEffect::SetLength(second)),
         FileSyscall::Truncate => Some(by_path(None, first, FileEffect::SetLength(second))),
@@ -120,6 +138,11 @@ fn open_effect(flags: u64) -> Option<FileEffect> {
     (flags as i32 & libc::O_TRUNC != 0).then_some(FileEffect::SetLength(0))
 }
 
+/// Whether the value of `flags:` in a descriptor's `fdinfo` has `O_DSYNC` or `O_SYNC`.
+pub fn has_synchronous_flag(flags: &str) -> bool {
+    i32::from_str_radix(flags.trim(), 8).is_ok_and(|it| it & libc::O_DSYNC != 0)
+}
+
 /// The `/proc` folder of the calling thread.
 struct Caller(PathBuf);
 
@@ -127,6 +150,22 @@ impl Caller {
     fn descriptor(&self, argument: u64) -> PathBuf {
         // The kernel uses only the lower 32 bits.
         self.0.join(format!("fd/{}", argument as RawFd))
+    }
+
+    fn is_synchronous(&self, descriptor: u64) -> bool {
+        let info = fs::read_to_string(self.0.join(format!("fdinfo/{}", descriptor as RawFd)));
+        info.is_ok_and(|it| {
+            it.lines().filter_map(|it| it.strip_prefix("flags:")).any(has_synchronous_flag)
+        })
+    }
+
+    /// The file of the first of `count` requests that changes one.
+    fn submission(&self, count: u64, list: u64) -> Option<PathBuf> {
+        (0..count.min(SUBMISSIONS_MAX)).find_map(|index| {
+            // The third word of `struct iocb` has the command, the priority and the descriptor.
+            let word = self.word(self.word(list.wrapping_add(8 * index))?.wrapping_add(16))?;
+            AIO_CHANGES.contains(&(word as u16)).then(|| self.descriptor(word >> 32))
+        })
     }
 
     fn word(&self, address: u64) -> Option<u64> {

@@ -49,6 +49,9 @@ pub(crate) enum FileSyscall {
     Renameat,
     Unlink,
     Unlinkat,
+    /// `write`, `writev`, `pwrite64` or `pwritev`.
+    Write,
+    IoSubmit,
 }
 
 impl FileSyscall {
@@ -74,6 +77,8 @@ pub(crate) struct Architecture {
     pub(crate) connect: u32,
     io_uring_setup: u32,
     file_calls: &'static [(u32, FileSyscall)],
+    /// These are only intercepted for a program that writes synchronously, because most of them go to sockets.
+    writes: [(u32, FileSyscall); 6],
     /// Calls that can open a connection with `MSG_FASTOPEN`, each with the index of its flags
     /// argument.
     sends: [(u32, u32); 3],
@@ -107,6 +112,7 @@ pub(crate) const X86_64: Architecture = Architecture {
         (87, FileSyscall::Unlink),
         (263, FileSyscall::Unlinkat),
     ],
+    writes: writes([1, 20, 18, 296], 328, 209),
     sends: [(44, 3), (46, 2), (307, 3)],
 };
 
@@ -134,8 +140,22 @@ pub(crate) const AARCH64: Architecture = Architecture {
         (276, FileSyscall::Renameat),
         (35, FileSyscall::Unlinkat),
     ],
+    writes: writes([64, 66, 68, 70], 287, 2),
     sends: [(206, 3), (211, 2), (269, 3)],
 };
+
+const fn writes(plain: [u32; 4], pwritev2: u32, io_submit: u32) -> [(u32, FileSyscall); 6] {
+    use FileSyscall::{IoSubmit, Pwritev2, Write};
+    let [write, writev, pwrite, pwritev] = plain;
+    [
+        (write, Write),
+        (writev, Write),
+        (pwrite, Write),
+        (pwritev, Write),
+        (pwritev2, Pwritev2),
+        (io_submit, IoSubmit),
+    ]
+}
 
 impl Architecture {
     /// The architecture of this build, or `None` if it is not supported.
@@ -148,11 +168,12 @@ impl Architecture {
     }
 
     pub(crate) fn file_syscall(&self, number: u32) -> Option<FileSyscall> {
-        self.file_calls.iter().find(|(known, _)| *known == number).map(|(_, syscall)| *syscall)
+        let mut all = self.file_calls.iter().chain(&self.writes);
+        all.find(|(known, _)| *known == number).map(|(_, syscall)| *syscall)
     }
 
     /// Returns the filter as a BPF program.
-    pub(crate) fn filter(&self, calls: Calls) -> Vec<sock_filter> {
+    pub(crate) fn filter(&self, calls: Calls, has_writes: bool) -> Vec<sock_filter> {
         // Other instruction sets number their calls differently, so those calls would bypass the
         // filter.
         let mut program = vec![load(INSTRUCTION_SET)];
@@ -163,6 +184,9 @@ impl Architecture {
             program.push(answer(ENOSYS));
         }
         program.extend(if_equal(self.io_uring_setup, ENOSYS));
+        for (call, _) in self.writes.iter().filter(|_| has_writes) {
+            program.extend(if_equal(*call, SECCOMP_RET_USER_NOTIF));
+        }
         for (call, syscall) in self.file_calls.iter().filter(|_| calls.syncs) {
             match syscall.flags() {
                 Some(flags) => program.extend(if_flagged(*call, flags, SECCOMP_RET_USER_NOTIF)),
@@ -255,7 +279,7 @@ mod tests {
         for (index, argument) in arguments.into_iter().enumerate() {
             data[4 + 2 * index] = argument;
         }
-        verdict(&machine.filter(DIALS), &data)
+        verdict(&machine.filter(DIALS, false), &data)
     }
 
     #[test]
@@ -274,11 +298,15 @@ mod tests {
 
     #[test]
     fn file_calls_are_intercepted_and_connect_only_on_request() {
-        for (machine, dials) in [(X86_64, false), (X86_64, true), (AARCH64, false)] {
-            let program = machine.filter(Calls { dials, syncs: true });
+        let cases = [(X86_64, false), (X86_64, true), (AARCH64, false)];
+        for ((machine, dials), has_writes) in
+            cases.into_iter().flat_map(|it| [(it, false), (it, true)])
+        {
+            let program = machine.filter(Calls { dials, syncs: true }, has_writes);
             for (number, arguments) in (0..1024).flat_map(|it| [(it, 0), (it, 0x1fff_ffff)]) {
-                let syscall = machine.file_syscall(number);
-                let is_stopped = syscall.is_some_and(|it| it.flags().is_none() || arguments != 0)
+                let syscall = machine.file_calls.iter().find(|it| it.0 == number);
+                let is_stopped = syscall.is_some_and(|it| it.1.flags().is_none() || arguments != 0)
+                    || has_writes && machine.writes.iter().any(|it| it.0 == number)
                     || dials && number == machine.connect;
                 let expected = if is_stopped { NOTIFY } else { ALLOW };
                 let mut data = [arguments; 16];
@@ -297,7 +325,7 @@ mod tests {
             for number in 0..1024 {
                 let mut data = [0; 16];
                 (data[0], data[1]) = (number, other);
-                assert_eq!(verdict(&machine.filter(DIALS), &data), ENOSYS);
+                assert_eq!(verdict(&machine.filter(DIALS, false), &data), ENOSYS);
             }
         }
         for number in 0..1024 {
@@ -370,6 +398,9 @@ mod tests {
             (libc::SYS_unlinkat, FileSyscall::Unlinkat),
         ];
         assert_eq!(here.file_calls, file_calls.map(|(call, syscall)| (number(call), syscall)));
+        let plain = [libc::SYS_write, libc::SYS_writev, libc::SYS_pwrite64, libc::SYS_pwritev];
+        let (pwritev2, io_submit) = (number(libc::SYS_pwritev2), number(libc::SYS_io_submit));
+        assert_eq!(here.writes, writes(plain.map(number), pwritev2, io_submit));
         assert_eq!((BPF_LD | BPF_W | BPF_ABS, BPF_RET | BPF_K), (0x20, 0x06));
     }
 }

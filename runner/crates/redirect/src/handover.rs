@@ -31,10 +31,16 @@ pub fn pair() -> io::Result<(UnixStream, OwnedFd)> {
 /// Fails if the kernel is older than Linux 5.9, if a container's own filter forbids it, or if the
 /// process already has a filter with a listener (EBUSY).
 pub fn hand_over(socket: BorrowedFd<'_>, calls: Calls) -> io::Result<()> {
+    hand_over_with(socket, calls, false)
+}
+
+/// Like [`hand_over`]. `has_writes` is the result of [`crate::Syncs::watches_writes`].
+#[doc(hidden)]
+pub fn hand_over_with(socket: BorrowedFd<'_>, calls: Calls, has_writes: bool) -> io::Result<()> {
     let machine =
         Architecture::current().ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
     prctl::set_no_new_privs()?;
-    let listener = listener::install(machine.filter(calls))?;
+    let listener = listener::install(machine.filter(calls, has_writes))?;
     send_descriptor(socket, listener.as_fd())
 }
 

@@ -36,8 +36,10 @@ mod supervisor;
 pub mod traced;
 
 pub use file_call::FileEffect;
+#[doc(hidden)]
+pub use file_call::has_synchronous_flag;
 pub use filter::Calls;
-pub use handover::{hand_over, pair, receive_descriptor, send_descriptor};
+pub use handover::{hand_over, hand_over_with, pair, receive_descriptor, send_descriptor};
 pub use kernel::{WaitEvent, resume_traced, wait_event};
 pub use kernel::{connections_dropped, kill_on_input, packets};
 pub use stopping::is_stopped;

@@ -82,6 +82,19 @@ pub trait Syncs: Send + Sync {
         let _ = (thread, file, effect);
     }
 
+    /// Whether a process that starts now has all of its writes intercepted. Otherwise only those with `RWF_DSYNC` are.
+    #[doc(hidden)]
+    fn watches_writes(&self) -> bool {
+        false
+    }
+
+    /// Answers a write that ends only when its data is durable. If it gets an error, nothing is written.
+    #[doc(hidden)]
+    fn answer_write(&self, file: &Path, can_fail: bool) -> Answer {
+        let _ = (file, can_fail);
+        Answer::default()
+    }
+
     /// Reports a step in making data durable, before the other methods see it. `call` is `sync`,
     /// `create`, `truncate`, `allocate`, `rename` or `unlink`.
     #[doc(hidden)]
@@ -235,6 +248,11 @@ impl Supervisor {
         let mut answer = Answer::default();
         match decoded {
             FileCall::Sync(file) => answer = syncs.answer(file.as_deref()),
+            FileCall::Write(file) => {
+                syncs.observe(call.thread, Some(&file), FileEffect::SynchronousWrites);
+                answer = syncs.answer_write(&file, true);
+            }
+            FileCall::Submit(file) => answer = syncs.answer_write(&file, false),
             FileCall::Effect(file, effect) => syncs.observe(call.thread, file.as_deref(), effect),
             FileCall::Create(file, Some(effect)) => syncs.observe(call.thread, Some(&file), effect),
             FileCall::Create(_, None) | FileCall::Rename(_) | FileCall::Unlink(_) => {}

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 use std::{fs, thread};
 
-use whitewater_redirect::{Answer, Answers, FileEffect, Halt, Syncs, hand_over, pair, supervise};
+use whitewater_redirect::{
+    Answer, Answers, FileEffect, Halt, Syncs, hand_over, hand_over_with, pair, supervise,
+};
 
 const PROGRAM: &str = r#"
 import ctypes, mmap, os, struct
@@ -103,6 +105,67 @@ fn calls_that_affect_durability_are_reported_with_their_files() {
         "Sync any",
     ];
     assert_eq!(*log.0.lock().unwrap(), expected);
+}
+
+const WRITER: &str = r#"
+import ctypes, os, platform, struct
+plain = os.open("plain", os.O_CREAT | os.O_WRONLY)
+durable = os.open("durable", os.O_CREAT | os.O_WRONLY | os.O_DSYNC)
+def results(fd):
+    for write in (lambda: os.write(fd, b"x"), lambda: os.writev(fd, [b"x"]), lambda: os.pwrite(fd, b"x", 0),
+                  lambda: os.pwritev(fd, [b"x"], 0), lambda: os.pwritev(fd, [b"x"], 0, os.RWF_DSYNC)):
+        try:
+            yield write()
+        except OSError as error:
+            yield -error.errno
+print(*results(plain), "|", *results(durable), "|", os.fstat(durable).st_size)
+libc, context, data = ctypes.CDLL(None), ctypes.c_ulong(), ctypes.create_string_buffer(b"x")
+setup, submit = (206, 209) if platform.machine() == "x86_64" else (0, 2)
+assert libc.syscall(setup, 1, ctypes.byref(context)) == 0
+request = ctypes.create_string_buffer(struct.pack("QQHhIQQQQQ", 0, 0, 1, 0, plain, ctypes.addressof(data), 1, 0, 0, 0))
+assert libc.syscall(submit, context, ctypes.c_long(1), ctypes.byref(ctypes.c_void_p(ctypes.addressof(request)))) == 1
+"#;
+
+/// Fails every synchronous write that can fail, and lists the files of the others.
+struct FailsWrites(mpsc::Sender<String>);
+
+impl Syncs for FailsWrites {
+    fn answer(&self, _file: Option<&Path>) -> Answer {
+        Answer::default()
+    }
+
+    fn answer_write(&self, file: &Path, can_fail: bool) -> Answer {
+        let name = fs::read_link(file).unwrap().file_name().unwrap().display().to_string();
+        (!can_fail).then(|| self.0.send(name).unwrap());
+        Answer { error: can_fail.then_some(libc::EIO), ..Answer::default() }
+    }
+}
+
+#[test]
+fn only_synchronous_writes_are_answered_and_most_only_on_request() {
+    if Command::new("python3").arg("--version").output().is_err() {
+        return eprintln!("skipped: python3 is not installed");
+    }
+    for (has_writes, results, submitted) in [
+        (false, "1 1 1 1 -5 | 1 1 1 1 -5 | 2\n", ""),
+        (true, "1 1 1 1 -5 | -5 -5 -5 -5 -5 | 0\n", "plain"),
+    ] {
+        let folder =
+            Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("writes-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let ((sender, files), (ours, theirs)) = (mpsc::channel(), pair().unwrap());
+        let answers = Answers { dials: None, syncs: Some(Arc::new(FailsWrites(sender))) };
+        let calls = answers.calls();
+        supervise(ours, answers).unwrap();
+        let run = || {
+            hand_over_with(theirs.as_fd(), calls, has_writes).unwrap();
+            Command::new("python3").args(["-Bc", WRITER]).current_dir(&folder).output().unwrap()
+        };
+        let output = thread::scope(|scope| scope.spawn(run).join().unwrap());
+        fs::remove_dir_all(&folder).unwrap();
+        assert!(output.status.success() && output.stdout == results.as_bytes(), "{output:?}");
+        assert_eq!(String::from_iter(files.try_iter()), submitted);
+    }
 }
 
 /// Halts a process at its first rename.

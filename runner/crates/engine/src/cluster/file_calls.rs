@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -49,6 +50,9 @@ struct State {
     latest: BTreeMap<u32, (Instant, CrashPoint, u32)>,
     /// How often each node has synced.
     syncs: BTreeMap<u32, u64>,
+    /// Whether a node has shown that its writes can be durable without a sync. Intercepting every write is too slow for other
+    /// servers, and a filter cannot be changed later, so this only affects processes that start afterwards.
+    writes_synchronously: bool,
 }
 
 impl FileCalls {
@@ -63,7 +67,13 @@ impl FileCalls {
         let mut state = self.state();
         state.ready.remove(&node);
         state.latest.remove(&node);
-        Arc::new(NodeCalls { node, disk, all: self.clone() })
+        disk.has_hidden_writes.store(false, Ordering::SeqCst);
+        Arc::new(NodeCalls {
+            node,
+            disk,
+            all: self.clone(),
+            watches_writes: state.writes_synchronously,
+        })
     }
 
     pub(crate) fn note_ready(&self, node: u32) {
@@ -146,6 +156,7 @@ struct NodeCalls {
     node: u32,
     disk: Arc<NodeDisk>,
     all: Arc<FileCalls>,
+    watches_writes: bool,
 }
 
 impl Syncs for NodeCalls {
@@ -155,8 +166,25 @@ impl Syncs for NodeCalls {
         Answer { after: answer.after + self.all.sync_latency, ..answer }
     }
 
+    fn watches_writes(&self) -> bool {
+        self.watches_writes
+    }
+
+    fn answer_write(&self, file: &Path, can_fail: bool) -> Answer {
+        // These get no latency and are not counted. A node would otherwise seem to have become slower with its restart.
+        self.disk.answer_write(file, can_fail)
+    }
+
     fn observe(&self, thread: u32, file: Option<&Path>, effect: FileEffect) {
         self.disk.observe(thread, file, effect);
+        let is_data = || file.is_none_or(|it| self.disk.step_name(it).is_some());
+        if matches!(effect, FileEffect::SynchronousWrites | FileEffect::AsyncIo)
+            && !self.watches_writes
+            && is_data()
+        {
+            self.all.state().writes_synchronously = true;
+            self.disk.has_hidden_writes.store(true, Ordering::SeqCst);
+        }
     }
 
     fn holds(&self, thread: u32) -> bool {

@@ -32,7 +32,7 @@ use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::getppid;
 use whitewater_processes::{HELPER_NAME, OWN_PROGRAM};
-use whitewater_redirect::{Calls, hand_over};
+use whitewater_redirect::{Calls, hand_over_with};
 
 use crate::cluster::hosts::agent;
 use crate::error::format_error;
@@ -94,6 +94,8 @@ struct ExecNode {
     redirects: bool,
     /// Let the parent intercept fsync and similar calls.
     answers_syncs: bool,
+    /// Let it intercept writes too.
+    answers_writes: bool,
     /// Receive SIGTERM instead of SIGKILL when the parent dies.
     is_gentle: bool,
     /// The namespaces to enter first.
@@ -113,6 +115,7 @@ impl ExecNode {
                 b"--enter" => parsed.namespaces.push(value()?.into()),
                 b"--redirect" => parsed.redirects = true,
                 b"--answer-syncs" => parsed.answers_syncs = true,
+                b"--answer-writes" => parsed.answers_writes = true,
                 b"--gently" => parsed.is_gentle = true,
                 b"--" => break,
                 _ => anyhow::bail!("exec-node has no flag {}", flag.display()),
@@ -143,7 +146,7 @@ impl ExecNode {
         command.args(rest);
         let calls = Calls { dials: self.redirects, syncs: self.answers_syncs };
         if calls.dials || calls.syncs {
-            hand_over(io::stdin().as_fd(), calls)
+            hand_over_with(io::stdin().as_fd(), calls, self.answers_writes)
                 .map_err(explain_busy_listener)
                 .context("let the parent intercept system calls")?;
             command.stdin(Stdio::null());

@@ -17,6 +17,8 @@ pub enum NoDiskEffect {
     NotMonitored,
     #[error("no sync to fail was seen")]
     NoSync,
+    #[error("the node writes synchronously, which is only intercepted from its next start on")]
+    HiddenWrites,
     #[error("the node made no such call")]
     NoCall,
     #[error("the node made no sync that the fault could affect")]

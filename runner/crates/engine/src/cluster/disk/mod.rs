@@ -52,6 +52,8 @@ pub struct NodeDisk {
     may_exit_later: AtomicBool,
     /// The latest call that the emulated disk has refused. It is not part of `state`, whose holder may be waiting for the file system.
     failed_call: Mutex<Option<String>>,
+    /// Whether the current process writes synchronously, and was started before that was known.
+    pub(super) has_hidden_writes: AtomicBool,
 }
 
 /// The state of the latest fault.
@@ -78,8 +80,8 @@ struct FaultState {
 
 impl NodeDisk {
     pub(super) fn new(folder: PathBuf, excuses: Arc<Excuses>) -> Self {
-        let (state, may_exit_later, failed_call) = Default::default();
-        Self { folder, excuses, state, may_exit_later, failed_call }
+        let (state, may_exit_later, failed_call, has_hidden_writes) = Default::default();
+        Self { folder, excuses, state, may_exit_later, failed_call, has_hidden_writes }
     }
 
     /// Injects a fault. `kill` is called if the fault needs to kill the node.
@@ -189,7 +191,9 @@ impl NodeDisk {
             return Ok(DiskEffect { description });
         }
         if state.first_ns.is_none() {
-            return Err(state.obstacle.clone().unwrap_or(NoDiskEffect::NoSync));
+            let is_blind = self.has_hidden_writes.load(Ordering::SeqCst);
+            let reason = if is_blind { NoDiskEffect::HiddenWrites } else { NoDiskEffect::NoSync };
+            return Err(state.obstacle.clone().unwrap_or(reason));
         }
         let syncs = match state.affected_syncs {
             1 => "1 sync".to_owned(),
@@ -233,6 +237,20 @@ impl NodeDisk {
         Some(name.display().to_string())
     }
 
+    fn note_answer(&self, state: &mut FaultState, answer: Answer) -> Answer {
+        // Stopping is a correct response to a failed sync. The excuse must begin before the node
+        // receives the error.
+        if answer.error.is_some() {
+            self.excuses.begin();
+        }
+        // A fault takes effect only when it changes the result or the duration of a real sync.
+        if answer != Answer::default() {
+            state.first_ns.get_or_insert_with(monotonic_ns);
+            state.affected_syncs += 1;
+        }
+        answer
+    }
+
     fn failed_call(&self) -> MutexGuard<'_, Option<String>> {
         self.failed_call.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -260,17 +278,21 @@ impl Syncs for NodeDisk {
             | DiskFault::Flipped
             | DiskFault::Truncated => Answer::default(),
         };
-        // Stopping is a correct response to a failed sync. The excuse must begin before the node
-        // receives the error.
-        if answer.error.is_some() {
-            self.excuses.begin();
-        }
-        // A fault takes effect only when it changes the result or the duration of a real sync.
-        if answer != Answer::default() {
-            state.first_ns.get_or_insert_with(monotonic_ns);
-            state.affected_syncs += 1;
-        }
-        answer
+        self.note_answer(&mut state, answer)
+    }
+
+    fn answer_write(&self, file: &Path, can_fail: bool) -> Answer {
+        let mut state = self.state();
+        let answer = match state.fault.filter(|_| !state.is_over) {
+            _ if self.relative_name(file).is_none() => Answer::default(),
+            Some(DiskFault::Slow) => Answer { after: SLOW_DELAY, error: None },
+            // Nothing is written, so there is nothing to roll back.
+            Some(DiskFault::Fails(errno)) if can_fail => {
+                Answer { after: FAILURE_DELAY, error: Some(errno as i32) }
+            }
+            _ => Answer::default(),
+        };
+        self.note_answer(&mut state, answer)
     }
 
     fn holds(&self, thread: u32) -> bool {

@@ -5,8 +5,8 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::OFlag;
 use nix::unistd::{Pid, getpgid};
+use whitewater_redirect::has_synchronous_flag;
 
 /// Identifies a file under any name, by its device and inode number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,9 +34,7 @@ impl Descriptor {
     }
 
     fn is_synchronous(&self) -> bool {
-        let flags = self.info.lines().find_map(|line| line.strip_prefix("flags:"));
-        let flags = flags.and_then(|flags| i32::from_str_radix(flags.trim(), 8).ok());
-        flags.is_some_and(|flags| flags & OFlag::O_DSYNC.bits() != 0)
+        self.info.lines().filter_map(|line| line.strip_prefix("flags:")).any(has_synchronous_flag)
     }
 
     /// Whether the process may have the file in a shared mapping, through which it can write unnoticed.

@@ -38,7 +38,8 @@ impl Tracer<'_> {
     /// Whether a new call takes virtual time and can end a turn. File calls do not, so an execution does not depend
     /// on the length of a file such as `/etc/hosts`. Nor does `execve`, which is tried in each folder of `PATH`.
     pub(super) fn is_scheduling_point(&mut self, thread: &mut Thread) -> bool {
-        if is_plain_sendmsg(thread) {
+        if is_plain_sendmsg(thread) || thread.call.is_supervised && is_ordinary_write(thread) {
+            thread.call.is_supervised = false;
             return false;
         }
         self.identify_descriptor(thread);
@@ -192,6 +193,14 @@ impl Tracer<'_> {
 fn is_plain_sendmsg(thread: &Thread) -> bool {
     let [_, header, flags, ..] = thread.arguments();
     thread.number() == SYS_sendmsg && flags as i32 & MSG_OOB == 0 && thread.words(header) == Ok([0])
+}
+
+/// Whether a call writes without waiting for a disk. The supervisor has no use for those, and asking it would be slow.
+fn is_ordinary_write(thread: &Thread) -> bool {
+    let flags =
+        || thread.process.descriptor_info(thread.arguments()[0], "flags:").concat().concat();
+    matches!(thread.number(), SYS_write | SYS_writev | SYS_pwrite64 | SYS_pwritev)
+        && !whitewater_redirect::has_synchronous_flag(&flags())
 }
 
 /// Whether a call sets the flags of an open file, such as `O_NONBLOCK`.
