@@ -38,7 +38,7 @@ const TESTED_ELSEWHERE: &[(&str, &str)] = &[
     (
         "a_skipped_family_is_left_out_with_its_reason",
         "skip Skip.kill Skip.pause Skip.partition Skip.link Skip.loss Skip.membership Skip.transfer Skip.swap
-         Skip.power Skip.disk Skip.io Skip.corruption Skip.clock Skip.custom",
+         Skip.power Skip.disk Skip.io Skip.corruption Skip.erase Skip.clock Skip.custom",
     ),
     (
         "a_known_entry_of_the_target_file_covers_its_signature_until_it_expires",
