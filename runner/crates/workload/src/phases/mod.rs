@@ -894,7 +894,10 @@ impl<'a> Phases<'a> {
         }
         let patience_ms = if matches!(self.awaited, Awaited::Plan(_)) {
             // A correct cluster may serve nothing during a fault and its recovery.
-            let longest_ms = self.plan.faults.iter().map(|fault| fault.duration_ms).max();
+            let faults = self.plan.faults.iter();
+            let longest_ms = faults
+                .map(|it| it.duration_ms + it.until_failover.map_or(0, |until| until.within_ms))
+                .max();
             let recovery_ms = self.timing.recovers_within_ms();
             longest_ms.unwrap_or(0) + recovery_ms + recovery_ms.max(self.outage_wait_ms)
         } else {

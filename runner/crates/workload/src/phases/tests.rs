@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use whitewater_history::event::Event;
+use whitewater_schedule::nemesis::UntilFailover;
 use whitewater_schedule::plan::{PlanSettings, WorkloadPlan};
 use whitewater_schedule::timing::Timing;
 
@@ -25,6 +26,8 @@ struct Cluster {
     /// Final writes of the first key fail at once, this many times.
     refusals: u32,
     is_calm: bool,
+    /// A fault of the plan waits for a write for up to this long.
+    awaits_write_ms: u64,
     is_lost: bool,
     trouble: Vec<String>,
     /// A violation becomes certain in this phase.
@@ -57,6 +60,7 @@ impl Default for Cluster {
             has_stuck_key: false,
             refusals: 0,
             is_calm: true,
+            awaits_write_ms: 0,
             is_lost: false,
             trouble: Vec::new(),
             certain_in: None,
@@ -121,6 +125,8 @@ impl Cluster {
     fn execute(&mut self) -> (Ending, PhaseLog) {
         let mut plan = plan(self.workload);
         plan.workload.reads_at_every_node |= self.rotates_leader;
+        let until = UntilFailover::usual(self.awaits_write_ms / 4, 0);
+        plan.faults.iter_mut().for_each(|it| it.until_failover = Some(until));
         let mut shared = SharedWorkload::new(&plan.workload, plan.nodes);
         let mut phases = Phases::new(&plan, self.reported, self.timing);
         phases.rest_ns = self.rest_ns;
@@ -340,6 +346,10 @@ fn a_run_ends_early_if_the_cluster_cannot_serve() {
     let mut mute = Cluster { serves_until: "faults", is_calm: false, ..Cluster::default() };
     let (_, log) = mute.execute();
     assert!(log.incomplete[0].starts_with("no operation succeeded for 2"), "{log:?}");
+    let mut mute = Cluster { serves_until: "faults", is_calm: false, ..Cluster::default() };
+    mute.awaits_write_ms = 10_000;
+    let (_, log) = mute.execute();
+    assert!(log.incomplete[0].starts_with("no operation succeeded for 3"), "{log:?}");
     let mut mute = Cluster { serves_until: "recovery", busy_in: "final", ..Cluster::default() };
     let (_, log) = mute.execute();
     assert!(
