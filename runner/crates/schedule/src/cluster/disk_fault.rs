@@ -1,5 +1,7 @@
 //! The kinds of disk fault.
 
+use std::time::Duration;
+
 use nix::errno::Errno;
 use whitewater_disk::FailingCall;
 
@@ -13,8 +15,8 @@ pub enum DiskFault {
     FailsOnce(FailingCall),
     /// The same for every call that needs more space, until the fault ends.
     Full,
-    /// Each fsync is slow.
-    Slow,
+    /// Each fsync takes this much longer.
+    Slow(Duration),
     /// Every durability step waits until the fault ends.
     Hangs,
     /// The steps of one thread wait until the fault ends, while the other threads go on.
@@ -33,7 +35,7 @@ const FIRST_BYTES: usize = 75;
 
 impl DiskFault {
     pub fn ends_node(self) -> bool {
-        self != DiskFault::Slow && !self.refuses_calls() && !self.holds_calls()
+        !matches!(self, DiskFault::Slow(_)) && !self.refuses_calls() && !self.holds_calls()
     }
 
     /// Whether the emulated disk refuses calls, without losing any data.

@@ -56,12 +56,13 @@ impl Act {
         }
     }
 
-    /// The same act, but if it delays messages, then by this time and up to half as much again.
+    /// The same act, but if it delays syncs or messages, then by this time. A message takes up to half as much again.
     pub(crate) fn delaying_by(self, delay: Duration) -> Act {
         match self {
             Act::Rule(ways, Rule::Slow { bytes_per_s: None, .. }) => {
                 Act::Rule(ways, Rule::delayed(delay, delay / 2))
             }
+            Act::Disk(node, DiskFault::Slow(_)) => Act::Disk(node, DiskFault::Slow(delay)),
             act => act,
         }
     }

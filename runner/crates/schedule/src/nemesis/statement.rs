@@ -39,7 +39,7 @@ pub struct Statement {
     /// Hit the same node as the previous fault, if the role allows it.
     #[serde(default, rename = "strikes_again", skip_serializing_if = "std::ops::Not::not")]
     pub hits_same_node: bool,
-    /// For a delay: the least time that it adds to each message, in place of the usual one.
+    /// For a slow link or disk: the least time that it adds to each message or sync, in place of the usual one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_ms: Option<u64>,
     /// Makes the fault last beyond `duration_ms` until the cluster has failed over.

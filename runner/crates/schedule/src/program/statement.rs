@@ -75,9 +75,10 @@ impl StatementParser<'_> {
             .filter(|_| slugs.len() > 1)
             .map(with)
             .find(|it| (self.unusable_reason)(it).is_none());
-        let is_delay = |slug: &&str| slug.starts_with("link-delay");
+        let is_delay =
+            |slug: &&str| slug.starts_with("link-delay") || slug.starts_with("disk-slow");
         if fault.by_ms.is_some() && !slugs.iter().any(is_delay) {
-            return Err(Mistake::Misplaced("only `delay` takes `by`; remove it"));
+            return Err(Mistake::Misplaced("only `delay` and `slow-disk` take `by`; remove it"));
         }
         Ok((usable.unwrap_or(fault), replaced))
     }

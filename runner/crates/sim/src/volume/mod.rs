@@ -27,8 +27,8 @@ use super::rng::SimRng;
 
 /// The duration of a call that does not wait for the disk.
 const CALL_NS: u64 = 10_000;
-/// The extra time that a sync takes while the slow-disk fault is active.
-const SLOW_NS: u64 = 100_000_000;
+/// The extra time that a sync takes while the disk hangs.
+const HANG_NS: u64 = 100_000_000;
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(super) struct DiskProfile {
@@ -318,8 +318,10 @@ impl State {
     fn fails(&mut self, is_dirty: bool) -> bool {
         let is_failing = matches!(self.fault, Some(DiskFault::Fails(_))) && is_dirty;
         // The end of a sync is fixed when it begins, so a disk that hangs is only slow here.
-        if self.fault.is_some_and(|it| !it.ends_node()) {
-            self.now_ns += SLOW_NS;
+        if let Some(DiskFault::Slow(delay)) = self.fault {
+            self.now_ns += delay.as_nanos() as u64;
+        } else if self.fault.is_some_and(|it| !it.ends_node()) {
+            self.now_ns += HANG_NS;
         } else if !is_failing {
             return false;
         }

@@ -32,8 +32,6 @@ use super::excuses::Excuses;
 use super::file_watch::folders;
 use files::TrackedFiles;
 
-/// The delay that a slow disk adds to each sync.
-const SLOW_DELAY: Duration = Duration::from_millis(100);
 /// The delay of a failed sync. It exceeds the resolution of file timestamps, so a write after the failure changes the
 /// modification time even if it writes the same bytes.
 const FAILURE_DELAY: Duration = Duration::from_millis(20);
@@ -201,8 +199,8 @@ impl NodeDisk {
         };
         let summary = match state.fault {
             Some(DiskFault::Fails(errno)) => format!("{syncs} failed with {errno:?}"),
-            Some(DiskFault::Slow) => {
-                format!("{syncs} took {} ms longer", SLOW_DELAY.as_millis())
+            Some(DiskFault::Slow(delay)) => {
+                format!("{syncs} took {} ms longer", delay.as_millis())
             }
             Some(DiskFault::Hangs) => "its file calls waited until the end".to_owned(),
             Some(DiskFault::HaltsThread) => {
@@ -267,10 +265,10 @@ impl Syncs for NodeDisk {
         let name = file.and_then(|file| self.relative_name(file));
         let is_on_this_disk = file.is_none() || name.is_some();
         let answer = match fault {
-            DiskFault::Slow if is_on_this_disk => Answer { after: SLOW_DELAY, error: None },
+            DiskFault::Slow(delay) if is_on_this_disk => Answer { after: delay, error: None },
             DiskFault::Torn if state.kill.is_none() => BLOCKED,
             DiskFault::Torn | DiskFault::Fails(_) => state.answer(fault, file, name),
-            DiskFault::Slow
+            DiskFault::Slow(_)
             | DiskFault::Hangs
             | DiskFault::FailsOnce(_)
             | DiskFault::Full
@@ -285,7 +283,7 @@ impl Syncs for NodeDisk {
         let mut state = self.state();
         let answer = match state.fault.filter(|_| !state.is_over) {
             _ if self.relative_name(file).is_none() => Answer::default(),
-            Some(DiskFault::Slow) => Answer { after: SLOW_DELAY, error: None },
+            Some(DiskFault::Slow(delay)) => Answer { after: delay, error: None },
             // Nothing is written, so there is nothing to roll back.
             Some(DiskFault::Fails(errno)) if can_fail => {
                 Answer { after: FAILURE_DELAY, error: Some(errno as i32) }

@@ -202,8 +202,8 @@ fn a_truncation_that_failed_removes_nothing() {
 #[test]
 fn a_slow_disk_loses_nothing_and_stays_slow_across_a_restart() {
     let node = Fixture::new(DiskFault::Torn);
-    node.disk.inject(DiskFault::Slow, || {});
-    let slow = Answer { after: SLOW_DELAY, error: None };
+    let slow = Answer { after: Duration::from_millis(70), error: None };
+    node.disk.inject(DiskFault::Slow(slow.after), || {});
     assert_eq!(node.write(0, &[2; 10]), slow);
     assert_eq!(node.restart()[..10], [2; 10]);
     assert_eq!(node.sync(&node.file), slow);

@@ -1,5 +1,7 @@
 //! Faults of the nodes' disks: power loss, I/O errors, corruption and the loss of a whole disk.
 
+use std::time::Duration;
+
 use nix::errno::Errno;
 use whitewater_disk::{FailingCall, LossKind};
 
@@ -102,7 +104,9 @@ const FAILING: Effect =
 const FULL: Effect = each(1, "fail fsync on {} with ENOSPC", |node| {
     Act::Disk(node, DiskFault::Fails(Errno::ENOSPC))
 });
-const SLOW: Effect = each(1, "slow down fsync on {}", |node| Act::Disk(node, DiskFault::Slow));
+const SLOW: Effect = each(1, "slow down fsync on {}", |node| {
+    Act::Disk(node, DiskFault::Slow(Duration::from_millis(100)))
+});
 
 /// Errors that pass: one call fails, or the disk is full for a while, and the node keeps running. Some correct servers then wait for their operator.
 ///

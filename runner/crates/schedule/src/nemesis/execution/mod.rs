@@ -516,7 +516,7 @@ fn check_process(
                 (
                     Ok(_),
                     DiskFault::Fails(_)
-                    | DiskFault::Slow
+                    | DiskFault::Slow(_)
                     | DiskFault::Hangs
                     | DiskFault::FailsOnce(_)
                     | DiskFault::Full
