@@ -38,6 +38,7 @@ pub enum Impact {
 pub(crate) const ISOLATE_EACH: &str = "partition-isolate-each";
 pub(crate) const TERMINATE: &str = "kill-terminate";
 pub(crate) const DELAY: &str = "link-delay-random";
+pub(crate) const SLOW_DISK: &str = "disk-slow-random";
 pub(crate) const ERASE_ANY: &str = "erase-any";
 pub const HALT: &str = "disk-halt-thread";
 pub(crate) const STALL: &str = "link-stall-transfer";
@@ -69,7 +70,7 @@ pub(crate) static EFFECTS: &[NamedEffect] = &[
     effect("reset", "link-reset-random", Disruption),
     effect("stall-transfer", STALL, Prolongation),
     effect("lose", "loss-random", Prolongation),
-    effect("slow-disk", "disk-slow-random", Prolongation),
+    effect("slow-disk", SLOW_DISK, Prolongation),
     effect("hang-disk", "disk-hang", Prolongation),
     effect("halt-thread", HALT, Prolongation),
     effect("fail-sync", "disk-fails-random", Disruption),

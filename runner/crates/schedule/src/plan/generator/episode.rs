@@ -4,9 +4,12 @@
 //! [`Model`] rejects what is forbidden. Everything here only makes a step more or less likely, by two rules: a cluster is most
 //! fragile while it recovers, and most bugs need several faults on one node.
 
+use std::collections::VecDeque;
+
 use whitewater_target::CustomFaultNodes;
 
 use super::model::{Active, Event, Forbidden, Kind, Model, Repertoire, Stage};
+use super::outline::{self, Ends, Given};
 use super::weights::{Stay, Weights, draw};
 use crate::nemesis::effects::{self, CRASH, Impact};
 use crate::nemesis::{Block, Role, Statement, Step, Trigger, TriggerKind, UntilFailover, WAIT};
@@ -85,29 +88,37 @@ impl<'a> Episode<'a> {
 
     /// Returns the sequence, unless it has no fault.
     pub(super) fn walk(mut self, ends_with_takeover: bool) -> Option<Block> {
-        let is_first_start = self.model.stage == Stage::FirstStart;
-        if is_first_start {
+        let mut left = VecDeque::from(self.outline());
+        if self.model.stage == Stage::FirstStart {
             let trigger = Some(self.trigger(TriggerKind::FirstStart, 1, 0));
             self.take_alone(Statement { trigger, ..Statement::wait() }, false);
         } else if self.rng.below(100) < self.weights.armed_percent {
             self.arm_crash();
         }
-        let mut left = self.rng.between(2, if is_first_start { 4 } else { 8 });
-        while left > 0 {
+        while let Some(given) = left.pop_front() {
             let is_flood = |it: &Statement| it.load == Some(Load::Flood);
             let before = self.taken.faults.len();
-            (0..TRIES.0).any(|_| self.step());
+            (0..TRIES.0).any(|_| self.step(&given));
             // The state after a flood has cost so much that it gets more steps.
             if self.taken.faults[before..].iter().any(is_flood) {
-                (self.weights.floods, left) = (self.weights.floods - 1, left + 7);
+                self.weights.floods -= 1;
+                left.extend(outline::free(7));
             }
-            left -= 1;
         }
         self.heal(ends_with_takeover);
         let Lines { mut faults, steps } = self.taken;
         faults.iter_mut().for_each(|it| it.optional = true);
         let has_fault = faults.iter().any(|it| !it.is_wait());
         has_fault.then(|| Block { step: Step::sequence(None, steps), faults })
+    }
+
+    fn outline(&mut self) -> Vec<Given> {
+        let is_plain = self.model.stage == Stage::Middle && self.taken.steps.is_empty();
+        if is_plain && self.rng.below(100) < self.weights.absence_percent {
+            return outline::absence(self.repertoire, self.weights, self.rng);
+        }
+        let most = if self.model.stage == Stage::FirstStart { 4 } else { 8 };
+        outline::free(self.rng.between(2, most))
     }
 
     /// Adds these lines if they are allowed, and the walk can still be healed after them.
@@ -154,26 +165,30 @@ impl<'a> Episode<'a> {
 
     /// Draws an effect, and then the rest of a step until that is allowed. Otherwise an effect would be the rarer, the more is
     /// forbidden beside it.
-    fn step(&mut self) -> bool {
-        let mut stopped = self.stops();
+    fn step(&mut self, given: &Given) -> bool {
+        let mut stopped = self.stops(given.ends);
         let mut events = self.model.events.clone();
         events.extend(stopped.iter().flat_map(|it| self.model.events_of_stop(it.id)));
+        // A given fault belongs at its place in the outline. Only a crash waits, for the work that its node has begun.
+        if let Some((slug, roles)) = given.slug.zip(given.roles) {
+            events.retain(|it| CRASH.contains(&slug) && it.1 == Model::one_of(roles));
+        }
         let mut event = (!events.is_empty() && self.rng.below(100) < 65)
             .then(|| events.swap_remove(self.rng.index(events.len())));
-        let slug = self.effect(event.as_ref(), !stopped.is_empty());
+        let slug = given.slug.unwrap_or_else(|| self.effect(event.as_ref(), !stopped.is_empty()));
         (0..TRIES.1).any(|tries| {
-            let heals_first = 2 * tries >= TRIES.1;
+            let heals_first = 2 * tries >= TRIES.1 && given.ends != Ends::Nothing;
             if heals_first {
                 (stopped, event) = (Self::kept(&self.model, false), None);
             }
-            self.try_step(slug, (&stopped, heals_first), event.clone())
+            self.try_step((slug, given), (&stopped, heals_first), event.clone())
         })
     }
 
     /// Unless the step `heals_first`, its fault begins before the `stopped` ones end.
     fn try_step(
         &mut self,
-        slug: &str,
+        (slug, given): (&str, &Given),
         (stopped, heals_first): (&[Active], bool),
         event: Option<Event>,
     ) -> bool {
@@ -189,19 +204,23 @@ impl<'a> Episode<'a> {
         let is_stopped = |it: &Active| stopped.iter().any(|own| own.id == it.id);
         let is_healed = self.model.load == Load::Stopped
             && event.is_none()
+            && given.slug.is_none()
             && Self::kept(&self.model, false).iter().all(is_stopped);
         if heals_first || is_healed {
             self.stop_all(&std::mem::take(&mut replaced), is_healed, &mut lines);
         }
         let focus = stopped.last().map_or(self.focus.clone(), |it| it.roles.clone());
-        let mut fault = self.statement(slug, event.as_ref(), &focus);
-        self.lead_in(&mut fault, event);
-        fault.load = self.load();
+        let mut fault = self.statement((slug, given), event.as_ref(), &focus);
+        if !fault.is_wait() || given.slug.is_none() {
+            self.lead_in(&mut fault, event);
+        }
+        fault.load = self.load(given);
         if slug == effects::ERASE_ANY && !self.repertoire.cluster.admin.erases_always {
             self.await_idle_cluster(&mut fault);
         }
         let focus = if fault.is_wait() { focus } else { Model::one_of(&fault.roles) };
-        let is_taken = self.place(fault, &replaced, &mut lines).is_some() && self.take(lines);
+        let is_placed = self.place((fault, given.stay), &replaced, &mut lines).is_some();
+        let is_taken = is_placed && self.take(lines);
         if is_taken {
             self.focus = focus;
         }
@@ -222,12 +241,14 @@ impl<'a> Episode<'a> {
     }
 
     /// The faults that end in this step. Slow nodes and non-voters are a setting for other faults, so they tend to stay.
-    fn stops(&mut self) -> Vec<Active> {
+    fn stops(&mut self, ends: Ends) -> Vec<Active> {
         let serves = self.model.serves();
         let mut stopped = self.model.active.clone();
         stopped.retain(|it| {
             let percent = match it.kind {
-                Kind::Mild | Kind::Change => 15,
+                Kind::Mild | Kind::Change if ends == Ends::Any => 15,
+                Kind::Mild | Kind::Change => 0,
+                _ if ends != Ends::Any => 100 * u64::from(ends == Ends::Absences),
                 Kind::Request => 50,
                 _ if it.needs_snapshot || !serves => 70,
                 _ => 35,
@@ -259,7 +280,12 @@ impl<'a> Episode<'a> {
     }
 
     /// A fault with its nodes.
-    fn statement(&mut self, slug: &str, event: Option<&Event>, focus: &[Role]) -> Statement {
+    fn statement(
+        &mut self,
+        (slug, given): (&str, &Given),
+        event: Option<&Event>,
+        focus: &[Role],
+    ) -> Statement {
         let effect = effects::of_slug(slug);
         let has_non_voters = !self.model.with(Kind::Change).is_empty();
         let usable = ROLES.map(|(roles, weight)| {
@@ -268,6 +294,7 @@ impl<'a> Episode<'a> {
         let roles = match (event, self.rng.below(100)) {
             _ if effect.is_none() => &[][..],
             (Some((on, own)), _) if on.is_step() => own,
+            _ if let Some(roles) = given.roles => roles,
             // The node of the event.
             (Some((_, own)), ..40) if own == &[Role::Followers] => &[],
             (Some((_, own)), ..50) => own,
@@ -277,26 +304,30 @@ impl<'a> Episode<'a> {
         };
         // These end by themselves, or must not be overlapped.
         let is_started = match Kind::of(slug) {
+            _ if given.passes => false,
             None | Some(Kind::Damage) => false,
             Some(Kind::Request) => effect.is_some_and(|it| it.impact != Impact::Exclusive),
             _ => effect.is_some() || find(slug).is_some_and(|it| !it.0.damages_data()),
         };
         let mut fault = Statement { is_started, ..Statement::new(slug, roles, self.rng) };
-        self.add_details(&mut fault);
+        self.add_details(&mut fault, given.custom);
         fault
     }
 
-    fn add_details(&mut self, fault: &mut Statement) {
+    fn add_details(&mut self, fault: &mut Statement, custom: Option<usize>) {
         let Some((family, _)) = find(&fault.fault) else { return };
         let leads = fault.roles.iter().any(|it| matches!(it, Role::Leader | Role::CurrentLeader));
         fault.at_once = CRASH.contains(&&*fault.fault) && self.rng.one_in(2);
         fault.burst = leads && Kind::of(&fault.fault) == Some(Kind::Away) && self.rng.one_in(3);
-        if fault.fault == effects::DELAY {
-            fault.by_ms = Some(self.scaled_ms(0.01, 0.8));
-        }
+        fault.by_ms = match &*fault.fault {
+            effects::DELAY => Some(self.scaled_ms(0.01, 0.8)),
+            // A server often needs several syncs before it responds.
+            effects::SLOW_DISK => Some(self.scaled_ms(0.01, 0.4)),
+            _ => None,
+        };
         let defined = self.repertoire.custom_faults;
         if family.name == CUSTOM.name && !defined.is_empty() {
-            let custom = &defined[self.rng.index(defined.len())];
+            let custom = &defined[custom.unwrap_or_else(|| self.rng.index(defined.len()))];
             fault.name = Some(custom.name.clone());
             if self.repertoire.cluster.reports_leader && custom.nodes != CustomFaultNodes::Any {
                 (fault.fault, fault.roles) = (slugs::CUSTOM_BY_ROLE.into(), Vec::new());
@@ -343,31 +374,38 @@ impl<'a> Episode<'a> {
     }
 
     /// Another load, if it changes in this step.
-    fn load(&mut self) -> Option<Load> {
+    fn load(&mut self, given: &Given) -> Option<Load> {
         // More writes than usual cost CPU time, and would repair what the next fault does.
-        let is_due = matches!(self.model.load, Load::Heavy | Load::Flood) || self.rng.one_in(4);
+        let is_due = matches!(self.model.load, Load::Heavy | Load::Flood)
+            || given.slug.is_none() && self.rng.one_in(4);
         let has_clients =
             self.repertoire.cluster.clients > 0 && self.model.stage != Stage::FirstStart;
-        let load = draw(self.rng, &self.weights.loads).filter(|_| is_due && has_clients);
-        load.filter(|it| *it != self.model.load)
+        let load = given.load.or(draw(self.rng, &self.weights.loads).filter(|_| is_due));
+        load.filter(|it| has_clients && *it != self.model.load)
     }
 
     /// Adds the lines of a fault, and of the stay after it. Returns `None` if it has to be drawn again.
-    fn place(&mut self, mut fault: Statement, replaced: &[u32], lines: &mut Lines) -> Option<()> {
+    fn place(
+        &mut self,
+        (mut fault, stay): (Statement, Option<Stay>),
+        replaced: &[u32],
+        lines: &mut Lines,
+    ) -> Option<()> {
         let (mut after, mut trial) = (self.model.clone(), lines.clone());
         self.push(&mut trial, fault.clone(), replaced, false);
         trial.steps.iter().try_for_each(|it| after.run(it, &trial.faults)).ok()?;
-        if after.hits_only_down_nodes(trial.faults.last()?.id) {
+        let id = trial.faults.last()?.id;
+        if after.hits_only_down_nodes(id) {
             return None;
         }
         let is_request = matches!(Kind::of(&fault.fault), Some(Kind::Change | Kind::Request));
-        // Such a request waits for a leader, and then for its result.
-        let may_block = !after.serves() || !self.model.serves();
+        // Such a request waits for a leader, and then for its result. A paused node does not respond at all.
+        let may_block = !after.serves() || !self.model.serves() || after.asks_absent_node(id);
         if is_request && !fault.is_started && may_block {
             return None;
         }
         let is_beside = is_request && fault.is_started && (may_block || !self.rng.one_in(3));
-        let mut stay = self.stay(&after, &fault);
+        let mut stay = self.stay(&after, &fault, stay);
         if is_beside {
             let (trigger, after_ms) = (fault.trigger.take(), std::mem::take(&mut fault.after_ms));
             if trigger.is_some() || after_ms > 0 || !replaced.is_empty() {
@@ -381,7 +419,9 @@ impl<'a> Episode<'a> {
                 fault.duration_ms = std::mem::take(&mut stay.duration_ms);
                 fault.until_failover = stay.until_failover.take();
             }
-            self.push(lines, fault, replaced, false);
+            if !is_empty_wait(&fault) || !replaced.is_empty() {
+                self.push(lines, fault, replaced, false);
+            }
         }
         if stay != Statement::wait() {
             self.push(lines, stay, &[], false);
@@ -390,7 +430,7 @@ impl<'a> Episode<'a> {
     }
 
     /// The wait before the next step. `after` is the cluster once `fault` has begun.
-    fn stay(&mut self, after: &Model<'_>, fault: &Statement) -> Statement {
+    fn stay(&mut self, after: &Model<'_>, fault: &Statement, given: Option<Stay>) -> Statement {
         let (serves, election_ms) = (after.serves(), after.election_ms());
         let lags = |it: &Active| matches!(it.kind, Kind::Down | Kind::Away) && !it.needs_snapshot;
         let weights = self.weights.stays.map(|(stay, weight)| {
@@ -404,7 +444,7 @@ impl<'a> Episode<'a> {
                 Stay::Timeout | Stay::Long if !serves => 3,
                 _ => 6,
             };
-            (stay, weight * factor)
+            (stay, given.map_or(weight, |it| u64::from(it == stay)) * factor)
         });
         let mut wait = Statement::wait();
         match draw(self.rng, &weights).unwrap_or(Stay::No) {
@@ -495,6 +535,10 @@ impl<'a> Episode<'a> {
         let from_ms = least_ms << self.rng.below(u64::from(doublings) + 1);
         self.rng.between(from_ms, (2 * from_ms).min(most_ms).max(from_ms))
     }
+}
+
+fn is_empty_wait(fault: &Statement) -> bool {
+    *fault == Statement { pick: fault.pick, ..Statement::wait() }
 }
 
 fn ids<'a>(faults: impl IntoIterator<Item = &'a Active>) -> Vec<u32> {

@@ -6,6 +6,7 @@
 mod episode;
 mod model;
 mod named;
+mod outline;
 #[cfg(test)]
 mod tests;
 mod weights;

@@ -94,6 +94,7 @@ impl Kind {
             Scope::Members if slug != slugs::READDRESS => Self::Change,
             Scope::Members | Scope::Leadership | Scope::Other => Self::Request,
             Scope::ProcessDown => Self::Down,
+            _ if effect.is_some_and(|it| it.impact == Impact::Disruption) => Self::Away,
             Scope::LinksDegraded | Scope::Clock => Self::Mild,
             _ if effect.is_some_and(is_mild) => Self::Mild,
             _ => Self::Away,
@@ -377,6 +378,12 @@ impl<'a> Model<'a> {
         let down = BTreeSet::from_iter(others.flat_map(|it| it.nodes.iter().copied()));
         let is_idle = |it: &Active| it.kind != Kind::Change && it.nodes.is_subset(&down);
         self.active.iter().any(|it| it.id == id && is_idle(it))
+    }
+
+    pub(super) fn asks_absent_node(&self, id: u32) -> bool {
+        let away = self.with(Kind::Away);
+        let is_it = |it: &Active| it.kind == Kind::Request && !it.nodes.is_disjoint(&away);
+        self.active.iter().any(|it| it.id == id && is_it(it))
     }
 
     pub(super) fn election_ms(&self) -> u64 {

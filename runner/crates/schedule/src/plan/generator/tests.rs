@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use whitewater_target::internal::AdminFeatures;
 use whitewater_target::{CustomFault, Rejoin};
 
-use super::model::Forbidden;
+use super::model::{Forbidden, Kind};
 use super::*;
 use crate::nemesis::effects::EFFECTS;
 use crate::nemesis::{FAMILIES, FaultSupport, Role, Step};
 use crate::plan::pools::ClusterTraits;
 use crate::timing::Timing;
+use crate::workload::Load;
 
 /// A server that supports and survives everything.
 fn versatile() -> FaultSupport {
@@ -189,6 +190,51 @@ fn the_seeds_reach_every_allowed_pair_of_effects_and_every_effect_on_every_role(
         }
     }
     panic!("no walk has {pairs:?} or {roles:?}");
+}
+
+/// What else is the case, or happens, before the first node that a walk takes away returns.
+fn during_first_absence(block: &Block) -> BTreeSet<&'static str> {
+    let (mut seen, mut absence) = (BTreeSet::new(), None);
+    for step in block.step.children() {
+        if step.walk().any(|it| it.stopped().is_some_and(|id| Some(id) == absence)) {
+            break;
+        }
+        for fault in block.faults.iter().filter(|it| step.ids().any(|id| id == it.id)) {
+            let kind = Kind::of(&fault.fault);
+            let happenings = [
+                ("request", fault.fault.contains("request")),
+                ("compaction", fault.until_failover.is_some_and(|it| it.writes.is_some())),
+                ("idle clients", fault.load == Some(Load::Stopped)),
+                ("maintenance", fault.name.is_some()),
+                ("restart", kind == Some(Kind::Down)),
+            ];
+            seen.extend(happenings.iter().filter(|it| it.1 && absence.is_some()).map(|it| it.0));
+            seen.extend((fault.fault == slugs::DEMOTE).then_some("learner"));
+            if fault.is_started && matches!(kind, Some(Kind::Down | Kind::Away)) {
+                absence.get_or_insert(fault.id);
+            }
+        }
+    }
+    seen
+}
+
+#[test]
+fn any_three_things_happen_in_one_absence_within_about_a_campaign() {
+    let (custom, covered) = ([CustomFault::new("compact")], FaultCoverage::default());
+    let (repertoire, mut counts) = (repertoire(5, versatile(), &custom), BTreeMap::new());
+    for seed in 1..=200 {
+        let mut generator = generator(&repertoire, seed, &covered);
+        for chain in (0..10).map(|_| generator.walk(Stage::Middle, None)) {
+            let seen = Vec::from_iter(chain.first().into_iter().flat_map(during_first_absence));
+            for (a, b, c) in (0..seen.len())
+                .flat_map(|a| (0..a).flat_map(move |b| (0..b).map(move |c| (a, b, c))))
+            {
+                *counts.entry([seen[a], seen[b], seen[c]]).or_insert(0) += 1;
+            }
+        }
+    }
+    // Each is in one walk of a hundred.
+    assert!(counts.len() == 20 && counts.values().all(|it| *it >= 20), "{counts:?}");
 }
 
 #[test]
