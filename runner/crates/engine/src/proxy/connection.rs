@@ -21,7 +21,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use nix::sys::socket::{MsgFlags, Shutdown, recv, shutdown};
 use tokio::io::Interest;
 use tokio::net::{TcpSocket, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use whitewater_redirect::traced::{UNTRACED_RECEIVE, is_traced};
 use whitewater_schedule::cluster::Rule;
@@ -254,6 +254,8 @@ struct Pump<'a> {
     is_abandoned: bool,
     /// The extra delay for that case, until it has been applied.
     backoff: Option<Duration>,
+    /// Ends if too many other connections are abandoned too.
+    place: Option<oneshot::Receiver<()>>,
     buffer: BytesMut,
     /// Under [`Rule::Stall`]: when the current burst began, and how many more of its bytes may pass.
     burst: Option<(Instant, usize)>,
@@ -277,6 +279,7 @@ impl<'a> Pump<'a> {
             backoff: Some(Duration::from_millis(
                 SeededRng::new(seed, 1).between(ABANDONED_MS.0, ABANDONED_MS.1),
             )),
+            place: None,
             buffer: BytesMut::new(),
             burst: None,
             reads: 0,
@@ -361,11 +364,16 @@ impl<'a> Pump<'a> {
             self.postpone_to(Instant::now() + backoff);
         }
         self.offer_bypass();
+        let place = self.place.take().filter(|_| is_held);
+        self.place = place.or_else(|| {
+            (self.is_abandoned && is_held).then(|| self.direction.abandoned.take_abandoned())
+        });
         let due = self.queue.front().map(|(due, _)| *due).filter(|_| !is_held);
         let can_read = !self.is_ended && self.queued_bytes < QUEUE_BYTES;
         tokio::select! {
             biased;
             changed = self.rules.changed() => changed.is_err().then_some(End::Reset),
+            Some(_) = async { Some(self.place.as_mut()?.await) } => Some(End::Reset),
             () = sleep_until(due), if due.is_some() => self.write_due().await.err(),
             result = read(self.from, &mut self.buffer), if can_read => match result {
                 Ok(0) => { (self.is_ended, self.is_abandoned) = (true, is_held); None }

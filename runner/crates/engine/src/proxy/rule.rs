@@ -11,6 +11,7 @@ use whitewater_schedule::cluster::{Rule, TrafficCounters};
 use whitewater_schedule::rng::SeededRng;
 
 use super::bypass::Bypass;
+use super::half_close::Places;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
@@ -115,6 +116,7 @@ pub struct Direction {
     /// The latency of the link without any fault.
     latency: OnceLock<Rule>,
     pub(super) bypass: Bypass,
+    pub(super) abandoned: Places,
 }
 
 impl Direction {

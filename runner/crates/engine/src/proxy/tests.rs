@@ -361,6 +361,28 @@ async fn held_data_arrives_although_its_sender_has_closed_the_connection() {
 }
 
 #[tokio::test]
+async fn a_hold_keeps_the_oldest_and_the_newest_of_too_many_abandoned_connections() {
+    let (mut bench, most) = (Bench::new().await, half_close::ABANDONED_MAX as u8);
+    bench.set(A, B, Rule::Hold);
+    for number in 0..most + 10 {
+        bench.connect().await.write_all(&[number]).await.unwrap();
+        let has_arrived = |it: &Bench| {
+            let counters = it.counters(A, B);
+            (counters.held, counters.reset)
+                == (u64::from(number) + 1, (number + 1).saturating_sub(most).into())
+        };
+        bench.until("the held request", has_arrived).await;
+    }
+    bench.network.heal();
+    let mut received = Vec::new();
+    for _ in 0..most {
+        received.extend(tokio::time::timeout(DEADLINE, bench.received.recv()).await.unwrap());
+    }
+    let is_kept = |number| received.contains(&number);
+    assert_eq!([0, most / 2 + 5, most + 9].map(is_kept), [true, false, true]);
+}
+
+#[tokio::test]
 async fn a_hold_stops_reading_when_its_buffer_is_full() {
     let bench = Bench::new().await;
     let stream = bench.connect().await;
