@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use whitewater_target::CustomFaultNodes;
 
 use super::model::{Active, Event, Forbidden, Kind, Model, Repertoire, Stage};
-use super::outline::{self, Ends, Given};
+use super::outline::{Ends, Given, Outline};
 use super::weights::{Stay, Weights, draw};
 use crate::nemesis::effects::{self, CRASH, Impact};
 use crate::nemesis::{Block, Role, Statement, Step, Trigger, TriggerKind, UntilFailover, WAIT};
@@ -99,10 +99,16 @@ impl<'a> Episode<'a> {
             let is_flood = |it: &Statement| it.load == Some(Load::Flood);
             let before = self.taken.faults.len();
             (0..TRIES.0).any(|_| self.step(&given));
-            // The state after a flood has cost so much that it gets more steps.
             if self.taken.faults[before..].iter().any(is_flood) {
                 self.weights.floods -= 1;
-                left.extend(outline::free(7));
+                let absent = self.model.active.iter().find(|it| it.is_absence());
+                let node = absent.map_or(&self.focus, |it| &it.roles);
+                // The rest of an absence comes first. Its return is drawn again.
+                let rest = left.iter().take_while(|it| it.ends == Ends::Nothing).count();
+                left.truncate(rest);
+                left.extend(
+                    Outline::new(self.repertoire, self.weights, self.rng).after_flood(node).steps,
+                );
             }
         }
         self.heal(ends_with_takeover);
@@ -113,12 +119,12 @@ impl<'a> Episode<'a> {
     }
 
     fn outline(&mut self) -> Vec<Given> {
-        let is_plain = self.model.stage == Stage::Middle && self.taken.steps.is_empty();
-        if is_plain && self.rng.below(100) < self.weights.absence_percent {
-            return outline::absence(self.repertoire, self.weights, self.rng);
+        let outline = Outline::new(self.repertoire, self.weights, self.rng);
+        match self.model.stage {
+            Stage::FirstStart => outline.free(2, 4).steps,
+            Stage::Middle if self.taken.steps.is_empty() => outline.any().steps,
+            Stage::Middle | Stage::Last => outline.free(2, 8).steps,
         }
-        let most = if self.model.stage == Stage::FirstStart { 4 } else { 8 };
-        outline::free(self.rng.between(2, most))
     }
 
     /// Adds these lines if they are allowed, and the walk can still be healed after them.
@@ -170,11 +176,12 @@ impl<'a> Episode<'a> {
         let mut events = self.model.events.clone();
         events.extend(stopped.iter().flat_map(|it| self.model.events_of_stop(it.id)));
         // A given fault belongs at its place in the outline. Only a crash waits, for the work that its node has begun.
-        if let Some((slug, roles)) = given.slug.zip(given.roles) {
+        if let Some((slug, roles)) = given.slug.zip(given.roles.as_deref()) {
             events.retain(|it| CRASH.contains(&slug) && it.1 == Model::one_of(roles));
         }
         let mut event = (!events.is_empty() && self.rng.below(100) < 65)
             .then(|| events.swap_remove(self.rng.index(events.len())));
+        event = given.on.zip(given.roles.clone()).or(event);
         let slug = given.slug.unwrap_or_else(|| self.effect(event.as_ref(), !stopped.is_empty()));
         (0..TRIES.1).any(|tries| {
             let heals_first = 2 * tries >= TRIES.1 && given.ends != Ends::Nothing;
@@ -219,7 +226,7 @@ impl<'a> Episode<'a> {
             self.await_idle_cluster(&mut fault);
         }
         let focus = if fault.is_wait() { focus } else { Model::one_of(&fault.roles) };
-        let is_placed = self.place((fault, given.stay), &replaced, &mut lines).is_some();
+        let is_placed = self.place((fault, given), &replaced, &mut lines).is_some();
         let is_taken = is_placed && self.take(lines);
         if is_taken {
             self.focus = focus;
@@ -273,7 +280,7 @@ impl<'a> Episode<'a> {
                 draw(self.rng, &Vec::from_iter(own.copied()))
             }
             // These wait for a leader, and select their nodes without regard to other faults.
-            80..92 if self.model.active.is_empty() => draw(self.rng, &self.weights.shorthands),
+            80.. if self.model.active.is_empty() => draw(self.rng, &self.weights.shorthands),
             _ => None,
         };
         slug.or_else(|| draw(self.rng, &self.weights.effects)).unwrap_or(WAIT)
@@ -294,7 +301,7 @@ impl<'a> Episode<'a> {
         let roles = match (event, self.rng.below(100)) {
             _ if effect.is_none() => &[][..],
             (Some((on, own)), _) if on.is_step() => own,
-            _ if let Some(roles) = given.roles => roles,
+            _ if let Some(roles) = &given.roles => roles,
             // The node of the event.
             (Some((_, own)), ..40) if own == &[Role::Followers] => &[],
             (Some((_, own)), ..50) => own,
@@ -387,7 +394,7 @@ impl<'a> Episode<'a> {
     /// Adds the lines of a fault, and of the stay after it. Returns `None` if it has to be drawn again.
     fn place(
         &mut self,
-        (mut fault, stay): (Statement, Option<Stay>),
+        (mut fault, given): (Statement, &Given),
         replaced: &[u32],
         lines: &mut Lines,
     ) -> Option<()> {
@@ -404,8 +411,9 @@ impl<'a> Episode<'a> {
         if is_request && !fault.is_started && may_block {
             return None;
         }
-        let is_beside = is_request && fault.is_started && (may_block || !self.rng.one_in(3));
-        let mut stay = self.stay(&after, &fault, stay);
+        let is_raced = may_block || given.custom.is_some() || !self.rng.one_in(3);
+        let is_beside = is_request && fault.is_started && is_raced;
+        let mut stay = self.stay(&after, &fault, given.stay);
         if is_beside {
             let (trigger, after_ms) = (fault.trigger.take(), std::mem::take(&mut fault.after_ms));
             if trigger.is_some() || after_ms > 0 || !replaced.is_empty() {
@@ -432,7 +440,7 @@ impl<'a> Episode<'a> {
     /// The wait before the next step. `after` is the cluster once `fault` has begun.
     fn stay(&mut self, after: &Model<'_>, fault: &Statement, given: Option<Stay>) -> Statement {
         let (serves, election_ms) = (after.serves(), after.election_ms());
-        let lags = |it: &Active| matches!(it.kind, Kind::Down | Kind::Away) && !it.needs_snapshot;
+        let lags = |it: &Active| it.is_absence() && !it.needs_snapshot;
         let weights = self.weights.stays.map(|(stay, weight)| {
             let factor = match stay {
                 Stay::No if fault.is_wait() && fault.trigger.is_none() => 0,

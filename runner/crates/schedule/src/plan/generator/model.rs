@@ -119,6 +119,12 @@ pub(super) struct Active {
     pub(super) needs_snapshot: bool,
 }
 
+impl Active {
+    pub(super) fn is_absence(&self) -> bool {
+        matches!(self.kind, Kind::Down | Kind::Away)
+    }
+}
+
 /// An event that a step is about to cause, and the nodes that it concerns.
 pub(super) type Event = (TriggerKind, Vec<Role>);
 
@@ -188,6 +194,10 @@ impl<'a> Model<'a> {
         self.roles.previous = nodes.first().copied().or(self.roles.previous);
         let makes_learner = fault.fault.ends_with("demote") || fault.fault == slugs::REQUEST_ADD;
         let is_armed = is_beside && fault.trigger.is_some();
+        // A transfer that is interrupted begins again.
+        let needs_snapshot = fault.trigger.is_some_and(|it| LATE_EVENTS.contains(&it.on))
+            && (self.events.iter().any(|it| it.0 == TriggerKind::CatchUp)
+                || self.active.iter().any(|it| it.needs_snapshot && !it.nodes.is_disjoint(&nodes)));
         let own = Kind::of(&fault.fault).filter(|_| !is_armed).map(|kind| Active {
             id: fault.id,
             kind,
@@ -196,7 +206,7 @@ impl<'a> Model<'a> {
             is_kept: true,
             is_settled: false,
             makes_learner,
-            needs_snapshot: false,
+            needs_snapshot,
         });
         self.is_armed |= is_armed;
         self.active.extend(own.clone());

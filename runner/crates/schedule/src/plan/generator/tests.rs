@@ -8,7 +8,7 @@ use whitewater_target::{CustomFault, Rejoin};
 use super::model::{Forbidden, Kind};
 use super::*;
 use crate::nemesis::effects::EFFECTS;
-use crate::nemesis::{FAMILIES, FaultSupport, Role, Step};
+use crate::nemesis::{FAMILIES, FaultSupport, Role, Step, TriggerKind};
 use crate::plan::pools::ClusterTraits;
 use crate::timing::Timing;
 use crate::workload::Load;
@@ -180,6 +180,8 @@ fn the_seeds_reach_every_allowed_pair_of_effects_and_every_effect_on_every_role(
     assert!(pairs.len() > 1_500 && roles.len() > 350, "{} and {}", pairs.len(), roles.len());
     for seed in 1..=20_000 {
         let mut generator = generator(&repertoire, seed, &covered);
+        // Outlines have few of the rare pairs, and would only make this slower.
+        generator.weights.outline_percent = 0;
         for chain in (0..20).map(|_| generator.walk(Stage::Middle, None)) {
             chain.iter().take(1).for_each(|it| seen.add(it));
         }
@@ -235,6 +237,27 @@ fn any_three_things_happen_in_one_absence_within_about_a_campaign() {
     }
     // Each is in one walk of a hundred.
     assert!(counts.len() == 20 && counts.values().all(|it| *it >= 20), "{counts:?}");
+}
+
+#[test]
+fn a_return_and_a_custom_fault_are_often_interrupted_at_several_steps_in_a_row() {
+    let (custom, covered) = ([CustomFault::new("compact")], FaultCoverage::default());
+    let (repertoire, mut counts) = (repertoire(3, versatile(), &custom), [0, 0]);
+    for seed in 1..=200 {
+        let mut generator = generator(&repertoire, seed, &covered);
+        for block in (0..10).filter_map(|_| generator.walk(Stage::Middle, None).into_iter().next())
+        {
+            let is_at_step =
+                |it: &Statement| it.trigger.is_some_and(|it| it.on == TriggerKind::NextStep);
+            // For each such crash: whether it follows a custom fault.
+            let crashes = block.faults.array_windows().filter(|[_, it]| is_at_step(it));
+            let crashes = Vec::from_iter(crashes.map(|[it, _]| it.name.is_some()));
+            for (count, is_work) in counts.iter_mut().zip([false, true]) {
+                *count += u32::from(crashes.iter().filter(|it| **it == is_work).count() >= 2);
+            }
+        }
+    }
+    assert!(counts.iter().all(|it| *it >= 60), "{counts:?} of 2,000 walks");
 }
 
 #[test]

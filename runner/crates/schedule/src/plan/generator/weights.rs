@@ -31,8 +31,8 @@ pub(super) enum Stay {
 pub(super) struct Weights {
     /// The percentage of the time for whole sequences of the library.
     pub(super) library_percent: u64,
-    /// The percentage of the walks that have the outline of an absence.
-    pub(super) absence_percent: u64,
+    /// The percentage of the walks that have an outline other than free steps.
+    pub(super) outline_percent: u64,
     /// The slugs of the effects, which can hit any nodes.
     pub(super) effects: Vec<(&'static str, u64)>,
     /// Those of the catalogue's other faults, which select their own nodes.
@@ -79,7 +79,12 @@ impl Weights {
         let mut vary = |weight: u64| weight * rng.choose(&[1, 1, 3]);
         Self {
             library_percent: stratified(seed, "library", library) / divisor,
-            absence_percent: stratified(seed, "absence", &[30, 60, 80]),
+            // An outline has no place for some families.
+            outline_percent: if are_selected {
+                25
+            } else {
+                stratified(seed, "outline", &[40, 70, 85])
+            },
             effects,
             shorthands,
             stays: [
