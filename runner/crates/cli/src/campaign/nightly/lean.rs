@@ -1,4 +1,5 @@
-//! Gives about half of each scenario's time to lean runs.
+//! Gives most of each scenario's time to lean runs. A fault costs up to four times as much CPU time in a full one, but only those
+//! have large values and a high load.
 //!
 //! A lean run does not repeat the required faults. It follows a full run of its scenario, whose verdict counts for the
 //! campaign, so a campaign cannot pass without them.
@@ -11,6 +12,9 @@ use crate::console::flags::NO_FAULTS;
 use crate::console::run_options;
 
 pub(super) const FLAG: &str = "--lean";
+
+/// Lean runs get this many times as much time as full ones. `.ci/real-bugs` has the same figure.
+const LEAN_FACTOR: u32 = 3;
 
 /// For each scenario that can be lean, the time that its full and its lean runs have had.
 #[derive(Debug, Default)]
@@ -35,7 +39,7 @@ impl LeanShare {
     }
 
     pub(super) fn is_due(&self, scenario: &str) -> bool {
-        self.0.get(scenario).is_some_and(|[full, lean]| lean < full)
+        self.0.get(scenario).is_some_and(|[full, lean]| *lean < LEAN_FACTOR * *full)
     }
 
     pub(super) fn add(&mut self, scenario: &str, is_lean: bool, took: Duration) {
@@ -48,16 +52,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lean_runs_follow_a_full_one_and_get_half_of_the_time() {
+    fn lean_runs_follow_a_full_one_and_get_three_quarters_of_the_time() {
         let kinds = |key: &str, value: &str| {
             let mut share = LeanShare::new(&[Scenario::default().with(key, value)]);
             String::from_iter((0..6).map(|_| {
                 let is_lean = share.is_due("");
-                share.add("", is_lean, Duration::from_secs(if is_lean { 20 } else { 60 }));
+                share.add("", is_lean, Duration::from_secs(if is_lean { 20 } else { 25 }));
                 if is_lean { 'l' } else { 'F' }
             }))
         };
-        assert_eq!(kinds("time", "20s"), "FlllFl");
+        assert_eq!(kinds("time", "20s"), "FllllF");
         for (key, value) in
             [("lean", "false"), ("faults", "none"), ("slo", "served>=80%"), ("expect", "violation")]
         {

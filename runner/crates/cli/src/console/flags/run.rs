@@ -47,7 +47,7 @@ pub(crate) struct RunArguments {
     /// This lowers the default --rate to 200
     #[arg(long, env = "WHITEWATER_DETERMINISTIC", help_heading = "Faults")]
     pub(crate) deterministic: bool,
-    /// Spend less CPU on each fault: little load, often three nodes, and one required failover. Half of a campaign is such runs
+    /// Spend less CPU on each fault: little load, often three nodes, and one required failover. Most runs of a campaign are lean
     #[arg(long, conflicts_with_all = ["program", "slo"], help_heading = "Faults")]
     pub(crate) lean: bool,
     /// Like --covered, with the total of this target's runs in --runs-dir
