@@ -452,7 +452,7 @@ fn exposing_run(mutant: Mutant) -> (u64, u64) {
         Mutant::LeadsOn => (2, 10_000),
         Mutant::PurgeBeforeDurable => (5, 20_000),
         Mutant::NoLogCheck => (4, 10_000),
-        Mutant::NoPrevCheck => (1, 30_000),
+        Mutant::NoPrevCheck => (10, 30_000),
         Mutant::SnapshotOldMembers => (6, 30_000),
         _ => (1, 10_000),
     }

@@ -211,16 +211,19 @@ fn guesses_name_the_step_at_which_a_node_was_crashed() {
 
 #[test]
 fn the_rest_of_a_sequence_keeps_the_load_of_a_removed_statement() {
-    let plan = generated(1);
+    let with_load = |plan: Plan| {
+        let positions = positions(&plan.program);
+        let has_rest = |id| positions.iter().any(|it| *it.0 != id && it.1.0 == positions[&id].0);
+        let sets_load = |it: &&Statement| {
+            it.load == Some(Load::Heavy) && positions[&it.id].1 == 0 && has_rest(it.id)
+        };
+        let first = plan.faults.iter().find(sets_load)?.clone();
+        Some((plan, first))
+    };
+    let (plan, first) = &(1..=20).map(generated).find_map(with_load).unwrap();
     let positions = positions(&plan.program);
     let sequence_of = |it: &Statement| positions.get(&it.id).map(|it| it.0);
-    let has_rest = |it: &Statement| {
-        plan.faults.iter().any(|other| other.id != it.id && sequence_of(other) == sequence_of(it))
-    };
-    let sets_load =
-        |it: &&Statement| it.load == Some(Load::Heavy) && positions[&it.id].1 == 0 && has_rest(it);
-    let first = plan.faults.iter().find(sets_load).unwrap();
-    let rest = Edit::Remove { ids: vec![first.id], closes_gaps: true }.apply(&plan).unwrap();
+    let rest = Edit::Remove { ids: vec![first.id], closes_gaps: true }.apply(plan).unwrap();
     let load_of = |plan: &Plan, id| {
         let own =
             plan.faults.iter().filter(|it| sequence_of(it) == sequence_of(first) && it.id <= id);
@@ -230,7 +233,7 @@ fn the_rest_of_a_sequence_keeps_the_load_of_a_removed_statement() {
         rest.faults.iter().filter(|it| sequence_of(it) == sequence_of(first)).collect();
     assert!(!others.is_empty());
     for other in others {
-        assert_eq!(load_of(&rest, other.id).unwrap_or_default(), load_of(&plan, other.id).unwrap());
+        assert_eq!(load_of(&rest, other.id).unwrap_or_default(), load_of(plan, other.id).unwrap());
     }
 }
 
