@@ -465,7 +465,7 @@ impl Cluster {
         }
         node.excuses.end();
         node.disk.start();
-        // Nobody tells a process manager that a disk was lost, so it uses the usual arguments.
+        // A process manager is unaware of a lost disk, so it uses the usual arguments.
         let is_first_start =
             setup.is_first_start && !is_erased || self.is_founding.load(Ordering::SeqCst);
         let mut launch = self.target.launch(&NodeSetup { is_first_start, ..setup });

@@ -1,4 +1,4 @@
-//! Kills a member and deletes its data, as when its disk is swapped and nobody tells the cluster.
+//! Kills a member and deletes its data, as when its disk is swapped without a membership change.
 
 use super::context::{Context, Observation, Operation};
 use super::{ProcessGoal, check_process};

@@ -57,7 +57,7 @@ pub(super) struct Episode<'a> {
     repertoire: &'a Repertoire<'a>,
     weights: &'a mut Weights,
     rng: &'a mut SeededRng,
-    /// The writes after which the log has probably been compacted, if the server does that as often as it was told to.
+    /// The writes after which the log has probably been compacted, if the server does that at the configured interval.
     snapshot_writes: u64,
     model: Model<'a>,
     taken: Lines,
