@@ -220,11 +220,14 @@ fn diverged(
 /// The first difference between two nodes at the same applied index in any poll. Only state hashes
 /// are compared, because a node that has installed a snapshot does not know its chain hash
 /// immediately.
+///
+/// A final poll has the hash of the state request, if there is one. That may be another function than the status's, so it is
+/// never compared with an earlier poll.
 fn differed_before(polls: &[(u32, StatusPoll)]) -> Option<Finding> {
-    let mut first: HashMap<u64, &(u32, StatusPoll)> = HashMap::new();
+    let mut first: HashMap<(u64, bool), &(u32, StatusPoll)> = HashMap::new();
     let has_hash = |poll: &StatusPoll| poll.applied > 0 && poll.state_hash.is_some();
     polls.iter().filter(|(_, poll)| has_hash(poll)).find_map(|poll| {
-        let earlier = *first.entry(poll.1.applied).or_insert(poll);
+        let earlier = *first.entry((poll.1.applied, poll.1.is_final)).or_insert(poll);
         if earlier.1.node == poll.1.node || earlier.1.state_hash == poll.1.state_hash {
             return None;
         }
@@ -515,6 +518,14 @@ mod tests {
             (CheckState::Broken, "states-diverge")
         );
         assert!(found.findings[0].explanation.starts_with("Having applied index 7, n1 and n2 had"));
+    }
+
+    #[test]
+    fn the_status_and_the_state_request_may_have_different_hashes() {
+        let before = |node| (1, StatusPoll { is_final: false, ..poll(node, 9, Some("a")).1 });
+        let nodes = ["n1", "n2", "n3"];
+        let polls = [nodes.map(before), nodes.map(|node| poll(node, 9, Some("z")))];
+        assert_eq!(check(&polls.concat()).state, CheckState::Holds);
     }
 
     #[test]

@@ -125,11 +125,7 @@ impl Observer {
             }
         }
         let nodes: Vec<u32> = answers.keys().copied().collect();
-        for (node, state) in self.states(&nodes).await {
-            if let Some(status) = answers.get_mut(&node) {
-                (status.applied, status.state_hash) = (state.at, Some(state.hash));
-            }
-        }
+        replace_hashes(&mut answers, self.states(&nodes).await);
         let cluster = &self.shared.cluster;
         let reader = cluster.target().local_reader(&cluster.setups()).filter(|_| !keys.is_empty());
         let hashes: BTreeSet<_> = answers.values().filter_map(|it| it.state_hash.clone()).collect();
@@ -188,6 +184,19 @@ impl Observer {
             }
             tokio::time::sleep(self.shared.watch.pace.every).await;
         }
+    }
+}
+
+/// Gives each status the result of its node's state request. A status may use another hash function, so a node that did not respond
+/// to that request is left without a hash, unless no node did.
+fn replace_hashes(statuses: &mut BTreeMap<u32, NodeStatus>, mut states: BTreeMap<u32, StateHash>) {
+    if states.is_empty() {
+        return;
+    }
+    for (node, status) in statuses {
+        let state = states.remove(node);
+        status.applied = state.as_ref().map_or(status.applied, |it| it.at);
+        status.state_hash = state.map(|it| it.hash);
     }
 }
 
@@ -355,5 +364,24 @@ impl Shared {
             self.watch.leader.set(node);
             leaders.push(LeaderChange { at_ns: monotonic_ns(), node, term: status.term });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_final_hashes_all_come_from_one_source() {
+        let hashes = |responded: &[u32]| {
+            let status = NodeStatus { state_hash: Some("status".into()), ..NodeStatus::default() };
+            let mut statuses = BTreeMap::from([(1, status.clone()), (2, status)]);
+            let state = |node: &u32| (*node, StateHash { hash: "state".into(), at: 7 });
+            replace_hashes(&mut statuses, responded.iter().map(state).collect());
+            Vec::from_iter(statuses.into_values().map(|it| it.state_hash.unwrap_or_default()))
+        };
+        assert_eq!(hashes(&[1, 2]), ["state", "state"]);
+        assert_eq!(hashes(&[1]), ["state", ""]);
+        assert_eq!(hashes(&[]), ["status", "status"]);
     }
 }
