@@ -42,7 +42,7 @@ sections! { STATUS_SECTIONS:
         LEADER "leader": Field;
         /// Its commit index.
         COMMIT "commit": Field;
-        /// The node that it voted for in this term, in the same form as `leader`.
+        /// The node that it voted for in this term, in the same form as `leader`. A response without it means that the node has not voted.
         VOTE "vote": Field;
         /// The index of its last log entry.
         LAST_INDEX "last_index": Field;
