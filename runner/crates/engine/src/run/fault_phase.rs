@@ -193,7 +193,7 @@ impl FaultPhase {
         let is_stuck = interpreter.has_exceeded_bound() || interpreter.has_lost_a_node();
         let needed_ms = if is_stuck { 0 } else { now_ms };
         let summary = describe(&interpreter.samples, timing, needed_ms, plan.time_ms);
-        Measured { plan, limits, summary }
+        Measured { is_extended: needed_ms > plan.time_ms, plan, limits, summary }
     }
 }
 

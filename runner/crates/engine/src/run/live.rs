@@ -283,10 +283,13 @@ impl Run<'_> {
                 | FaultUpdate::Info(_) => {}
             }
         }
-        let measured = self.context.measured.get().map(|measured| &measured.summary);
-        if let Some(summary) = measured.filter(|summary| !log.notes.contains(summary)) {
-            self.progress.detail(summary);
-            log.notes.push(summary.clone());
+        if let Some(it) = self.context.measured.get().filter(|it| !log.notes.contains(&it.summary))
+        {
+            match it.is_extended {
+                true => self.progress.info(&it.summary),
+                false => self.progress.detail(&it.summary),
+            }
+            log.notes.push(it.summary.clone());
         }
     }
 

@@ -134,7 +134,12 @@ impl<'a> ScriptDriver<'a> {
         }
         let summary = format!("the scenario had {} faults and {} calls", self.faults, self.calls);
         let limits = Timing::for_target(&*self.context.target);
-        self.context.measured.get_or_init(|| Measured { plan, limits, summary });
+        self.context.measured.get_or_init(|| Measured {
+            plan,
+            limits,
+            summary,
+            is_extended: false,
+        });
     }
 
     /// Without load, a time without a success is no outage.

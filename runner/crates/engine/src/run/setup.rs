@@ -82,6 +82,8 @@ pub(super) struct Measured {
     pub(super) limits: Timing,
     /// A sentence for the user.
     pub(super) summary: String,
+    /// Whether the required faults left no time for any other, which the user must see.
+    pub(super) is_extended: bool,
 }
 
 /// Starts recording the history and monitoring the machine's load.
