@@ -96,7 +96,8 @@ fn packets_of_unmodified_servers_are_blocked_lost_and_duplicated() {
 pub(crate) fn every_fault_is_recorded_with_its_effect(bench: &Bench) {
     let planned: Value = serde_json::from_str(&bench.read("plan.json")).unwrap();
     let faults = lines(&bench.latest().join("faults.jsonl"));
-    assert_eq!(faults.len(), planned["faults"].as_array().unwrap().len());
+    let planned = planned["faults"].as_array().unwrap().iter().filter(|it| it["fault"] != "wait");
+    assert_eq!(faults.len(), planned.count());
     for fault in faults.iter().filter(|it| it["reason"] != "the fault phase ran out of time") {
         assert_eq!(fault["status"], "installed", "{fault}");
         assert_eq!(fault["effective"], true, "{fault}");

@@ -24,7 +24,7 @@ fn a_seed_gives_the_same_plan_on_every_machine() {
     let program = crate::program::print(&plan.faults, &plan.program);
     assert_eq!(
         crc32fast::hash(program.as_bytes()),
-        1660028705,
+        1127589350,
         "a seed must give the same schedule unless the generator is changed on purpose:\n{program}"
     );
 }

@@ -3,6 +3,7 @@
 //! Each is a random walk over a [model] of the cluster, or comes from the library. The seed only sets [weights]. Every run also begins with
 //! quick restarts, gives each family at least one fault, and ends with fixed sequences.
 
+mod boots;
 mod episode;
 mod model;
 mod named;
@@ -101,6 +102,9 @@ impl<'a> Generator<'a> {
         let split = if cluster.nodes.is_multiple_of(2) { split } else { "" };
         for chain in self.read(&[library::RESTARTS, split].concat()) {
             self.add(chain, limit_ms(end_ms), Some(end_ms).filter(|it| limit_ms(*it) < u64::MAX));
+        }
+        if let Some(chain) = self.interrupted_boots() {
+            self.add(chain, end_ms, Some(end_ms));
         }
         // A long sequence must not take the time of the unused families.
         let middle_ms = from_ms.midpoint(end_ms);

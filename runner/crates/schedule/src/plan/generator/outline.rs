@@ -4,6 +4,8 @@
 //! hundred walks. Yet the code that brings a node back depends on everything that has happened since it left. An outline therefore
 //! has each kind of thing that can happen with a chance of its own.
 
+use whitewater_checker::recording::fault::Scope;
+
 use super::model::{Kind, Repertoire};
 use super::weights::{Stay, Weights, draw};
 use crate::nemesis::effects::{self, Impact, NamedEffect};
@@ -38,6 +40,8 @@ pub(super) struct Given {
     pub(super) stay: Option<Stay>,
     /// Whether the fault is over before the next step.
     pub(super) passes: bool,
+    /// Whether clients send many writes to a leader that it hits.
+    pub(super) burst: bool,
 }
 
 pub(super) struct Outline<'a> {
@@ -66,9 +70,14 @@ impl<'a> Outline<'a> {
     pub(super) fn any(self) -> Self {
         use Role::*;
         let node = [self.rng.choose(&[Chosen, Chosen, Leader, Leader, Minority])];
-        let has_work =
-            self.weights.effects.iter().any(|it| it.0 == slugs::CUSTOM_RANDOM && it.1 > 0);
+        let [has_work, has_cuts] = [is_custom, is_cut].map(|is_it| {
+            let mut used = self.weights.effects.iter().filter(|it| it.1 > 0);
+            used.any(|it| effects::of_slug(it.0).is_some_and(is_it))
+        });
         match self.rng.below(100) {
+            percent if has_cuts && percent + self.weights.divergence_percent >= 100 => {
+                self.diverge().come_back(&[Leader])
+            }
             percent if percent >= self.weights.outline_percent => self.free(2, 8),
             _ if has_work && self.rng.one_in(5) => self.interrupt_work(&node),
             _ => self.leave(&node).go_on().come_back(&node),
@@ -89,6 +98,11 @@ impl<'a> Outline<'a> {
         self.add(25, is_mild, kept(impaired, Stay::No));
         let is_removal = |it: &NamedEffect| [slugs::REMOVE, REPLACE].contains(&it.slug);
         self.add(100, |it| is_absence(it) || is_removal(it), kept(node, Stay::Brief));
+        self.stay_alone(node, 15);
+        self
+    }
+
+    fn stay_alone(&mut self, node: &[Role], crash_percent: u64) {
         // Every node gets these, including a leader that has not noticed its absence yet. Only the first kinds change a voter.
         for kinds in [&["remove", "demote"][..], &["add", "promote", "transfer"]] {
             let member = self.rng.choose(&[&[Role::Chosen], &[Role::Minority], node]);
@@ -100,7 +114,21 @@ impl<'a> Outline<'a> {
         for custom in self.custom_faults() {
             self.add(20, is_custom, Given { custom, ..kept(node, Stay::No) });
         }
-        self.add(15, is_crash, passing(node, Stay::Brief));
+        self.add(crash_percent, is_crash, passing(node, Stay::Brief));
+    }
+
+    /// The leader leaves with entries that the others will overwrite. Most other absences end in a snapshot, which skips that code.
+    fn diverge(mut self) -> Self {
+        let (old, new) = (&[Role::Leader], &[Role::CurrentLeader]);
+        self.add(25, is_mild, kept(old, Stay::No));
+        self.add(100, is_cut, Given { burst: true, ..kept(old, Stay::Brief) });
+        self.stay_alone(old, 35);
+        let stay = self.rng.choose(&[Stay::Write, Stay::Write, Stay::Snapshot]);
+        self.steps.push(wait(None, stay));
+        // The first successor appends right after the common entries. Only a later one has to search for the last of them.
+        self.add(35, is_cut, Given { burst: true, ..passing(new, Stay::Timeout) });
+        self.add(50, is_crash, passing(new, Stay::Brief));
+        self.steps.push(wait(None, Stay::Write));
         self
     }
 
@@ -194,6 +222,13 @@ fn is_crash(effect: &NamedEffect) -> bool {
 
 fn is_absence(effect: &NamedEffect) -> bool {
     is_crash(effect) || effect.impact == Impact::Absence
+}
+
+/// An absence in which clients still reach the node.
+fn is_cut(effect: &NamedEffect) -> bool {
+    effect.impact == Impact::Absence
+        && effect.family().scope == Scope::LinksCut
+        && effect.word != "isolate-with-clients"
 }
 
 fn is_mild(effect: &NamedEffect) -> bool {

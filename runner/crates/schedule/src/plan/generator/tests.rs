@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use whitewater_checker::internal::{DurabilityStep, StepCoverage};
 use whitewater_target::internal::AdminFeatures;
 use whitewater_target::{CustomFault, Rejoin};
 
@@ -181,7 +182,7 @@ fn the_seeds_reach_every_allowed_pair_of_effects_and_every_effect_on_every_role(
     for seed in 1..=20_000 {
         let mut generator = generator(&repertoire, seed, &covered);
         // Outlines have few of the rare pairs, and would only make this slower.
-        generator.weights.outline_percent = 0;
+        (generator.weights.outline_percent, generator.weights.divergence_percent) = (0, 0);
         for chain in (0..20).map(|_| generator.walk(Stage::Middle, None)) {
             chain.iter().take(1).for_each(|it| seen.add(it));
         }
@@ -258,6 +259,58 @@ fn a_return_and_a_custom_fault_are_often_interrupted_at_several_steps_in_a_row()
         }
     }
     assert!(counts.iter().all(|it| *it >= 60), "{counts:?} of 2,000 walks");
+}
+
+#[test]
+fn a_leader_with_uncommitted_entries_often_returns_to_a_later_successor_without_a_snapshot() {
+    let (repertoire, covered) = (repertoire(3, versatile(), &[]), FaultCoverage::default());
+    let ends_term = |it: &Statement| {
+        it.roles == [Role::CurrentLeader]
+            && matches!(Kind::of(&it.fault), Some(Kind::Down | Kind::Away))
+    };
+    let compacts = |it: &Statement| it.until_failover.is_some_and(|it| it.writes.is_some());
+    let mut count = 0;
+    for seed in 1..=200 {
+        let mut generator = generator(&repertoire, seed, &covered);
+        for block in (0..10).filter_map(|_| generator.walk(Stage::Middle, None).into_iter().next())
+        {
+            let Some(cut) = block.faults.iter().find(|it| it.burst && it.is_started) else {
+                continue;
+            };
+            let is_active = |step: &&Step| !step.walk().any(|it| *it == Step::Stop(cut.id));
+            let steps = block.step.children().iter().take_while(is_active);
+            let ids = Vec::from_iter(steps.flat_map(Step::ids).filter(|id| *id > cut.id));
+            let during = || block.faults.iter().filter(|it| ids.contains(&it.id));
+            count += u32::from(during().any(ends_term) && !during().any(compacts));
+        }
+    }
+    assert!(count >= 100, "{count} of 2,000 walks");
+}
+
+#[test]
+fn a_run_crashes_as_many_boots_as_earlier_runs_have_left_steps() {
+    let step = |at_boot, seen, after| StepCoverage {
+        step: DurabilityStep { call: "create".into(), file: "log".into(), at_boot },
+        seen,
+        after,
+        ..StepCoverage::default()
+    };
+    let left = step(true, 50, 0);
+    // It has had a crash, is not part of a boot, or only of a first one.
+    let others = vec![step(true, 50, 1), step(false, 50, 0), step(true, 2, 0)];
+    for (count, boot_ms, crashes) in [(0, 200, 0), (3, 200, 3), (40, 200, 12), (40, 4_900, 2)] {
+        let steps = [others.clone(), vec![left.clone(); count]].concat();
+        let covered = FaultCoverage { steps, ..FaultCoverage::default() };
+        let mut repertoire = repertoire(3, versatile(), &[]);
+        repertoire.cluster.timing.boot_ms = boot_ms;
+        let chain = generator(&repertoire, 1, &covered).interrupted_boots().unwrap_or_default();
+        let faults = chain.iter().flat_map(|it| &it.faults);
+        assert_eq!(faults.filter(|it| it.awaits_step()).count(), crashes, "{count}, {boot_ms} ms");
+        let planned = generator(&repertoire, 1, &covered).fill(0);
+        let within_ms = Some(2 * boot_ms + 100);
+        let is_it = |it: &&Statement| it.trigger.map(|it| it.within_ms) == within_ms;
+        assert_eq!(planned.faults().iter().filter(is_it).count(), crashes, "{count}, {boot_ms} ms");
+    }
 }
 
 #[test]

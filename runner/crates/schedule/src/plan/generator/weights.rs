@@ -31,8 +31,10 @@ pub(super) enum Stay {
 pub(super) struct Weights {
     /// The percentage of the time for whole sequences of the library.
     pub(super) library_percent: u64,
-    /// The percentage of the walks that have an outline other than free steps.
+    /// The percentage of the walks that follow an absence or a custom fault.
     pub(super) outline_percent: u64,
+    /// The percentage that follow a leader with uncommitted entries. The rest have only free steps.
+    pub(super) divergence_percent: u64,
     /// The slugs of the effects, which can hit any nodes.
     pub(super) effects: Vec<(&'static str, u64)>,
     /// Those of the catalogue's other faults, which select their own nodes.
@@ -85,6 +87,7 @@ impl Weights {
             } else {
                 stratified(seed, "outline", &[40, 70, 85])
             },
+            divergence_percent: stratified(seed, "divergence", &[15, 15, 30]),
             effects,
             shorthands,
             stays: [

@@ -69,15 +69,16 @@ impl Episode<'_> {
             _ => effect.is_some() || find(slug).is_some_and(|it| !it.0.damages_data()),
         };
         let mut fault = Statement { is_started, ..Statement::new(slug, roles, self.rng) };
-        self.add_details(&mut fault, given.custom);
+        self.add_details(&mut fault, given);
         fault
     }
 
-    fn add_details(&mut self, fault: &mut Statement, custom: Option<usize>) {
+    fn add_details(&mut self, fault: &mut Statement, given: &Given) {
         let Some((family, _)) = find(&fault.fault) else { return };
         let leads = fault.roles.iter().any(|it| matches!(it, Role::Leader | Role::CurrentLeader));
         fault.at_once = CRASH.contains(&&*fault.fault) && self.rng.one_in(2);
-        fault.burst = leads && Kind::of(&fault.fault) == Some(Kind::Away) && self.rng.one_in(3);
+        let may_diverge = leads && Kind::of(&fault.fault) == Some(Kind::Away);
+        fault.burst = may_diverge && (given.burst || self.rng.one_in(3));
         fault.by_ms = match &*fault.fault {
             effects::DELAY => Some(self.scaled_ms(0.01, 0.8)),
             // A server often needs several syncs before it responds.
@@ -86,7 +87,7 @@ impl Episode<'_> {
         };
         let defined = self.repertoire.custom_faults;
         if family.name == CUSTOM.name && !defined.is_empty() {
-            let custom = &defined[custom.unwrap_or_else(|| self.rng.index(defined.len()))];
+            let custom = &defined[given.custom.unwrap_or_else(|| self.rng.index(defined.len()))];
             fault.name = Some(custom.name.clone());
             if self.repertoire.cluster.reports_leader && custom.nodes != CustomFaultNodes::Any {
                 (fault.fault, fault.roles) = (slugs::CUSTOM_BY_ROLE.into(), Vec::new());
