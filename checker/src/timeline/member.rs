@@ -66,6 +66,8 @@ pub struct Goal {
     pub commit: u64,
     /// It must have this entry, if it reports its last index.
     pub stored: u64,
+    /// Whether it may have restarted since that write, and so forgotten the commit index. The leader's whole log is then enough.
+    pub may_have_forgotten: bool,
 }
 
 impl Goal {
@@ -128,6 +130,10 @@ impl Lag {
         let reported = reported.with(own);
         // A follower that equals its leader has caught up, even if some node once reported more.
         let (commit, stored) = (goal.commit.min(leader.commit), goal.stored.min(leader.position()));
+        // A longer log has entries that the leader should have overwritten.
+        let has_same_log = own.stored > 0 && own.stored == leader.stored;
+        let commit =
+            if goal.may_have_forgotten && has_same_log { commit.min(own.commit) } else { commit };
         if reported.commit && own.commit < commit {
             Some(Lag::Commit { has: own.commit, wanted: commit })
         } else if reported.stored && own.position() < stored {

@@ -311,7 +311,7 @@ fn a_membership_is_in_doubt_only_until_every_node_has_had_time_to_learn_it() {
 fn a_member_is_compared_only_by_the_fields_that_it_has_reported() {
     let leader = Standing { node: 1, term: 3, leader: Some(1), commit: 9, applied: 0, stored: 9 };
     let follower = Standing { node: 2, ..leader };
-    let goal = Goal { commit: 8, stored: 9 };
+    let goal = Goal { commit: 8, stored: 9, may_have_forgotten: false };
     let lag = |own: Standing, earlier: Standing, goal| {
         Lag::of(Some(&own), Reported::default().with(&earlier), &leader, goal)
     };
@@ -325,7 +325,11 @@ fn a_member_is_compared_only_by_the_fields_that_it_has_reported() {
     );
     let short = Standing { commit: 8, stored: 8, ..follower };
     assert_eq!(lag(short, blank, goal), Some(Lag::Log { has: 8, wanted: 9 }));
-    assert_eq!(lag(follower, blank, Goal { commit: 50, stored: 50 }), None, "it equals its leader");
+    assert_eq!(
+        lag(follower, blank, Goal { commit: 50, stored: 50, ..goal }),
+        None,
+        "it equals its leader"
+    );
     for astray in [Standing { leader: None, ..follower }, Standing { term: 2, ..follower }] {
         assert_eq!(lag(astray, follower, goal), Some(Lag::NotFollowing));
     }

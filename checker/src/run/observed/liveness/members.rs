@@ -102,6 +102,13 @@ impl<'a> Members<'a> {
         announced: u64,
     ) -> impl Iterator<Item = Option<Comparison>> {
         let (mut latest, mut missed) = (BTreeMap::new(), 0);
+        let written_ns = last_write_ns(self.history, span.1);
+        let may_have_forgotten = written_ns < span.0
+            && self
+                .observed
+                .timeline()
+                .states((written_ns, span.0))
+                .any(|it| it.down.contains(node));
         self.during(span).filter_map(move |now| {
             latest.insert(now.standing.node, now);
             let is_own = now.standing.node == node;
@@ -117,6 +124,7 @@ impl<'a> Members<'a> {
             let goal = Goal {
                 commit: announced.min(reached_by_majority(all().map(|it| it.commit))),
                 stored: reached_by_majority(all().map(|it| it.position())),
+                may_have_forgotten,
             };
             Some(leader.map(|leader| Comparison {
                 time_ns: now.time_ns,
@@ -136,6 +144,7 @@ impl<'a> Members<'a> {
         let goal = Goal {
             commit: self.highest_commit(recovery_ns),
             stored: reached_by_majority(before.values().map(|it| it.standing.position())),
+            may_have_forgotten: false,
         };
         let goal = if self.observed.is_without_clients { goal.without_writes() } else { goal };
         // Without any leader the cluster as a whole is down, which other checks report.

@@ -463,48 +463,76 @@ fn the_check_does_not_hold_if_a_failover_was_given_up_before_the_bound() {
     assert_eq!(state(Some(false)), CheckState::NotExercised);
 }
 
+/// The anomalies of a run whose clients are stopped from 10 to 20 s. n1 leads, and a last index of 0 is not reported.
+fn while_idle(
+    commits: fn(u64) -> [u64; 3],
+    last_indexes: [u64; 3],
+    faults: &[FaultRecord],
+) -> String {
+    let poll = |at_s: u64, node: usize| {
+        let role = if node == 0 { "leader" } else { "follower" };
+        // The nodes are level until shortly before the clients stop.
+        let commit = commits(at_s)[node].min(if at_s < 8 { 1 } else { u64::MAX });
+        let line = serde_json::json!({"node": format!("n{}", node + 1), "time_ns": at_s * S, "role": role, "term": 1, "commit": commit, "applied": 0});
+        (0, serde_json::from_value(line).unwrap())
+    };
+    let status = Some((0..40).flat_map(|at_s| [0, 1, 2].map(|node| poll(at_s, node))).collect());
+    let mut events = Events::default();
+    events.phase(0, "warm-up");
+    for at_s in (0..10).chain(20..30) {
+        events.operation((at_s * S, at_s * S + 1), &format!("write {at_s} ok"));
+    }
+    events.phase(30 * S, "final");
+    events.operation((40 * S, 40 * S + 1), "write 40 ok");
+    let mut run = Observed {
+        status,
+        history: Some(events.source()),
+        faults: faults.to_vec(),
+        ..observed((10, 20), &Nodes::default(), PROMISES)
+    };
+    let load = |at_s, load: &str| {
+        (
+            0,
+            Event {
+                time_ns: at_s * S,
+                ..Event::new(Process::Nemesis, EventType::Info, "load", load.into())
+            },
+        )
+    };
+    run.history.as_mut().unwrap().history.nemesis.extend([load(10, STOPPED), load(20, "usual")]);
+    if faults.iter().any(|it| it.kind == "kill") {
+        let killed = ProcessChange::Exited {
+            how: "signal 9".into(),
+            expected: true,
+            last_words: Vec::new(),
+        };
+        let restart =
+            [(10_000, killed), (10_500, ProcessChange::Started), (11_000, ProcessChange::Ready)];
+        let events = restart.map(|(at_ms, change)| process(3, at_ms, change));
+        run.processes.get_or_insert_default().extend(events);
+    }
+    for (node, last_index) in (1..).zip(last_indexes) {
+        run.poll_details.add(node, 8 * S, Details { last_index, ..Details::default() });
+    }
+    liveness(&run).findings.iter().map(|it| it.anomaly.clone()).collect()
+}
+
+#[test]
+fn an_idle_follower_with_the_leaders_log_need_not_learn_the_commit_index_again_after_a_restart() {
+    let found = |kind, last_indexes| {
+        let commits = |at_s| [90, 90, if (10..21).contains(&at_s) { 5 } else { 90 }];
+        while_idle(commits, last_indexes, &[fault(kind, &[3], 10, Some(11))])
+    };
+    assert_eq!(found("kill", [90; 3]), "");
+    assert_eq!(found("pause", [90; 3]), "no-catch-up");
+    for last_indexes in [[90, 90, 89], [90, 90, 91], [0; 3]] {
+        assert_eq!(found("kill", last_indexes), "no-catch-up", "{last_indexes:?}");
+    }
+}
+
 #[test]
 fn an_idle_follower_must_not_stay_behind_a_majority() {
-    let found = |commits: fn(u64) -> [u64; 3], faults: &[FaultRecord]| {
-        let poll = |at_s: u64, node: usize| {
-            let role = if node == 0 { "leader" } else { "follower" };
-            // The nodes are level until shortly before the clients stop.
-            let commit = commits(at_s)[node].min(if at_s < 8 { 1 } else { u64::MAX });
-            let line = serde_json::json!({"node": format!("n{}", node + 1), "time_ns": at_s * S, "role": role, "term": 1, "commit": commit, "applied": 0});
-            (0, serde_json::from_value(line).unwrap())
-        };
-        let status =
-            Some((0..40).flat_map(|at_s| [0, 1, 2].map(|node| poll(at_s, node))).collect());
-        let mut events = Events::default();
-        events.phase(0, "warm-up");
-        for at_s in (0..10).chain(20..30) {
-            events.operation((at_s * S, at_s * S + 1), &format!("write {at_s} ok"));
-        }
-        events.phase(30 * S, "final");
-        events.operation((40 * S, 40 * S + 1), "write 40 ok");
-        let mut run = Observed {
-            status,
-            history: Some(events.source()),
-            faults: faults.to_vec(),
-            ..observed((10, 20), &Nodes::default(), PROMISES)
-        };
-        let load = |at_s, load: &str| {
-            (
-                0,
-                Event {
-                    time_ns: at_s * S,
-                    ..Event::new(Process::Nemesis, EventType::Info, "load", load.into())
-                },
-            )
-        };
-        run.history
-            .as_mut()
-            .unwrap()
-            .history
-            .nemesis
-            .extend([load(10, STOPPED), load(20, "usual")]);
-        liveness(&run).findings.iter().map(|it| it.anomaly.clone()).collect::<String>()
-    };
+    let found = |commits, faults: &[FaultRecord]| while_idle(commits, [0; 3], faults);
     assert_eq!(found(|at_s| [90, 90, if at_s < 25 { 5 } else { 90 }], &[]), "no-catch-up");
     let before_final_reads = |at_s| if at_s < 25 { [5; 3] } else { [90, 90, 5] };
     assert_eq!(found(before_final_reads, &[]), "no-catch-up");

@@ -128,7 +128,8 @@ impl ClusterView {
     pub fn progress(&self, now_ns: u64) -> Goal {
         let all = || self.fresh(now_ns).map(|(node, status)| standing(node, status));
         let commit = all().map(|it| it.commit).max().unwrap_or(0);
-        Goal { commit, stored: reached_by_majority(all().map(|it| it.position())) }
+        let stored = reached_by_majority(all().map(|it| it.position()));
+        Goal { commit, stored, may_have_forgotten: false }
     }
 
     /// The members among `nodes` that do not work as such. Without a leader, no node can catch up, and

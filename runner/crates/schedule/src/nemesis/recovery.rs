@@ -88,7 +88,10 @@ pub(super) fn progress_since(since_ns: u64, backend: &dyn FaultBackend) -> Optio
     if *commits.iter().max()? == 0 {
         return Some(Progress::Unreported);
     }
-    let goal = Goal { commit: reached_by_majority(commits), ..view.progress(now_ns) };
+    // The fault that ended at `since_ns` may have been a restart.
+    let may_have_forgotten = backend.acknowledged_writes().values().all(|at_ns| *at_ns < since_ns);
+    let goal =
+        Goal { commit: reached_by_majority(commits), may_have_forgotten, ..view.progress(now_ns) };
     Some(match view.lagging(&members, goal, now_ns).iter().any(|(_, lag)| lag.is_behind()) {
         true => Progress::Lagging,
         false => Progress::CaughtUp { leader },

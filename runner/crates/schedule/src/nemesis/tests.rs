@@ -44,6 +44,8 @@ pub(super) struct FakeBackend {
     pub(super) wipes_ms: Vec<u64>,
     /// The commit index of node 3 is behind until this time.
     pub(super) lags_until_ms: u64,
+    /// That of every node.
+    pub(super) last_index: u64,
     /// No write is acknowledged in this time.
     pub(super) outage_ms: std::ops::Range<u64>,
     /// The machine is overloaded until this time.
@@ -121,7 +123,7 @@ impl FaultBackend for FakeBackend {
             self.membership.iter().for_each(|it| it.add_to(&mut status, *node, self.now_ns));
             if self.lags_until_ms > 0 {
                 let lags = *node == 3 && self.now_ns < self.lags_until_ms * MS;
-                status.commit = if lags { 5 } else { 9 };
+                (status.commit, status.last_index) = (if lags { 5 } else { 9 }, self.last_index);
             }
             let every_ns = self.poll_every_ms.max(1) * MS;
             (*node, (self.now_ns / every_ns * every_ns, status))

@@ -719,7 +719,7 @@ impl<'a> Phases<'a> {
     /// Describes each member that is behind or has lost its vote. The verdict is left to the `liveness` check.
     fn laggards(&mut self, input: &PhaseInput) -> Vec<String> {
         let stored = *self.stored.get_or_insert_with(|| input.view.progress(input.now_ns).stored);
-        let goal = Goal { commit: self.committed.unwrap_or(0), stored };
+        let goal = Goal { commit: self.committed.unwrap_or(0), stored, may_have_forgotten: false };
         let goal = if self.plan.workload.has_clients() { goal } else { goal.without_writes() };
         let lagging = input.view.lagging(&input.nodes, goal, input.now_ns).into_iter();
         // Some servers demote a silent node, and promote it again once it has been stable for a while.

@@ -185,6 +185,18 @@ fn an_idle_cluster_is_left_alone_until_it_has_caught_up_or_its_bound_has_passed(
 }
 
 #[test]
+fn a_node_with_the_leaders_log_is_awaited_only_if_a_write_has_followed_the_last_fault() {
+    let program = "at 0s pause-follower for 50ms\nsequence at 10ms {\nload stopped\nkill on caught-up within 100ms anyway for 10ms\n}";
+    let waits = |outage_ms| {
+        let (mut backend, mut interpreter) = (serving_from(0), interpreting(program));
+        (backend.lags_until_ms, backend.last_index, backend.outage_ms) = (3_000, 9, outage_ms);
+        interpreter.demand(LivenessDemand { bound_ms: Some(5_000), ..Default::default() });
+        times(&execute_with(backend, &mut interpreter, &[]).1[1]).0 >= 3_000
+    };
+    assert_eq!([waits(0..0), waits(20..4_000)], [true, false]);
+}
+
+#[test]
 fn an_outermost_at_keeps_its_time_and_its_started_fault() {
     let program = "pause n2 until 3000 writes within 9s\nat 2s start pause n3";
     assert_eq!(spans(serving_from(0), program), [(0, 3_000), (2_000, 3_000)]);
