@@ -31,7 +31,7 @@ const CAUSE_DELAY_NS: u64 = 1_000_000_000;
 /// The most leaders and faults that a sentence lists.
 const LEADERS_MAX: usize = 3;
 /// Findings about a period. The leader at its start is usually the one that a fault has just hit.
-const OUTAGES: [&str; 4] = [OUTAGE, "no-service", "no-change", "too-little-service"];
+const OUTAGES: [&str; 5] = [OUTAGE, "no-service", "no-change", "no-read", "too-little-service"];
 const FAULTS_MAX: usize = 4;
 /// The fault families whose name already says that a node was restarted.
 const RESTARTING: [&str; 2] = ["kill", "power"];

@@ -7,7 +7,8 @@
 //! leader that does not serve, and a leaderless majority in which no node campaigns (see `outage`).
 //!
 //! A leader that cannot commit may still serve reads, so the intervals without a successful write
-//! are examined in the same way, except while the run had made its clients only read.
+//! are examined in the same way, except while the run had made its clients only read. So are those
+//! without a successful read, because reads often have a path of their own.
 //!
 //! The timeline says which nodes had to make progress. Time in which the clients were stalled too is
 //! not counted, and stalls of the host are discounted ([`crate::recording::starvation`]). An outage
@@ -27,7 +28,7 @@ use members::Members;
 use outage::Outage;
 
 use whitewater_history::analysis::{CheckState, Finding};
-use whitewater_history::history::{History, Operation, Outcome};
+use whitewater_history::history::{Function, History, Operation, Outcome};
 use whitewater_history::internal::{
     Assessment, Heading, MILLISECOND, Problem, SHOWN_MAX, Setting, seconds, times,
 };
@@ -53,6 +54,8 @@ const STILL_NS: u64 = 1_500_000_000;
 const PATIENCE_MAX_NS: u64 = 4_000_000_000;
 /// The check is undecided if a frozen machine left it less than 1/n of the time with a healthy majority.
 const EXAMINED_SHARE_LEAST: u64 = 5;
+/// Reads are examined by themselves if they are at least 1/n of the successes. Rarer ones could all go to a minority by chance.
+const READ_SHARE_LEAST: usize = 5;
 
 pub(crate) fn liveness(observed: &Observed) -> Assessment {
     if observed.bounds.is_none() && observed.target.is_some() {
@@ -117,9 +120,13 @@ fn of_clients(
     let mut idle = observed.timeline().load_spans(&[STOPPED]);
     let all = Outages::of(observed, history, (&history.operations, "operation"), &idle);
     let writes = Outages::of_writes(observed, history, &all, leader_ms * MILLISECOND);
+    let reads = Outages::of_reads(observed, history, &all, leader_ms * MILLISECOND);
     let mut summary = format!("longest outage with a healthy majority {}", seconds(all.longest_ns));
     if writes.longest_ns > all.longest_ns {
         summary += &format!(", and {} for writes", seconds(writes.longest_ns));
+    }
+    if reads.longest_ns > all.longest_ns.max(writes.longest_ns) + STILL_NS {
+        summary += &format!(", and {} for reads", seconds(reads.longest_ns));
     }
     summary += &format!("; the limit is {}", seconds(service_ms * MILLISECOND));
     if leader_ms != service_ms {
@@ -131,12 +138,19 @@ fn of_clients(
     let loads = between(without_writes.iter().flat_map(|it| [it.0, it.1]), client_span(history));
     let reported = [&stuck[..], &maybe_stuck].concat();
     let behind = laggards.left_behind(&loads, &reported);
-    let broken = [all.broken, writes.broken, stuck].concat();
+    let broken = [all.broken, writes.broken, reads.broken, stuck].concat();
     // A run that never got to its faults has no other explanation.
     let is_stuck_at_start = began_ns(history, "faults").is_none();
     let unstable = is_stuck_at_start.then(|| elections::unstable(observed, (0, u64::MAX)));
-    let late =
-        [Vec::from_iter(unstable.flatten()), all.late, writes.late, maybe_stuck, behind].concat();
+    let late = [
+        Vec::from_iter(unstable.flatten()),
+        all.late,
+        writes.late,
+        reads.late,
+        maybe_stuck,
+        behind,
+    ]
+    .concat();
     match (broken.len() as u64, late.len() as u64) {
         (0, 0) => {
             return healed_too_soon(observed, history, service_ms)
@@ -247,8 +261,7 @@ impl Outages {
         outages
     }
 
-    /// The outages that affect only writes. One that is at most `margin_ns` longer than what `all`
-    /// reports for the same time is not reported again.
+    /// The outages that affect only writes.
     fn of_writes(observed: &Observed, history: &History, all: &Outages, margin_ns: u64) -> Outages {
         // A cas mismatch changes nothing, and a node may answer it without a majority.
         let is_counted = |it: &&Operation| is_write(it) && it.outcome != Outcome::Rejected;
@@ -256,6 +269,27 @@ impl Outages {
             history.operations.iter().filter(is_counted).copied().collect();
         let pauses = observed.timeline().load_spans(&[STOPPED, READ_ONLY]);
         let own = Outages::of(observed, history, (&writes, "write"), &pauses);
+        own.beyond(all, margin_ns, ("no-change", NO_CHANGE))
+    }
+
+    /// The outages that affect only reads.
+    fn of_reads(observed: &Observed, history: &History, all: &Outages, margin_ns: u64) -> Outages {
+        let is_read = |it: &&Operation| it.function == Function::Read;
+        let reads = Vec::from_iter(history.operations.iter().filter(is_read).copied());
+        // The final reads have every key, even if the workload has no others.
+        let served = |all| {
+            invoked_during(all, client_span(history)).iter().filter(|it| it.is_answered()).count()
+        };
+        if READ_SHARE_LEAST * served(&reads) < served(&history.operations).max(1) {
+            return Outages::default();
+        }
+        let pauses = observed.timeline().load_spans(&[STOPPED]);
+        let own = Outages::of(observed, history, (&reads, "read"), &pauses);
+        own.beyond(all, margin_ns, ("no-read", NO_READ))
+    }
+
+    /// Renames the violations, and drops each outage that is at most `margin_ns` longer than what `all` reports for the same time.
+    fn beyond(self, all: &Outages, margin_ns: u64, (anomaly, headline): (&str, &str)) -> Outages {
         let span = |it: &Finding| (it.at_ns.unwrap_or(0), it.until_ns.unwrap_or(0));
         let is_new = |finding: &Finding, reported: &[&[Finding]]| {
             let own = span(finding);
@@ -263,19 +297,21 @@ impl Outages {
             let shared_ns: u64 = shared.sum();
             shared_ns == 0 || own.1 - own.0 > shared_ns + margin_ns
         };
-        let broken = own.broken.into_iter().filter(|it| is_new(it, &[&all.broken]));
+        let broken = self.broken.into_iter().filter(|it| is_new(it, &[&all.broken]));
         let broken = broken.map(|finding| Finding {
-            anomaly: "no-change".to_owned(),
-            headline: NO_CHANGE.to_owned(),
+            anomaly: anomaly.to_owned(),
+            headline: headline.to_owned(),
             ..finding
         });
-        let late = own.late.into_iter().filter(|it| is_new(it, &[&all.broken, &all.late]));
-        Outages { broken: broken.collect(), late: late.collect(), ..own }
+        let late = self.late.into_iter().filter(|it| is_new(it, &[&all.broken, &all.late]));
+        Outages { broken: broken.collect(), late: late.collect(), ..self }
     }
 }
 
 const NO_CHANGE: &str =
     "A healthy majority served reads, but completed no write within the time limit.";
+const NO_READ: &str =
+    "A healthy majority completed writes, but served no read within the time limit.";
 
 /// The final phase begins without clients, until every member has caught up.
 fn wait_before_final_operations(history: &History) -> Option<Span> {

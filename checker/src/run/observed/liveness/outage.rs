@@ -38,7 +38,7 @@ pub(super) struct Outage<'a> {
     pub(super) stalled_ns: u64,
     /// Whether stalls of the host are taken off its length.
     pub(super) is_discounted: bool,
-    /// The operations that count: all, or only the writes.
+    /// The operations that count: all, the writes or the reads.
     pub(super) counted: &'a [Operation],
     /// The word for one of them.
     pub(super) noun: &'a str,

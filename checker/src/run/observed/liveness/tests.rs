@@ -230,6 +230,30 @@ fn reads_and_cas_mismatches_are_no_progress_for_writes() {
 }
 
 #[test]
+fn writes_are_no_progress_for_reads_unless_the_workload_hardly_reads() {
+    let found = |every_ns: u64, failing_s: std::ops::Range<u64>| {
+        let mut events = Events::default();
+        events.phase(0, "warm-up");
+        for at_ns in (0..60 * S).step_by(S as usize / 5) {
+            events.operation((at_ns, at_ns + S / 10), "write 7 ok");
+            if at_ns % every_ns == 0 {
+                let outcome = if failing_s.contains(&(at_ns / S)) { "fail" } else { "ok" };
+                events.operation((at_ns + 1, at_ns + S / 10), &format!("read 7 {outcome}"));
+            }
+        }
+        events.phase(60 * S, "final");
+        let history = Some(events.source());
+        liveness(&Observed { history, ..observed((0, 0), &Nodes::default(), PROMISES) })
+    };
+    let hung = found(S / 5, 5..25);
+    assert_eq!((hung.state, &*hung.findings[0].anomaly), (CheckState::Broken, "no-read"));
+    assert!(hung.summary.contains("20.2 s for reads"), "{hung:?}");
+    for (every_ns, failing_s) in [(S / 5, 5..6), (2 * S, 5..25)] {
+        assert_eq!(found(every_ns, failing_s).state, CheckState::Holds);
+    }
+}
+
+#[test]
 fn writes_that_fail_for_longer_than_expected_make_the_check_undecided() {
     let limit = Some(60_000);
     let lenient = LivenessBounds { leader_within_ms: limit, service_within_ms: limit, ..PROMISES };

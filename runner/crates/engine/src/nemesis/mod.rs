@@ -326,6 +326,10 @@ impl FaultBackend for &RealBackend {
         leaders.map(|(node, (at_ns, _))| (node, at_ns)).collect()
     }
 
+    fn are_reads_failing(&self) -> bool {
+        self.cluster.recorder().are_reads_failing()
+    }
+
     fn stalled_ns(&self) -> u64 {
         self.cluster.recorder().stalled_ns()
     }

@@ -158,6 +158,10 @@ impl Recorder {
         self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).latest.clone()
     }
 
+    pub(crate) fn are_reads_failing(&self) -> bool {
+        self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).are_reads_failing()
+    }
+
     pub(crate) fn write_count(&self) -> u64 {
         self.files.writes.lock().unwrap_or_else(PoisonError::into_inner).count
     }

@@ -84,6 +84,9 @@ pub trait FaultBackend {
     /// How many writes have been acknowledged.
     fn write_count(&self) -> u64;
 
+    /// Whether reads have worked before, and all fail now.
+    fn are_reads_failing(&self) -> bool;
+
     /// The end of the machine's latest stall, or 0 if there was none.
     fn stalled_ns(&self) -> u64 {
         0

@@ -31,7 +31,7 @@ impl RecoveryGoal {
         self.has_written(backend) == Some(true) && self.is_led(backend)
     }
 
-    /// Whether writes fail, or a member is behind or silent.
+    /// Whether writes or reads fail, or a member is behind or silent.
     pub(super) fn is_stuck(&self, backend: &dyn FaultBackend) -> bool {
         // A node that has crashed for good is reported anyway, and must not end the faults.
         let is_stuck = |(node, lag): (u32, Lag)| {
@@ -40,7 +40,9 @@ impl RecoveryGoal {
                     && matches!(backend.process(node), ProcessState::Runs(_))
                     && backend.failure(node).is_none()
         };
-        self.has_written(backend) == Some(false) || self.lagging(backend).any(is_stuck)
+        self.has_written(backend) == Some(false)
+            || backend.are_reads_failing()
+            || self.lagging(backend).any(is_stuck)
     }
 
     pub(super) fn lacks_only_catch_up(&self, backend: &dyn FaultBackend) -> bool {

@@ -48,6 +48,7 @@ pub(super) struct FakeBackend {
     pub(super) last_index: u64,
     /// No write is acknowledged in this time.
     pub(super) outage_ms: std::ops::Range<u64>,
+    pub(super) reads_fail_until_ms: u64,
     /// The machine is overloaded until this time.
     pub(super) stalls_until_ms: u64,
 }
@@ -160,6 +161,10 @@ impl FaultBackend for FakeBackend {
         let is_out = self.outage_ms.contains(&(self.now_ns / MS));
         let latest_ns = if is_out { self.outage_ms.start * MS } else { self.now_ns };
         since.map(|(node, _)| (*node, latest_ns)).collect()
+    }
+
+    fn are_reads_failing(&self) -> bool {
+        self.now_ns < self.reads_fail_until_ms * MS
     }
 
     fn stalled_ns(&self) -> u64 {

@@ -331,6 +331,10 @@ impl FaultBackend for World<'_> {
         self.nemesis.writes.count
     }
 
+    fn are_reads_failing(&self) -> bool {
+        self.nemesis.writes.are_reads_failing()
+    }
+
     fn acknowledged_writes(&self) -> BTreeMap<u32, u64> {
         self.nemesis.writes.latest.clone()
     }

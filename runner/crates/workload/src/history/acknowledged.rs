@@ -1,4 +1,4 @@
-//! Follows a history to learn which nodes are acknowledging writes.
+//! Follows a history to learn which nodes are acknowledging writes, and whether reads are served.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -6,6 +6,8 @@ use serde_json::Value;
 use whitewater_history::event::{Event, EventType, Process};
 
 const RECENT_MAX: usize = 1_000;
+/// Fewer failures in a row can come from one node that has just returned.
+const FAILED_READS_LEAST: u32 = 5;
 
 #[derive(Debug, Default)]
 pub struct AcknowledgedWrites {
@@ -16,11 +18,24 @@ pub struct AcknowledgedWrites {
     pub count: u64,
     /// When each of the latest ones was invoked and completed.
     pub recent: VecDeque<(u64, u64)>,
+    /// How many reads have failed since the last successful one, if there was any.
+    failed_reads: Option<u32>,
 }
 
 impl AcknowledgedWrites {
+    /// Whether reads have worked before, and all fail now.
+    pub fn are_reads_failing(&self) -> bool {
+        self.failed_reads >= Some(FAILED_READS_LEAST)
+    }
+
     pub fn observe(&mut self, event: &Event) {
         let Process::Client(process) = event.process else { return };
+        match event.kind {
+            _ if event.f != "read" => {}
+            EventType::Invoke => {}
+            EventType::Ok => self.failed_reads = Some(0),
+            _ => self.failed_reads = self.failed_reads.map(|it| it.saturating_add(1)),
+        }
         let only_reads = |steps: &Vec<Value>| steps.iter().all(|step| step[0] == "r");
         let is_read = event.f == "read" || event.value["read_only"] == true;
         if is_read || event.f == "txn" && event.value.as_array().is_some_and(only_reads) {
@@ -47,6 +62,21 @@ impl AcknowledgedWrites {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reads_are_failing_from_the_fifth_failure_after_a_success_until_the_next_success() {
+        use EventType::{Fail, Info, Invoke, Ok};
+        let mut writes = AcknowledgedWrites::default();
+        let mut after = |f: &str, kinds: &[EventType]| {
+            let event = |kind: &_| Event::new(Process::Client(1), *kind, f, 1.into());
+            kinds.iter().for_each(|it| writes.observe(&event(it)));
+            writes.are_reads_failing()
+        };
+        assert!(!after("read", &[Fail; 9]));
+        assert!(!after("read", &[Ok, Fail, Info, Invoke, Fail, Fail]));
+        assert!(after("read", &[Fail]) && after("write", &[Ok]));
+        assert!(!after("read", &[Ok]));
+    }
 
     #[test]
     fn only_successful_writes_count_and_from_their_invocation() {

@@ -28,7 +28,7 @@ pub(super) enum Duty {
     Serve,
     /// A member must catch up. Until then, the clients are stopped too.
     CatchUp,
-    /// Before the next sequence, a write must succeed and all members must work.
+    /// Before the next sequence, writes and reads must succeed, and all members must work.
     Recover,
     /// The same where a fault or the workload can explain their absence, or where only the leader is unconfirmed.
     Settle,

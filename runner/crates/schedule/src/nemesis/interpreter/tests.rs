@@ -197,6 +197,13 @@ fn a_node_with_the_leaders_log_is_awaited_only_if_a_write_has_followed_the_last_
 }
 
 #[test]
+fn the_next_sequence_does_not_repair_reads_that_fail() {
+    let mut backend = serving_from(0);
+    backend.reads_fail_until_ms = 3_000;
+    assert_eq!(spans(backend, "pause n2 for 10ms"), [(3_000, 3_010)]);
+}
+
+#[test]
 fn an_outermost_at_keeps_its_time_and_its_started_fault() {
     let program = "pause n2 until 3000 writes within 9s\nat 2s start pause n3";
     assert_eq!(spans(serving_from(0), program), [(0, 3_000), (2_000, 3_000)]);
