@@ -90,6 +90,10 @@ impl Interpreter {
     fn end_ns(&self, (duty, since_ns): (Duty, u64), backend: &dyn FaultBackend) -> u64 {
         let limit_ms = match duty {
             Duty::Serve | Duty::CatchUp => self.outage.demand.proof_ms(),
+            // A target's time to recover may be shorter than its bound for an outage.
+            Duty::Recover if backend.are_reads_failing() => {
+                self.outage.demand.proof_ms().max(backend.timing().recovers_within_ms())
+            }
             Duty::Recover => backend.timing().recovers_within_ms(),
             Duty::Settle => ELECTIONS_TO_SETTLE * backend.timing().election_ms,
         };

@@ -198,9 +198,11 @@ fn a_node_with_the_leaders_log_is_awaited_only_if_a_write_has_followed_the_last_
 
 #[test]
 fn the_next_sequence_does_not_repair_reads_that_fail() {
-    let mut backend = serving_from(0);
-    backend.reads_fail_until_ms = 3_000;
-    assert_eq!(spans(backend, "pause n2 for 10ms"), [(3_000, 3_010)]);
+    let (mut backend, mut interpreter) = (serving_from(0), interpreting("pause n2 for 10ms"));
+    let until_ms = backend.timing().recovers_within_ms() + 1_000;
+    backend.reads_fail_until_ms = until_ms;
+    interpreter.demand(LivenessDemand { bound_ms: Some(until_ms), ..Default::default() });
+    assert_eq!(times(&execute_with(backend, &mut interpreter, &[]).1[0]).0, until_ms);
 }
 
 #[test]
