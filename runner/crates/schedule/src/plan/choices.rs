@@ -25,13 +25,24 @@ const USUAL: [(&str, &[u64]); 3] = [
     ),
 ];
 /// Those of a lean run, whose few writes must still lead to snapshots. With fewer entries, their steps would not count as rare.
-const LEAN: [(&str, &[u64]); 3] =
-    [(SNAPSHOT_ENTRIES, &[40, 60, 80]), (COLD_KEYS, &[20, 50]), (VALUE_BYTES, &[100, 5_000])];
+const LEAN: [(&str, &[u64]); 3] = [
+    (SNAPSHOT_ENTRIES, &[40, 60, 80]),
+    (COLD_KEYS, &[20, 50]),
+    // Most runs of a campaign are lean. Without a large value here, ten minutes often have none, and fill no buffer or log segment.
+    (VALUE_BYTES, &[100, 100, 100, 100, 5_000, 5_000, 5_000, 1 << 20]),
+];
 /// A snapshot is taken at most once for this many bytes of the largest value per entry. A server
 /// would otherwise do little else.
 const BYTES_PER_ENTRY: u64 = 2_000;
 /// Larger values would make a short run take several times as long.
 const SHORT_RUN_VALUE_BYTES: u64 = 5_000;
+
+/// What limits the data of a run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RunSize {
+    pub(super) is_short: bool,
+    pub(super) is_lean: bool,
+}
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ChoiceError {
@@ -48,7 +59,7 @@ fn with_defaults(defaults: &[(&str, &[u64])], listed: &Choices) -> Choices {
     all.chain(listed.clone()).collect()
 }
 
-/// The choices of a lean run: little data, and the smallest listed cluster that can spare a node.
+/// The choices of a lean run, which gets the smallest listed cluster that can spare a node.
 ///
 /// One that `is_large` gets the largest instead, because three nodes cannot have a non-voter and still spare a voter.
 pub(super) fn lean(listed: &Choices, is_large: bool) -> Choices {
@@ -56,7 +67,7 @@ pub(super) fn lean(listed: &Choices, is_large: bool) -> Choices {
     let sizes = sizes.filter(|it| *it >= 3);
     let size = if is_large { sizes.max() } else { sizes.min() };
     let size = size.map(|it| (NODES.into(), vec![it.to_string()]));
-    with_defaults(&LEAN, listed).into_iter().chain(size).collect()
+    listed.clone().into_iter().chain(size).collect()
 }
 
 /// Values become a part of the server's command, so only those that the target lists are accepted.
@@ -88,15 +99,16 @@ pub(super) fn validate(chosen: &Chosen, listed: &Choices) -> Result<(), ChoiceEr
 }
 
 /// Each setting has its own stream, so fixing or adding one does not change what a seed draws for the others.
-pub(super) fn draw(seed: u64, listed: &Choices, fixed: &Chosen, is_short: bool) -> Chosen {
+pub(super) fn draw(seed: u64, listed: &Choices, fixed: &Chosen, run: RunSize) -> Chosen {
+    let defaults = if run.is_lean { &LEAN } else { &USUAL };
     let draw =
         |(name, values): (String, Vec<String>)| (name.clone(), stratified(seed, &name, &values));
     let mut chosen: Chosen =
-        with_defaults(&USUAL, listed).into_iter().map(draw).chain(fixed.clone()).collect();
+        with_defaults(defaults, listed).into_iter().map(draw).chain(fixed.clone()).collect();
     let [entries, mut bytes] =
         [SNAPSHOT_ENTRIES, VALUE_BYTES].map(|name| number(&chosen, name).unwrap_or(0));
     let is_open = |name| !fixed.contains_key(name) && !listed.contains_key(name);
-    if is_short && is_open(VALUE_BYTES) {
+    if run.is_short && is_open(VALUE_BYTES) {
         bytes = bytes.min(SHORT_RUN_VALUE_BYTES);
         chosen.insert(VALUE_BYTES.into(), bytes.to_string());
     }
@@ -178,8 +190,8 @@ mod tests {
         let mut combinations = BTreeSet::new();
         for seed in 0..200 {
             let (free, partly) = (
-                draw(seed, &listed(), &Chosen::new(), false),
-                draw(seed, &listed(), &fixed, false),
+                draw(seed, &listed(), &Chosen::new(), RunSize::default()),
+                draw(seed, &listed(), &fixed, RunSize::default()),
             );
             assert_eq!(
                 (&*partly["a"], &*partly[SNAPSHOT_ENTRIES], &partly["b"]),
@@ -194,7 +206,8 @@ mod tests {
     #[test]
     fn a_short_run_has_large_values_only_on_request() {
         let largest = |fixed: &Chosen, is_short| {
-            let bytes = |seed| number(&draw(seed, &listed(), fixed, is_short), VALUE_BYTES);
+            let run = RunSize { is_short, is_lean: false };
+            let bytes = |seed| number(&draw(seed, &listed(), fixed, run), VALUE_BYTES);
             (1..=12).filter_map(bytes).max().unwrap()
         };
         let (open, fixed) = (Chosen::new(), [(VALUE_BYTES.into(), "70000".into())].into());
@@ -202,6 +215,18 @@ mod tests {
             [largest(&open, false), largest(&open, true), largest(&fixed, true)],
             [3 << 20, 5_000, 70_000]
         );
+    }
+
+    #[test]
+    fn one_lean_run_in_eight_has_large_values_and_fewer_snapshots_unless_it_is_short() {
+        let large = |is_short| {
+            let run = RunSize { is_short, is_lean: true };
+            let all = (1..=16).map(|seed| draw(seed, &listed(), &Chosen::new(), run));
+            let all = all.map(|it| [VALUE_BYTES, SNAPSHOT_ENTRIES].map(|name| number(&it, name)));
+            Vec::from_iter(all.filter(|it| it[0] > Some(5_000)))
+        };
+        assert_eq!(large(false), [[Some(1 << 20), Some(524)]; 2]);
+        assert!(large(true).is_empty());
     }
 
     #[test]

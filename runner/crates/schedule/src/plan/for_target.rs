@@ -168,10 +168,11 @@ fn choose(
         capabilities.choices.clone()
     };
     let is_short = options.time < Duration::from_millis(FULL_RUN_MS);
+    let run = choices::RunSize { is_short, is_lean: options.is_lean };
     let is_plain = options.faults == [NO_FAULTS] || !options.objectives.is_empty();
     let mut chosen = match is_plain {
         true => choices::plain(&capabilities.choices, &options.fixed),
-        false => choices::draw(seed, &listed, &options.fixed, is_short),
+        false => choices::draw(seed, &listed, &options.fixed, run),
     };
     options.nodes = chosen.remove(NODES).and_then(|it| it.parse().ok()).unwrap_or(options.nodes);
     if !options.fixed.contains_key(NODES) {
