@@ -4,6 +4,7 @@ use whitewater_checker::internal::MILLISECOND;
 
 use super::context::{Context, Observation, Operation};
 use super::requests::{Requests, STATUS_DEADLINE_NS};
+use crate::nemesis::act::DesiredState;
 use crate::nemesis::backend::FaultBackend;
 
 /// How long to wait for a leadership transfer before asking again.
@@ -25,7 +26,9 @@ impl Operation for Transfer {
         self.requests.poll(context.backend);
         match self.successor {
             Some(successor) if self.must_fail => self.fail_transfer(successor, context.backend),
-            successor => self.transfer(successor, context.backend),
+            successor => {
+                self.transfer(successor, context.backend).or_else(|| self.give_up(context))
+            }
         }
     }
 }
@@ -72,6 +75,16 @@ impl Transfer {
             self.requests.transfer(leader, target, backend);
         }
         None
+    }
+
+    /// The program may heal the successor only after this transfer. Both would then wait for the whole time of a recovery.
+    fn give_up(&self, context: &Context<'_>) -> Option<Observation> {
+        let node = self.successor.filter(|_| !context.is_beside && !context.is_patient)?;
+        let is_held = context.active.state_by_faults(node) != DesiredState::Up;
+        let was_tried = self.requests.is_late(context.backend.now_ns(), TRANSFER_PATIENCE_NS);
+        (is_held && was_tried).then(|| {
+            Observation::no_effect(format!("n{node}: another fault keeps it from taking over"))
+        })
     }
 
     /// A leader accepts no writes during a transfer (Raft thesis, section 3.10). Asking again before it has given up
@@ -154,7 +167,30 @@ impl Transfer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::nemesis::act::{Act, ActiveActs};
     use crate::nemesis::tests::FakeBackend;
+
+    #[test]
+    fn the_program_does_not_wait_for_a_successor_that_it_holds() {
+        let end_ms = |held: Act, is_beside, is_patient| {
+            let (mut backend, mut active) = (FakeBackend::default(), ActiveActs::default());
+            active.add(0, &held);
+            let mut transfer = Transfer::new(Some(2), false, &backend);
+            (0..5_000).step_by(100).find(|now_ms| {
+                backend.now_ns = now_ms * MILLISECOND;
+                let (backend, active) = (&mut backend, &mut active);
+                let mut context =
+                    Context { backend, active, fault: 1, at_once: false, is_patient, is_beside };
+                transfer.step(&mut context).is_some()
+            })
+        };
+        for held in [Act::Kill(2), Act::Pause(2)] {
+            assert!(matches!(end_ms(held.clone(), false, false), Some(800..=900)));
+            assert_eq!(end_ms(held.clone(), true, false), None, "the program goes on");
+            assert_eq!(end_ms(held, false, true), None, "a pass depends on it");
+        }
+        assert_eq!(end_ms(Act::Kill(3), false, false), None);
+    }
 
     #[test]
     fn a_transfer_is_requested_again_only_after_the_leader_has_had_time_to_serve() {
