@@ -53,8 +53,8 @@ fn a_cell_counts_only_if_its_fault_was_inside_the_recovery() {
 fn a_lean_run_hits_several_kinds_of_recovery_and_its_command_repeats_it() {
     let Some(bench) = deterministic::bench() else { return };
     let _slots = one_core();
-    let outcome =
-        bench.call("run --target black-box --deterministic --lean --seed 3 --time 25s").expect(0);
+    // This has the length of a campaign's runs. Polls miss most quick recoveries, so a few sequences often show no cell.
+    let outcome = bench.call("run --target black-box --deterministic --lean --seed 3").expect(0);
     assert!(
         outcome.stderr.contains("3 nodes, 4 clients") && outcome.stderr.contains("lean run"),
         "{outcome:?}"
